@@ -81,7 +81,7 @@ spec:
                   minLength: 1
                   type: string
                   x-kubernetes-validations:
-                  - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                  - message: 'an interface name must have 1 to 127 printable ASCII characters without / and :'
                     reason: FieldValueInvalid
                     rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
                 maxItems: 8
@@ -145,7 +145,7 @@ spec:
                 - type: integer
                 - type: string
                 default: '20s'
-                description: A monitor that does not answer for this long is considered unreachable. Must be more than twice keepaliveInterval.
+                description: A monitor that does not reply for this long is considered unreachable. Must be more than twice keepaliveInterval.
                 maxLength: 20
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
@@ -251,28 +251,28 @@ spec:
                 default: []
                 description: The members' own addresses on heartbeat interfaces. An interface that is listed here carries heartbeats by unicast between these addresses, instead of by multicast.
                 items:
-                  description: The own address of one member on one heartbeat interface.
+                  description: A member's own IP address on one heartbeat interface.
                   properties:
                     node:
-                      description: The member.
+                      description: The name of the member's node.
                       maxLength: 253
                       minLength: 1
                       type: string
                       x-kubernetes-validations:
-                      - message: a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
+                      - message: a node name must consist of lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
                         reason: FieldValueInvalid
                         rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                     interface:
-                      description: One of spec.interfaces.
+                      description: The heartbeat interface; one of spec.interfaces.
                       maxLength: 127
                       minLength: 1
                       type: string
                       x-kubernetes-validations:
-                      - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                      - message: 'an interface name must have 1 to 127 printable ASCII characters without / and :'
                         reason: FieldValueInvalid
                         rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
                     address:
-                      description: The member sends its heartbeats from this address, and receives those of the others at it.
+                      description: The IP address from which the member sends heartbeats, and at which it receives them.
                       maxLength: 45
                       type: string
                       x-kubernetes-validations:
@@ -288,7 +288,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               fence:
-                description: 'What stops an owner from answering for its addresses if both processes of its agent die, as in a killed container. None: nothing, until the agent restarts, or for at most 30 s. Lifetime: the addresses expire before another member takes over; their frequent renewals disturb daemons such as ntpd and radvd. Nftables: the node drops packets for the addresses. Default: None without a quorum, and Lifetime with one.'
+                description: 'What stops an owner from replying on its addresses if both processes of its agent die, as in a killed container. None: nothing, until the agent restarts, or for at most 30 s. Lifetime: the addresses expire before another member takes over; their frequent renewals disturb daemons such as ntpd and radvd. Nftables: the node drops packets for the addresses. Default: None without a quorum, and Lifetime with one.'
                 enum:
                 - None
                 - Lifetime
@@ -296,7 +296,7 @@ spec:
                 type: string
               placement:
                 default: Ordered
-                description: 'How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in which each member gets about the same number of groups, even after the loss of a member.'
+                description: 'How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in which each member gets description the same number of groups, even after the loss of a member.'
                 enum:
                 - Ordered
                 - Spread
@@ -307,7 +307,7 @@ spec:
                 type: boolean
               quorum:
                 default: None
-                description: 'Which side of a network partition may own groups. None: each side. Majority: only the side with more than half of the members. Witness: the same, and if the number of members is even, the Kubernetes API decides between two equal sides. Use Witness for two members.'
+                description: 'Which side of a network partition may own groups. None: each side. Majority: only the side with more than half of the members. Witness: like Majority, but if the number of members is even, the Kubernetes API decides between two equal sides. Use Witness for two members.'
                 enum:
                 - None
                 - Majority
@@ -346,7 +346,7 @@ spec:
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - message: a Secret's name is lower-case letters, digits, '-' and '.'
+                        - message: a Secret name must consist of lower-case letters, digits, '-' and '.'
                           reason: FieldValueInvalid
                           rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                       key:
@@ -355,7 +355,7 @@ spec:
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - message: a key of a Secret is letters, digits, '-', '_' and '.'
+                        - message: a Secret key must consist of letters, digits, '-', '_' and '.'
                           reason: FieldValueInvalid
                           rule: self.matches('^[-._a-zA-Z0-9]+$')
                     required:
@@ -380,7 +380,7 @@ spec:
                       minLength: 1
                       type: string
                       x-kubernetes-validations:
-                      - message: a group's name is letters, digits, '-' and '_', with a letter or digit at both ends
+                      - message: a group name must consist of letters, digits, '-' and '_', with a letter or digit at both ends
                         reason: FieldValueInvalid
                         rule: self.matches('^[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?$')
                     primary:
@@ -389,7 +389,7 @@ spec:
                       minLength: 1
                       type: string
                       x-kubernetes-validations:
-                      - message: a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
+                      - message: a node name must consist of lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
                         reason: FieldValueInvalid
                         rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                     secondaries:
@@ -399,7 +399,7 @@ spec:
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - message: a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
+                        - message: a node name must consist of lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
                           reason: FieldValueInvalid
                           rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                       maxItems: 31
@@ -432,7 +432,7 @@ spec:
                         maxLength: 45
                         type: string
                         x-kubernetes-validations:
-                        - message: a monitor is the IPv4 or IPv6 address of another machine (not 0.0.0.0, ::, loopback, multicast or 255.255.255.255)
+                        - message: a monitor must be the IPv4 or IPv6 address of another machine (not 0.0.0.0, ::, loopback, multicast or 255.255.255.255)
                           reason: FieldValueInvalid
                           rule: isIP(self) && (ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast())
                       maxItems: 16
@@ -455,14 +455,14 @@ spec:
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - message: a check's name is letters, digits, '-' and '_', with a letter or digit at both ends
+                            - message: a check name must consist of letters, digits, '-' and '_', with a letter or digit at both ends
                               reason: FieldValueInvalid
                               rule: self.matches('^[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?$')
                           tcp:
                             description: Connect to a TCP port.
                             properties:
                               port:
-                                description: The port.
+                                description: The TCP port to connect to.
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
@@ -482,7 +482,7 @@ spec:
                             description: Send an HTTP request.
                             properties:
                               port:
-                                description: The port.
+                                description: The TCP port to connect to.
                                 maximum: 65535
                                 minimum: 1
                                 type: integer
@@ -521,7 +521,7 @@ spec:
                                 - HTTPS
                                 type: string
                               expect:
-                                description: 'The status code that the answer must have. Default: any from 200 to 399.'
+                                description: 'The status code that the response must have. Default: any from 200 to 399.'
                                 maximum: 599
                                 minimum: 100
                                 type: integer
@@ -538,7 +538,7 @@ spec:
                                 minLength: 1
                                 type: string
                                 x-kubernetes-validations:
-                                - message: command must be the name of a file in the directory of the hooks, without path and arguments
+                                - message: command must be the name of a file in the hooks directory, without a path or arguments
                                   reason: FieldValueInvalid
                                   rule: self.matches('^[a-zA-Z0-9][-a-zA-Z0-9_.]*$')
                             required:
@@ -553,7 +553,7 @@ spec:
                                 minLength: 1
                                 type: string
                                 x-kubernetes-validations:
-                                - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                                - message: 'an interface name must have 1 to 127 printable ASCII characters without / and :'
                                   reason: FieldValueInvalid
                                   rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
                             required:
@@ -677,7 +677,7 @@ spec:
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - message: a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
+                        - message: a node name must consist of lower-case letters, digits, '-' and '.', as kubectl get nodes prints it
                           reason: FieldValueInvalid
                           rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                       maxItems: 32
@@ -695,7 +695,7 @@ spec:
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - message: 'a host service is the name of a systemd unit: letters, digits and : _ . \ @ -'
+                        - message: 'a host service must be the name of a systemd unit: letters, digits and : _ . \ @ -'
                           reason: FieldValueInvalid
                           rule: self.contains('/') || self.matches('^[A-Za-z0-9:_.\\\\-][A-Za-z0-9:_.\\\\@-]*$')
                         - message: 'an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
@@ -736,11 +736,11 @@ spec:
                             maxLength: 49
                             type: string
                             x-kubernetes-validations:
-                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                            - message: a network must be ADDRESS/PREFIX or one address; use 0.0.0.0/0 or ::/0 for all addresses
                               reason: FieldValueInvalid
                               rule: isCIDR(self) || isIP(self)
                           via:
-                            description: The next router.
+                            description: The IP address of the next hop.
                             maxLength: 45
                             type: string
                             x-kubernetes-validations:
@@ -753,7 +753,7 @@ spec:
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                            - message: 'an interface name must have 1 to 127 printable ASCII characters without / and :'
                               reason: FieldValueInvalid
                               rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
                           from:
@@ -784,7 +784,7 @@ spec:
                               rule: self != 255
                           type:
                             default: unicast
-                            description: unicast forwards packets. blackhole drops them, and unreachable and prohibit answer with an ICMP error.
+                            description: unicast forwards packets. blackhole drops them, and unreachable and prohibit reject them with an ICMP error.
                             enum:
                             - unicast
                             - blackhole
@@ -827,16 +827,16 @@ spec:
                       x-kubernetes-list-type: atomic
                     rules:
                       default: []
-                      description: Rules of policy routing that the owner adds after the routes, and removes with the addresses.
+                      description: Policy routing rules that the owner adds after the routes, and removes with the addresses.
                       items:
-                        description: A rule of policy routing that only the owner of the group has. Set at least one of from, to and mark.
+                        description: A policy routing rule that only the owner of the group has. Set at least one of from, to and mark.
                         properties:
                           from:
                             description: The rule applies to packets from this network.
                             maxLength: 49
                             type: string
                             x-kubernetes-validations:
-                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                            - message: a network must be ADDRESS/PREFIX or one address; use 0.0.0.0/0 or ::/0 for all addresses
                               reason: FieldValueInvalid
                               rule: isCIDR(self) || isIP(self)
                           to:
@@ -844,7 +844,7 @@ spec:
                             maxLength: 49
                             type: string
                             x-kubernetes-validations:
-                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                            - message: a network must be ADDRESS/PREFIX or one address; use 0.0.0.0/0 or ::/0 for all addresses
                               reason: FieldValueInvalid
                               rule: isCIDR(self) || isIP(self)
                           mark:
@@ -896,12 +896,12 @@ spec:
                       description: Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on.
                       properties:
                         networks:
-                          description: 'Connections from or to these networks belong to the group, and so do all that are translated to or from one of its addresses. Default: the subnets of the group''s addresses.'
+                          description: 'Connections from or to these networks belong to the group, and so do all with NAT to or from one of its addresses. Default: the subnets of the group''s addresses.'
                           items:
                             maxLength: 49
                             type: string
                             x-kubernetes-validations:
-                            - message: a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0
+                            - message: a network must be ADDRESS/PREFIX or one address; use 0.0.0.0/0 or ::/0 for all addresses
                               reason: FieldValueInvalid
                               rule: isCIDR(self) || isIP(self)
                           maxItems: 32
@@ -909,12 +909,12 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         interface:
-                          description: 'The interface that carries the copies; one of spec.interfaces. Default: the first one that works.'
+                          description: 'The interface that carries the conntrack entries; one of spec.interfaces. Default: the first one that works.'
                           maxLength: 127
                           minLength: 1
                           type: string
                           x-kubernetes-validations:
-                          - message: 'an interface''s name is 1 to 127 printable ASCII characters without / and :'
+                          - message: 'an interface name must have 1 to 127 printable ASCII characters without / and :'
                             reason: FieldValueInvalid
                             rule: self.matches('^[!-.0-9;-~]{1,127}$') && !(self in ['.', '..'])
                       type: object
@@ -1049,7 +1049,7 @@ spec:
               reason: FieldValueInvalid
               rule: '!self.unicast || self.unicastAddresses.size() == 0'
             - fieldPath: '.quorum'
-              message: 'Majority needs three members or more: of two, neither would own a group when the other is down. Use Witness'
+              message: 'Majority needs three members or more: with two, neither would own a group when the other is down. Use Witness'
               reason: FieldValueInvalid
               rule: self.quorum != 'Majority' || self.groups.exists(g, g.secondaries.size() > 1 || !(g.primary in [self.groups[0].primary, self.groups[0].secondaries[0]]) || !(g.secondaries[0] in [self.groups[0].primary, self.groups[0].secondaries[0]]))
             - fieldPath: '.fence'
@@ -1185,7 +1185,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     connectionsLost:
-                      description: Whether the owner took the group although its copy of the connections was incomplete.
+                      description: Whether the owner took the group although its copy of the conntrack entries was incomplete.
                       type: boolean
                   required:
                   - name
@@ -1235,12 +1235,12 @@ spec:
                       description: Whether the agent renews a Lease while this entry is up to date. Agents of 0.1 do not.
                       type: boolean
                     sendKey:
-                      description: The number of the heartbeat key with which the member sends.
+                      description: The ID of the heartbeat key with which the member sends.
                       format: int64
                       minimum: 0
                       type: integer
                     acceptKeys:
-                      description: 'The numbers of the heartbeat keys that the member accepts: two while the pre-shared secret is being changed.'
+                      description: 'The IDs of the heartbeat keys that the member accepts: two while the pre-shared secret is being changed.'
                       items:
                         format: int64
                         minimum: 0
@@ -1266,7 +1266,7 @@ spec:
                             maxLength: 253
                             type: string
                           inSync:
-                            description: Whether this standby has a complete copy of the owner's connections. Absent without connectionSync.
+                            description: Whether this standby has a complete copy of the owner's conntrack entries. Absent without connectionSync.
                             type: boolean
                           favored:
                             description: Whether the member is preferred for the group's Services, because its Node is Ready and another one is not.
@@ -1320,17 +1320,17 @@ spec:
                           maxLength: 32
                           type: string
                         falseTakeovers:
-                          description: How often the member has declared an owner dead that was alive, since its agent started. Absent if never.
+                          description: How often the member has wrongly declared an owner dead since its agent started. Absent if never.
                           format: int64
                           minimum: 0
                           type: integer
                         lastFalseTakeover:
-                          description: When it last did so.
+                          description: When the last false takeover happened.
                           format: date-time
                           maxLength: 35
                           type: string
                         silenceMilliseconds:
-                          description: How long the owner was silent then.
+                          description: How long the owner was silent before the last false takeover.
                           format: int64
                           minimum: 0
                           type: integer
@@ -1368,7 +1368,7 @@ spec:
                             maxLength: 256
                             type: string
                           cause:
-                            description: 'Only the cause, if the message includes the fix: for example the MAC address of a host that has the address.'
+                            description: The cause without the fix, such as the MAC address of another host that uses the address.
                             maxLength: 256
                             type: string
                           since:

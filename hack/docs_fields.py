@@ -32,7 +32,7 @@ interfaces](groups.md#one-gateway-address-on-every-vlan); an address must not be
 `192.168.0.0/24`; there are at most {limits.MEMBERS} members; and the bounds of `failbackDelay`, and of `interval` and
 `timeout` of a check.
 """
-_COMMON = ("a node's name is", "an interface's name is", "a network is")
+_COMMON = ("a node name must", "an interface name must have", "a network must be")
 """How the rules begin that many fields have. The page states them once."""
 
 Node = Mapping[str, Any]

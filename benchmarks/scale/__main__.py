@@ -159,5 +159,5 @@ async def _shown(http: Http, owner: str) -> None:
 
 
 if __name__ == "__main__":
-    with env_settings.readable():
+    with env_settings.quiet_broken_pipe():
         sys.exit(main(sys.argv[1:]))

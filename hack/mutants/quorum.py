@@ -235,7 +235,7 @@ QUORUM = (
     Mutant(
         "takes-a-valid-grant",
         "a member takes the grant only after it has seen no renewal for its duration",
-        "SeenLease.refuses",
+        "SeenLease.denial_reason",
         "max(lease.duration_ms, question.grant_ms)",
         "0",
         "kube_sync/test_witness.py::test_conditions_for_becoming_the_holder",
@@ -243,7 +243,7 @@ QUORUM = (
     Mutant(
         "grants-to-an-old-list",
         "the witness votes only for members with the newest configuration",
-        "SeenLease.refuses",
+        "SeenLease.denial_reason",
         "lease.generation > question.generation",
         "False",
         "kube_sync/test_witness.py::test_conditions_for_becoming_the_holder",

@@ -9,18 +9,20 @@ from typing import Any
 import yaml
 
 from api import objects
+from vyos_api.models import v1alpha1
+from vyos_api.schema.validation_errors import InvalidObject
 
 HERE = Path(__file__).parent
 
 
 @dataclasses.dataclass(frozen=True)
 class Case:
-    """An invalid object: the violated constraint, how to build it, and the errors of the API server and the models."""
+    """An invalid object, and the fields that are rejected. The top of refused.yaml describes the attributes."""
 
-    breaks: str
     set: dict[str, Any]
-    api: tuple[str, ...]
-    model: tuple[str, ...]
+    fields: list[str]
+    api_fields: list[str] | None = None
+    same_message: bool = True
 
     @property
     def about_status(self) -> bool:
@@ -29,15 +31,20 @@ class Case:
     def object(self, good: dict[str, Any]) -> dict[str, Any]:
         return objects.changed(good, self.set)
 
+    def model_errors(self) -> list[tuple[str, str]]:
+        """Return the field and the message of each error that the models report."""
+        try:
+            v1alpha1.parse(self.object(objects.cluster("edge", status=objects.status())))
+        except InvalidObject as error:
+            return [line.partition(": ")[::2] for line in error.problems]
+        return []
+
     def __str__(self) -> str:
-        return f"{self.breaks} {self.set}"[:100]
+        return str(self.set)[:100]
 
 
 def load(name: str) -> list[Case]:
-    return [
-        Case(c["breaks"], c["set"], tuple(c["api"]), tuple(c["model"]))
-        for c in yaml.safe_load((HERE / name).read_text())
-    ]
+    return [Case(**case) for case in yaml.safe_load((HERE / name).read_text())]
 
 
 REFUSED = load("refused.yaml")

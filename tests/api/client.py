@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from typing import Any
 from urllib.parse import urlencode
 
@@ -15,25 +14,18 @@ APPLY = "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
 _REMARK = "some validation rules were not checked because the object was invalid"
 """A cause that the API server adds when it skipped CEL rules because of other errors."""
-_OLDER_WORDS = {r"may not be longer than (\d+)": r"may not be more than \1 bytes", r"map\[string\]interface {}": ""}
-"""Messages of Kubernetes 1.31, and the wording that Kubernetes 1.34 uses for them."""
 
 
 class Refused(Exception):
     """The API server refused a request: its status code, and one line for each cause, as kubectl prints them."""
 
-    def __init__(self, code: int, answer: dict[str, Any]) -> None:
-        causes = answer.get("details", {}).get("causes", [])
+    def __init__(self, code: int, response: dict[str, Any]) -> None:
+        causes = response.get("details", {}).get("causes", [])
         self.code = code
-        lines = {_newer(f"{c['field']}: {c['message']}") for c in causes if _REMARK not in c["message"]}
-        self.lines = sorted(lines) or [answer.get("message", "")]
+        lines = {f"{c['field']}: {c['message']}" for c in causes if _REMARK not in c["message"]}
+        self.lines = sorted(lines) or [response.get("message", "")]
+        self.fields = sorted(line.partition(": ")[0] for line in self.lines)
         super().__init__(f"{code}: {self.lines}")
-
-
-def _newer(line: str) -> str:
-    for old, new in _OLDER_WORDS.items():
-        line = re.sub(old, new, line)
-    return line
 
 
 class Client:
@@ -53,15 +45,15 @@ class Client:
     ) -> dict[str, Any]:
         """Send a request, and return the answer. Raise Refused if the API server refuses it."""
         query = f"?{urlencode(options)}" if options else ""
-        answer = self._connection.request(
+        response = self._connection.request(
             method, path + query, body=json.dumps(body), headers={"Content-Type": content}
         )
-        text = answer.data
+        text = response.data
         # the answer for a resource that is not served yet is the plain text "404 page not found"
-        found: dict[str, Any] = json.loads(text) if text.startswith(b"{") else {"message": text.decode()}
-        if answer.status >= 400:
-            raise Refused(answer.status, found)
-        return found
+        document: dict[str, Any] = json.loads(text) if text.startswith(b"{") else {"message": text.decode()}
+        if response.status >= 400:
+            raise Refused(response.status, document)
+        return document
 
     def create(self, thing: dict[str, Any], *, dry: bool = False) -> dict[str, Any]:
         """Create a VyosCluster with strict field validation, as kubectl does: unknown fields are errors."""

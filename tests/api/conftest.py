@@ -29,8 +29,8 @@ def client(apiserver: ApiServer) -> Iterator[Client]:
 def with_status(client: Client) -> Iterator[dict[str, Any]]:
     """Yield a stored VyosCluster with every field of spec and status set. Tests change it in dry runs only."""
     client.create(objects.cluster("with-status"))
-    found = client.get("with-status")
-    yield client.replace_status(found | {"status": objects.status()})
+    stored = client.get("with-status")
+    yield client.replace_status(stored | {"status": objects.status()})
     client.delete("with-status")
 
 

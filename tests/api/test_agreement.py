@@ -35,8 +35,8 @@ def nearly(seeds: list[str], count: int, longest: int) -> list[str]:
     """Return distinct, non-empty texts that differ from the seeds by a few typing errors."""
     chance = random.Random(694)
     letters = "".join(seeds) + "/:.%@- \n\\+0123456789abcdefxsmhßٓ٥" + "/:."
-    found: dict[str, None] = {}
-    while len(found) < count:
+    texts: dict[str, None] = {}
+    while len(texts) < count:
         text = list(chance.choice(seeds))
         for _ in range(chance.randint(0, 3)):
             at = chance.randrange(len(text) + 1)
@@ -50,8 +50,8 @@ def nearly(seeds: list[str], count: int, longest: int) -> list[str]:
                 case _:
                     text[at:at] = text[at : at + chance.randint(1, 5)]
         if 0 < len(text) <= longest:
-            found["".join(text)] = None
-    return list(found)
+            texts["".join(text)] = None
+    return list(texts)
 
 
 def refused(client: Client, thing: dict[str, Any], item: str) -> set[tuple[int, ...]]:
@@ -76,18 +76,23 @@ def missed_by_old_servers(accepted: set[str]) -> set[str]:
     return {t for t in accepted if old and ":" in t and re.search(r"\b0[0-9a-f]{4}", t.partition("/")[0])}
 
 
-def holds(found: tuple[cel_rules.Rule, ...], text: str) -> bool:
-    return all(r.holds(text) for r in found if r.holds and r.cel)
+def batches(count: int) -> list[Any]:
+    """Return the numbers of the batches. `make test` runs only the first quarter."""
+    return [pytest.param(n, marks=() if n < count // 4 else pytest.mark.e2e_long) for n in range(count)]
 
 
-@pytest.mark.parametrize("batch", range(8))
+def holds(rules: tuple[cel_rules.Rule, ...], text: str) -> bool:
+    return all(r.holds(text) for r in rules if r.holds and r.cel)
+
+
+@pytest.mark.parametrize("batch", batches(8))
 def test_api_server_and_models_agree_on_services(client: Client, batch: int) -> None:
     size = limits.GROUPS * limits.SERVICES
     texts = nearly(SERVICES, 8 * size, limits.SERVICE_TEXT)[batch * size : (batch + 1) * size]
     rows = [texts[i * limits.SERVICES :][: limits.SERVICES] for i in range(limits.GROUPS)]
     thing = groups(lambda i: {"services": rows[i]})
-    found = refused(client, thing, r"spec\.groups\[(\d+)\]\.services\[(\d+)\]")
-    by_server = {rows[i][k] for i, k in found}
+    rejected = refused(client, thing, r"spec\.groups\[(\d+)\]\.services\[(\d+)\]")
+    by_server = {rows[i][k] for i, k in rejected}
     by_us = {t for t in texts if not holds(services.RULES, t)}
     assert by_server ^ by_us == missed_by_old_servers(by_us - by_server)
     assert size // 4 < len(by_us) < size
@@ -97,17 +102,17 @@ def test_api_server_and_models_agree_on_addresses(client: Client) -> None:
     texts = nearly(ADDRESSES, limits.GROUPS * limits.MONITORS, limits.ADDRESS_TEXT)
     rows = [texts[i * limits.MONITORS :][: limits.MONITORS] for i in range(limits.GROUPS)]
     thing = groups(lambda i: {"monitors": rows[i]})
-    found = refused(client, thing, r"spec\.groups\[(\d+)\]\.monitors\[(\d+)\]")
-    by_server, by_us = {rows[i][k] for i, k in found}, {t for t in texts if not services.is_unicast(t)}
+    rejected = refused(client, thing, r"spec\.groups\[(\d+)\]\.monitors\[(\d+)\]")
+    by_server, by_us = {rows[i][k] for i, k in rejected}, {t for t in texts if not services.is_unicast(t)}
     assert by_server ^ by_us == missed_by_old_servers(by_us - by_server)
 
 
-@pytest.mark.parametrize("batch", range(16))
+@pytest.mark.parametrize("batch", batches(16))
 def test_api_server_and_models_agree_on_durations(client: Client, batch: int) -> None:
     texts = nearly(DURATIONS, 16 * limits.GROUPS, limits.DURATION_TEXT)[batch * limits.GROUPS :][: limits.GROUPS]
     thing = groups(lambda i: {"failbackDelay": texts[i]})
-    found = refused(client, thing, r"spec\.groups\[(\d+)\]\.failbackDelay")
-    assert {texts[i] for (i,) in found} ^ {t for t in texts if not _duration(t)} == set(), (
+    rejected = refused(client, thing, r"spec\.groups\[(\d+)\]\.failbackDelay")
+    assert {texts[i] for (i,) in rejected} ^ {t for t in texts if not _duration(t)} == set(), (
         "the API server checks the syntax only; the model refuses more"
     )
 

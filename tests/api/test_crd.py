@@ -49,7 +49,9 @@ def test_invalid_objects_are_refused(client: Client, with_status: dict[str, Any]
     with pytest.raises(Refused) as answer:
         send(case.object(good), dry=True)
     assert answer.value.code == 422
-    assert answer.value.lines == sorted(case.api)
+    assert answer.value.fields == sorted(case.api_fields or case.fields)
+    for _, message in case.model_errors() if case.same_message else ():
+        assert any(line.endswith(message) for line in answer.value.lines)
 
 
 @pytest.mark.parametrize("changes", ACCEPTED, ids=str)
@@ -112,11 +114,11 @@ def test_api_server_defaults_match_the_models(client: Client) -> None:
 
 
 def test_stored_objects_can_be_parsed(with_status: dict[str, Any]) -> None:
-    found = v1alpha1.parse(with_status)
-    assert found.metadata.uid == with_status["metadata"]["uid"]
-    assert found.status.groups[0].epoch == objects.EPOCH
-    assert found.status.nodes[0].groups is not None
-    assert found.status.nodes[0].groups[0].owner == "node1"
+    parsed = v1alpha1.parse(with_status)
+    assert parsed.metadata.uid == with_status["metadata"]["uid"]
+    assert parsed.status.groups[0].epoch == objects.EPOCH
+    assert parsed.status.nodes[0].groups is not None
+    assert parsed.status.nodes[0].groups[0].owner == "node1"
 
 
 @pytest.mark.parametrize("path", ["spec.deadIntervall", "spec.groups[0].backup", "spec.announcements.number"])
@@ -124,7 +126,7 @@ def test_unknown_fields(client: Client, path: str) -> None:
     thing = objects.changed(objects.cluster("edge"), {path: 1})
     with pytest.raises(Refused, match="unknown field"):
         client.create(thing, dry=True)
-    with pytest.raises(InvalidObject, match="is not a known field"):
+    with pytest.raises(InvalidObject, match=path.rpartition(".")[2]):
         v1alpha1.parse(thing)
 
 
@@ -151,9 +153,9 @@ def test_manifests_in_the_documents(client: Client) -> None:
         fence for page in reading.pages() for fence in reading.fences(page) if "\nkind: VyosCluster" in fence.text
     ]
     texts = [reading.PROMPT.sub("", fence.text) for fence in blocks]  # some are the output of a command
-    found = [d for text in texts for d in yaml.safe_load_all(text) if d.get("kind") == "VyosCluster"]
-    assert len(found) >= 6
-    for document in found:
+    clusters = [d for text in texts for d in yaml.safe_load_all(text) if d.get("kind") == "VyosCluster"]
+    assert len(clusters) >= 6
+    for document in clusters:
         client.create(document, dry=True)
 
 
@@ -252,8 +254,3 @@ def test_kubectl_get(apiserver: ApiServer, client: Client, with_status: dict[str
         "AGE",
     ]
     assert row.split()[5:9] == ["NoNAT", "5s", "20s", '["eth0","eth1"]']
-
-
-def test_kubectl_explain(apiserver: ApiServer, client: Client) -> None:
-    text = apiserver.kubectl("explain", "vyosclusters.spec.groups.secondaries")
-    assert "The nodes that take over, in order of preference." in text

@@ -29,9 +29,9 @@ from vyos_api.schema.durations import Duration, DurationError
     ],
 )
 def test_parse_duration(value: object, ms: int) -> None:
-    found = durations.parse(value)
-    assert found.ms == durations.parse_ms(value) == ms
-    assert str(found) == str(value)
+    duration = durations.parse(value)
+    assert duration.ms == durations.parse_ms(value) == ms
+    assert str(duration) == str(value)
 
 
 @pytest.mark.parametrize(

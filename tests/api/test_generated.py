@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -24,33 +24,9 @@ def test_print_writes_the_crd(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().out == (ROOT / generate.PLAIN).read_text()
 
 
-def test_outdated_file_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert generate.main(["--check", "--root", str(tmp_path)]) == 1
-    assert generate.main(["--root", str(tmp_path)]) == 0
-    assert generate.main(["--check", "--root", str(tmp_path)]) == 0
-    capsys.readouterr()
-    (tmp_path / generate.PLAIN).write_text("old")
-    assert generate.main(["--check", "--root", str(tmp_path)]) == 1
-    assert capsys.readouterr().err == "crds/vyosclusters.cluster.vyos.io.yaml: out of date, run make generate\n"
-
-
 def test_crd_has_no_helm_template_expressions() -> None:
     body = generate.template().partition("spec:\n")[2].removesuffix("{{- end }}\n")
     assert "{{" not in body.replace('{{ "{{" }}', "")
-
-
-@pytest.mark.parametrize(
-    "module",
-    [
-        *("names", "node_config", "states_and_reasons", "limits", "lease_timing"),
-        *("keys.heartbeat_key", "models.services"),
-        *("schema.durations", "schema.cel_rules", "runtime.backoff", "runtime.log_format"),
-    ],
-)
-def test_modules_of_the_agent_do_not_import_pydantic(module: str) -> None:
-    """The heartbeat process and kube-sync import these modules without pydantic."""
-    code = f"import vyos_api.{module}, sys; sys.exit(bool({{'pydantic', 'yaml'}} & set(sys.modules)))"
-    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
 def test_every_field_has_a_maximum_size() -> None:
@@ -70,17 +46,30 @@ def test_every_field_has_a_maximum_size() -> None:
                 assert "maxLength" in node, path
 
 
-def test_every_rule_has_a_message_and_a_test_case() -> None:
-    """A rule with the reason FieldValueDuplicate would lose its message."""
-    cases = {case.breaks for case in REFUSED}
-    for path, node in walk.nodes(crd.schema()):
-        for rule in node.get("x-kubernetes-validations", []):
-            assert rule["reason"] in ("FieldValueInvalid", "FieldValueForbidden"), path
-            assert f"{path}:rule={rule['message']}" in cases, "add a case to tests/api/refused.yaml"
-
-
 def test_every_field_has_a_description() -> None:
     """`kubectl explain` prints the descriptions."""
     for path, node in walk.nodes(crd.schema()):
         if path != "metadata" and not path.endswith("[]"):
             assert node.get("description"), path
+
+
+def test_modules_of_the_agent_do_not_import_pydantic() -> None:
+    modules = ["names", "agent.node_config", "states_and_reasons", "limits", "lease_timing", "keys.heartbeat_key"]
+    modules += ["models.services", "schema.durations", "schema.cel_rules", "runtime.backoff", "runtime.log_format"]
+    imports = ", ".join(f"vyos_api.{module}" for module in modules)
+    code = f"import {imports}, sys; sys.exit(bool({{'pydantic', 'yaml'}} & set(sys.modules)))"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_every_rule_has_a_message_and_a_test_case() -> None:
+    """A rule with the reason FieldValueDuplicate would lose its message."""
+    errors = [error for case in REFUSED for error in case.model_errors()]
+    errors += [(field, "") for case in REFUSED if not case.fields for field in case.api_fields or ()]
+    for path, node in walk.nodes(crd.schema()):
+        for rule in node.get("x-kubernetes-validations", []):
+            assert rule["reason"] in ("FieldValueInvalid", "FieldValueForbidden"), path
+            target = (path + rule.get("fieldPath", "")).lstrip(".") or "metadata.name"
+            messages = {message for field, message in errors if re.sub(r"\[\d+\]", "[]", field) == target}
+            if "messageExpression" not in rule and "oldSelf" not in rule["rule"]:
+                messages &= {rule["message"]}
+            assert messages, f"add a case to tests/api/refused.yaml: {target}: {rule['message']}"

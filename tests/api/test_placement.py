@@ -27,13 +27,13 @@ def spread(groups: Iterable[str], members: Collection[str], cluster: str = "edge
 
 def loads(orders: Orders, members: Iterable[str], lost: Collection[str] = ()) -> Counter[str]:
     """Return the number of groups that each remaining member owns."""
-    found = Counter(dict.fromkeys(set(members) - set(lost), 0))
-    found.update(next(m for m in order if m not in lost) for order in orders.values())
-    return found
+    owned = Counter(dict.fromkeys(set(members) - set(lost), 0))
+    owned.update(next(m for m in order if m not in lost) for order in orders.values())
+    return owned
 
 
-def difference(found: Counter[str]) -> int:
-    return max(found.values()) - min(found.values())
+def difference(owned: Counter[str]) -> int:
+    return max(owned.values()) - min(owned.values())
 
 
 def moved(before: Orders, after: Orders) -> int:

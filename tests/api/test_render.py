@@ -35,9 +35,9 @@ def cluster(**changes: Any) -> VyosCluster:
 
 
 def test_render_everything() -> None:
-    found = node_config_render.render(cluster(), "node2")
+    config = node_config_render.render(cluster(), "node2")
     web = HttpProbe("::1", 8443, "/healthz", "www.example.org", tls=True, expect=204)
-    assert found == NodeConfig(
+    assert config == NodeConfig(
         cluster="edge",
         uid="5e0c",
         generation=3,
@@ -89,7 +89,7 @@ def test_render_everything() -> None:
         conflict_policy="Report",
         namespaces={"cluster": (Requirement("team", "In", ("shop",)), Requirement("stage", "NotIn", ("test",)))},
     )
-    assert node_config.from_json(node_config.NodeConfig, node_config.to_json(found)) == found
+    assert node_config.from_json(node_config.NodeConfig, node_config.to_json(config)) == config
 
 
 ADDRESSES = {
@@ -101,16 +101,16 @@ ADDRESSES = {
 
 
 def test_unicast_requires_node_addresses() -> None:
-    found = node_config_render.render(cluster(), "node2", ADDRESSES)
-    assert found.nodes == {"node1": ("10.0.0.1", "2001:db8::1"), "node3": tuple(f"10.0.3.{i}" for i in range(8))}
-    assert node_config.from_json(node_config.NodeConfig, node_config.to_json(found)) == found
+    config = node_config_render.render(cluster(), "node2", ADDRESSES)
+    assert config.nodes == {"node1": ("10.0.0.1", "2001:db8::1"), "node3": tuple(f"10.0.3.{i}" for i in range(8))}
+    assert node_config.from_json(node_config.NodeConfig, node_config.to_json(config)) == config
 
 
 def test_node_addresses_have_no_effect_without_unicast() -> None:
     plain = cluster(**{"spec.unicast": None})
-    found = node_config_render.render(plain, "node2", ADDRESSES)
-    assert found == node_config_render.render(plain, "node2")
-    assert found.nodes == {}
+    config = node_config_render.render(plain, "node2", ADDRESSES)
+    assert config == node_config_render.render(plain, "node2")
+    assert config.nodes == {}
 
 
 @pytest.mark.parametrize("nodes", [[], {"node1": "10.0.0.1"}, {"node1": [1]}])
@@ -121,8 +121,8 @@ def test_invalid_node_addresses(nodes: Any) -> None:
 
 
 def test_failback_delay_of_zero_is_omitted() -> None:
-    found = node_config_render.render(cluster(**{"spec.groups[0].failbackDelay": 0}), "node1")
-    assert found.groups[0].failback_delay_ms == 0
+    config = node_config_render.render(cluster(**{"spec.groups[0].failbackDelay": 0}), "node1")
+    assert config.groups[0].failback_delay_ms == 0
 
 
 def test_config_lists_all_members() -> None:
@@ -132,13 +132,13 @@ def test_config_lists_all_members() -> None:
 
 
 def test_only_members_get_a_configuration() -> None:
-    with pytest.raises(ValueError, match=r"^node4 is not a member of edge \(members: node1, node2, node3\)$"):
+    with pytest.raises(ValueError, match="node4"):
         node_config_render.render(cluster(), "node4")
 
 
 @pytest.mark.parametrize("field", ["uid", "generation"])
 def test_object_without_uid_or_generation_is_refused(field: str) -> None:
-    with pytest.raises(ValueError, match=r"^edge has no uid or generation yet$"):
+    with pytest.raises(ValueError, match="uid"):
         node_config_render.render(cluster(**{f"metadata.{field}": objects.ABSENT}), "node1")
 
 

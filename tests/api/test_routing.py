@@ -55,19 +55,19 @@ def test_ambiguous_input_is_refused(first: dict[str, Any], second: dict[str, Any
 
 
 def test_groups_without_a_common_member_may_have_the_same_route() -> None:
-    found = config({"routes": [DEFAULT], "secondaries": ["r4"]}, {"routes": [DEFAULT]})
-    assert found.groups[0].objects == found.groups[1].objects
+    rendered = config({"routes": [DEFAULT], "secondaries": ["r4"]}, {"routes": [DEFAULT]})
+    assert rendered.groups[0].objects == rendered.groups[1].objects
 
 
 def test_defaults_follow_from_the_group_and_survive_the_file() -> None:
     routes, rules = [DEFAULT, {"to": "10.0.0.254", "interface": "eth0"}], [{"mark": 1, "table": 9}]
-    found = config({"routes": routes, "rules": rules, "connectionSync": {}}, {"rules": rules})
-    assert [each.text for group in found.groups for each in group.objects] == [
+    rendered = config({"routes": routes, "rules": rules, "connectionSync": {}}, {"rules": rules})
+    assert [kernel_object.text for group in rendered.groups for kernel_object in group.objects] == [
         "route 10.0.0.254/32 dev eth0",
         "route 0.0.0.0/0 via 10.0.0.254",
         "rule from 0.0.0.0/0 fwmark 1 table 9 priority 32000",
         "rule from ::/0 fwmark 1 table 9 priority 32000",
         "rule from 0.0.0.0/0 fwmark 1 table 9 priority 32001",
     ]
-    assert [group.connection_sync for group in found.groups] == [node_config.ConnectionSync(("10.0.0.0/24",)), None]
-    assert node_config.from_json(node_config.NodeConfig, node_config.to_json(found)) == found
+    assert [group.connection_sync for group in rendered.groups] == [node_config.ConnectionSync(("10.0.0.0/24",)), None]
+    assert node_config.from_json(node_config.NodeConfig, node_config.to_json(rendered)) == rendered

@@ -8,7 +8,7 @@ from vyos_api.models.services import ServiceError, Unit
 
 
 @pytest.mark.parametrize(
-    ("text", "found"),
+    ("text", "expected"),
     [
         ("192.168.0.123/24/eth0", Address("192.168.0.123", 24, "eth0")),
         ("192.168.0.123/24", Address("192.168.0.123", 24)),
@@ -23,15 +23,15 @@ from vyos_api.models.services import ServiceError, Unit
         ("openvpn@site", Unit("openvpn@site.service")),
     ],
 )
-def test_parse_service(text: str, found: Address | Unit) -> None:
-    assert services.parse(text) == found
+def test_parse_service(text: str, expected: Address | Unit) -> None:
+    assert services.parse(text) == expected
 
 
 @pytest.mark.parametrize("text", ["192.168.0.123/24/eth0", "10.0.0.1/8/eth0/10.255.255.255", "2001:db8::1/64"])
 def test_service_is_written_as_parsed(text: str) -> None:
-    found = services.parse(text)
-    assert isinstance(found, Address)
-    assert found.text == text
+    service = services.parse(text)
+    assert isinstance(service, Address)
+    assert service.text == text
 
 
 @pytest.mark.parametrize("rule", services.RULES, ids=lambda r: r.message)

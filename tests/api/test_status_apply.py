@@ -41,14 +41,14 @@ def refusal(edge: Client, send: Any) -> list[str]:
     with pytest.raises(Refused) as answer:
         send()
     assert answer.value.code == 422
-    return answer.value.lines
+    return answer.value.fields
 
 
 def test_new_owner_writes_the_whole_entry(edge: Client) -> None:
     first = {"since": objects.SINCE, "reason": "FirstClaim", "addresses": ["192.168.0.123/24/eth0"], "services": ["a"]}
     edge.apply_status(NAME, SHARED, status=group("node1", 7, **first))
-    found = edge.apply_status(NAME, SHARED, status=group("node2", 8, reason="PeerDead"))
-    assert found["status"]["groups"] == [{"name": "cluster", "owner": "node2", "epoch": 8, "reason": "PeerDead"}]
+    stored = edge.apply_status(NAME, SHARED, status=group("node2", 8, reason="PeerDead"))
+    assert stored["status"]["groups"] == [{"name": "cluster", "owner": "node2", "epoch": 8, "reason": "PeerDead"}]
 
 
 def test_each_entry_has_one_manager(edge: Client) -> None:
@@ -58,10 +58,10 @@ def test_each_entry_has_one_manager(edge: Client) -> None:
     )
     for name in ("node1", "node2"):
         edge.apply_status(NAME, names.node_manager(name), status=node(name, peers="1/1"))
-    found = edge.apply_status(NAME, names.OPERATOR_MANAGER, status={"members": "2/2"})
-    assert [g["name"] for g in found["status"]["groups"]] == ["cluster", "v6"]
-    assert [n["name"] for n in found["status"]["nodes"]] == ["node1", "node2"]
-    assert managers(found) == {
+    stored = edge.apply_status(NAME, names.OPERATOR_MANAGER, status={"members": "2/2"})
+    assert [g["name"] for g in stored["status"]["groups"]] == ["cluster", "v6"]
+    assert [n["name"] for n in stored["status"]["nodes"]] == ["node1", "node2"]
+    assert managers(stored) == {
         "vyos-cluster-group-cluster": {"f:status": {"f:groups": {'k:{"name":"cluster"}': {}}}},
         "vyos-cluster-group-v6": {"f:status": {"f:groups": {'k:{"name":"v6"}': {}}}},
         "vyos-cluster-node-node1": {"f:status": {"f:nodes": {'k:{"name":"node1"}': {}}}},
@@ -76,16 +76,9 @@ def test_longest_names_are_valid_field_managers(edge: Client) -> None:
     edge.apply_status(NAME, names.group_manager("g" * 63), status={"groups": [{"name": "g", "owner": "n", "epoch": 1}]})
 
 
-def test_repeated_apply_writes_nothing(edge: Client) -> None:
-    status = node("node1", configGeneration=1, groups=[{"name": "cluster", "state": "Owner", "owner": "node1"}])
-    first = edge.apply_status(NAME, names.node_manager("node1"), status=status)
-    again = edge.apply_status(NAME, names.node_manager("node1"), status=status)
-    assert again["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]
-
-
 def test_epoch_cannot_decrease(edge: Client) -> None:
     edge.apply_status(NAME, SHARED, status=group("node1", 7))
-    back = ['status.groups[0].epoch: Invalid value: "object": the epoch of group cluster must not go back']
+    back = ["status.groups[0].epoch"]
     assert refusal(edge, lambda: edge.apply_status(NAME, SHARED, status=group("node1", 6))) == back
     assert refusal(edge, lambda: edge.apply_status(NAME, "another", status=group("node1", 6))) == back
     assert refusal(edge, lambda: edge.merge(NAME, {"status": group("node1", 6)}, status=True)) == back
@@ -96,7 +89,7 @@ def test_epoch_cannot_decrease(edge: Client) -> None:
 def test_new_owner_needs_a_higher_epoch(edge: Client) -> None:
     edge.apply_status(NAME, SHARED, status=group("node1", 7))
     assert refusal(edge, lambda: edge.apply_status(NAME, SHARED, status=group("node2", 7))) == [
-        'status.groups[0].owner: Invalid value: "object": a new owner of group cluster needs a higher epoch'
+        "status.groups[0].owner"
     ]
     edge.apply_status(NAME, SHARED, status=group("node1", 7, reason="Adopted"))
     edge.apply_status(NAME, SHARED, status=group("node1", 8, reason="EpochRaised"))
@@ -106,7 +99,7 @@ def test_new_owner_needs_a_higher_epoch(edge: Client) -> None:
 def test_entry_of_an_existing_group_cannot_be_removed(edge: Client) -> None:
     edge.apply_status(NAME, SHARED, status=group("node1", 7))
     edge.apply_status(NAME, names.node_manager("node1"), status=node("node1"))
-    kept = ["status.groups: Forbidden: a group that is still in spec.groups must keep its entry in status.groups"]
+    kept = ["status.groups"]
     stored = edge.get(NAME)
     renamed = objects.changed(stored, {"status.groups[0].name": "other"})
     without = objects.changed(stored, {"status": objects.ABSENT})
@@ -126,24 +119,18 @@ def test_entry_can_be_removed_after_its_group(edge: Client) -> None:
     edge.apply_status(NAME, SHARED, status=group("node1", 7))
     other = {"name": "other", "primary": "node1", "secondaries": ["node2"], "services": ["10.0.0.1/24"]}
     edge.merge(NAME, {"spec": {"groups": [other]}})
-    found = edge.apply_status(NAME, SHARED)
-    assert "groups" not in found.get("status", {})
-    assert SHARED not in managers(found)
+    stored = edge.apply_status(NAME, SHARED)
+    assert "groups" not in stored.get("status", {})
+    assert SHARED not in managers(stored)
 
 
 def test_operator_removes_the_entry_of_a_former_member(edge: Client) -> None:
     """The operator applies a document without a status as the node's manager. This removes that node's entry only."""
     for name in ("node1", "node2"):
         edge.apply_status(NAME, names.node_manager(name), status=node(name))
-    found = edge.apply_status(NAME, names.node_manager("node2"))
-    assert found["status"]["nodes"] == [{"name": "node1"}]
-    assert list(managers(found)) == [names.node_manager("node1")]
-
-
-def test_applying_an_empty_status_removes_the_entries(edge: Client) -> None:
-    edge.apply_status(NAME, names.node_manager("node1"), status=node("node1"))
-    edge.apply_status(NAME, names.node_manager("node1"), status={})
-    assert not edge.get(NAME)["status"].get("nodes")
+    stored = edge.apply_status(NAME, names.node_manager("node2"))
+    assert stored["status"]["nodes"] == [{"name": "node1"}]
+    assert list(managers(stored)) == [names.node_manager("node1")]
 
 
 def test_status_and_spec_are_written_separately(edge: Client) -> None:

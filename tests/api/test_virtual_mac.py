@@ -35,8 +35,8 @@ def test_one_vrid_can_serve_each_ip_version_and_each_interface() -> None:
 
 def test_derived_addresses_differ_by_cluster_and_group_and_never_change() -> None:
     groups = [({}, ["10.0.0.1/24"]), ({}, ["10.0.0.2/24"])]
-    found = macs(parse(*groups)) + macs(parse(*groups, name="core"))
-    assert (found[0], len(set(found))) == ("02:76:b3:d0:f0:18", 4)
+    derived = macs(parse(*groups)) + macs(parse(*groups, name="core"))
+    assert (derived[0], len(set(derived))) == ("02:76:b3:d0:f0:18", 4)
 
 
 def test_long_name_keeps_its_end() -> None:

@@ -212,7 +212,7 @@ def _record() -> dict[str, object]:
         events, dump = conntrack.read_events(), [message for part in table.dump() for message in part]
         forwarded = router.forward(packet)
         assert forwarded, kind
-        conntrack.delete(entry.usable(dump), loud=True)
+        conntrack.delete(entry.usable(dump), notify=True)
         ends = [event for event in conntrack.read_events() if entry.change(event) < 0]
         recorded = {"events": events, "dump": dump, "deletions": ends, "packet": [packet], "forwarded": [forwarded]}
         flows[kind] = {name: b"".join(parts).hex() for name, parts in recorded.items()}

@@ -80,6 +80,7 @@ def test_odd_entries_are_skipped_and_counted_and_only_broken_framing_ends_the_st
     wait(lambda: r2.report.errors == {"Garbage": 1}, "the end of the stream", 10)
 
 
+@pytest.mark.e2e_long
 def test_damaged_entries_neither_end_the_stream_nor_delete_other_connections(r1: Member, r2: Member) -> None:
     rng, own = random.Random(1), new_flow(server=ROUTED)
     assert own.passes(r2.router, OPEN)
@@ -115,6 +116,7 @@ def test_sweep_leaves_what_the_standby_carries(r1: Member, r2: Member) -> None:
     assert [flow for flow, _ in carried if not r2.has(flow)] == []
 
 
+@pytest.mark.e2e_long
 def test_sweep_leaves_the_connections_of_a_new_owner_whose_config_is_late(r1: Member, r2: Member) -> None:
     send, opened = r1.play_owner(r2), new_flow()
     send(record(Kind.ENTRIES, RECORDED["tcp-established"].dump))

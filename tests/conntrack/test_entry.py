@@ -15,7 +15,7 @@ from conntrack.record import load
 from vyos_agent.conntrack import entry, host
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.conntrack.entry import Entry, Malformed
-from vyos_agent.netlink.netlink_socket import encode
+from vyos_agent.netlink.netlink_socket import HEADER, encode
 from vyos_agent.sync_protocol import ClusterSyncConfig, GroupSyncConfig, SyncConfig
 
 CLIENT, SERVER, PUBLIC, OWN, PEER = "10.0.1.100", "198.51.100.1", "203.0.113.2", "10.0.1.11", "10.0.1.12"
@@ -36,9 +36,9 @@ def message() -> bytes:
 
 
 def decoded(request: bytes) -> nfct_msg:
-    found = nfct_msg(request)
-    found.decode()
-    return found
+    parsed = nfct_msg(request)
+    parsed.decode()
+    return parsed
 
 
 def test_copy_has_the_reply_from_before_the_translation_with_the_translated_port() -> None:
@@ -77,7 +77,7 @@ def test_no_entry_that_packets_have_made_looks_like_an_unused_copy() -> None:
     st.lists(st.tuples(st.integers(4, 300), st.integers(0, 8), st.binary(max_size=8))),
     st.integers(5, 100),
 )
-@example(entry.HEADER.pack(20, entry.DELETE, 0, 0, 0) + b"\2\0\0\0", [], 5)
+@example(HEADER.pack(20, entry.DELETE, 0, 0, 0) + b"\2\0\0\0", [], 5)
 def test_damaged_entry_is_rejected_or_has_a_tuple_in_every_request(
     recorded: bytes, damage: list[tuple[int, int, bytes]], words: int
 ) -> None:

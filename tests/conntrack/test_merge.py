@@ -72,6 +72,7 @@ def test_entries_of_the_winner_give_way_only_if_they_do_not_work(r1: Member, r2:
     assert [flow for flow in (early, adapted, moved) if not flow.passes(r2.router, "<A")] == []
 
 
+@pytest.mark.e2e_long
 def test_call_gets_its_port_back_even_if_the_server_has_replied_to_another(r1: Member, r2: Member) -> None:
     r1.configure("r1")
     r2.configure("r2")
@@ -90,6 +91,7 @@ def test_owner_without_a_copy_gets_the_entries_of_a_member_that_has_just_started
     assert flow.passes(r2.router, "<A")
 
 
+@pytest.mark.e2e_long
 def test_winner_of_release_0_1_begins_its_copy_at_once(r1: Member, r2: Member) -> None:
     r1.configure("r1")
     flow = new_flow()

@@ -68,6 +68,7 @@ def test_hairpin_nat_and_unlisted_clients_are_reported_until_that_ends(owner: Me
     wait(lambda: not owner.state.problems, "the end of both reports", 10)
 
 
+@pytest.mark.e2e_long
 def test_listed_networks_are_final_unless_none_is_behind_the_group(owner: Member) -> None:
     owner.configure("r1", networks=("10.7.0.0/16",))
     assert reasons(owner) | reasons(owner, new_flow(server=ROUTED)) == set()
@@ -75,6 +76,7 @@ def test_listed_networks_are_final_unless_none_is_behind_the_group(owner: Member
     wait(lambda: reasons(owner, new_flow(server=ROUTED)) == {"UnlistedNetwork"}, "the report of the typo", 10)
 
 
+@pytest.mark.e2e_long
 def test_nat_address_of_another_group_is_reported(owner: Member) -> None:
     owner.configure("r1", UPLINK, **LAN_ONLY)
     assert reasons(owner, new_flow(client=POD)) == set()

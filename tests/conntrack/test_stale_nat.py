@@ -51,6 +51,7 @@ def test_flows_from_before_the_groups_route_get_nat_and_working_ones_stay(r1: Me
     assert all(flow.passes(r1.router, "<A") for flow in routed)
 
 
+@pytest.mark.e2e_long
 def test_flows_follow_a_reloaded_firewall_and_a_new_public_address(r1: Member) -> None:
     phone, unanswered = new_flow(UDP), new_flow(UDP, server=(SERVER, ROUTED_PORT))
     assert unanswered.passes(r1.router, ">")

@@ -12,5 +12,5 @@ from testbed.apiserver import ApiServer
 @pytest.fixture(scope="module")
 def agents(apiserver: ApiServer) -> Iterator[dict[str, Path]]:
     """Return a kubeconfig for each node's agent."""
-    with helm.agents(apiserver, "node1", "node2") as found:
-        yield found
+    with helm.agents(apiserver, "node1", "node2") as kubeconfigs:
+        yield kubeconfigs

@@ -73,42 +73,44 @@ def keys(uid: str = "uid-1", fill: int = 7) -> node_config.KeySet:
     return node_config.KeySet(uid, (node_config.Key(1, "send", bytes([fill]) * node_config.KEY_BYTES),))
 
 
-def config_map(found: node_config.NodeConfig) -> dict[str, Any]:
+def config_map(member_config: node_config.NodeConfig) -> dict[str, Any]:
     """Return the ConfigMap that the operator writes for a NodeConfig."""
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": {
-            "name": names.config_map(found.cluster, found.node),
-            "labels": {names.LABEL_CLUSTER: found.cluster, names.LABEL_NODE: names.short(found.node)},
-            "annotations": {names.ANNOTATION_NODE: found.node},
+            "name": names.config_map(member_config.cluster, member_config.node),
+            "labels": {names.LABEL_CLUSTER: member_config.cluster, names.LABEL_NODE: names.short(member_config.node)},
+            "annotations": {names.ANNOTATION_NODE: member_config.node},
         },
-        "data": {names.CONFIG_KEY: node_config.to_json(found)},
+        "data": {names.CONFIG_KEY: node_config.to_json(member_config)},
     }
 
 
-def entry(found: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.ClusterRequest:
+def entry(member_config: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.ClusterRequest:
     """Return both as kube-sync reads them from the ConfigMap."""
-    written = config_map(found)
-    config = desired.config_of(written["metadata"]["labels"], written["data"], found.node)
+    written = config_map(member_config)
+    config = desired.config_of(written["metadata"]["labels"], written["data"], member_config.node)
     assert isinstance(config, desired.Config), config
-    sealed = {names.SEALED_KEYS_KEY: sealed_keys.seal(its_keys, found.node, PUBLIC_KEY, "1")}
+    sealed = {names.SEALED_KEYS_KEY: sealed_keys.seal(its_keys, member_config.node, PUBLIC_KEY, "1")}
     read = desired.keys_of(config, sealed, PRIVATE_KEY)
     assert isinstance(read, desired.Keys), read
     return desired.ClusterRequest(config, read)
 
 
-def vyos_cluster(found: node_config.NodeConfig, status: Mapping[str, Any] | None = None) -> dict[str, Any]:
+def vyos_cluster(member_config: node_config.NodeConfig, status: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Return the VyosCluster that belongs to a NodeConfig."""
     return {
         "metadata": {
-            "name": found.cluster,
-            "uid": found.uid,
-            "generation": found.generation,
+            "name": member_config.cluster,
+            "uid": member_config.uid,
+            "generation": member_config.generation,
             "resourceVersion": str(next(_versions)),
         },
         "spec": {
-            "groups": [{"name": g.name, "primary": g.members[0], "secondaries": g.members[1:]} for g in found.groups]
+            "groups": [
+                {"name": g.name, "primary": g.members[0], "secondaries": g.members[1:]} for g in member_config.groups
+            ]
         },
         **({"status": dict(status)} if status else {}),
     }
@@ -117,8 +119,8 @@ def vyos_cluster(found: node_config.NodeConfig, status: Mapping[str, Any] | None
 def documented_metrics() -> dict[str, Any]:
     """Return the documented answer to a `metrics` request (docs/control-socket.md)."""
     text = CONTRACT.read_text().split("## metrics")[1].split("```text\n")[1].split("```")[0]
-    found: dict[str, Any] = json.loads(re.sub(r"\s+# .*", "", text))
-    return found
+    metrics: dict[str, Any] = json.loads(re.sub(r"\s+# .*", "", text))
+    return metrics
 
 
 class FakeApi:
@@ -150,22 +152,24 @@ class FakeApi:
         """Create or replace a ConfigMap."""
         kind = WatchedKind(manifest["kind"])
         meta = manifest["metadata"]
-        found = WatchedObject(meta["name"], meta["labels"], manifest["data"])
-        self._objects[kind][found.name] = found
-        self._tell(kind, "MODIFIED", found)
-        self._seal(found.labels[names.LABEL_CLUSTER])
+        watched = WatchedObject(meta["name"], meta["labels"], manifest["data"])
+        self._objects[kind][watched.name] = watched
+        self._tell(kind, "MODIFIED", watched)
+        self._seal(watched.labels[names.LABEL_CLUSTER])
 
     def delete(self, manifest: Mapping[str, Any]) -> None:
         """Delete a ConfigMap."""
         kind = WatchedKind(manifest["kind"])
         self._tell(kind, "DELETED", self._objects[kind].pop(manifest["metadata"]["name"]))
 
-    def add(self, found: node_config.NodeConfig, status: Mapping[str, Any] | None = None, fill: int = 7) -> None:
+    def add(
+        self, member_config: node_config.NodeConfig, status: Mapping[str, Any] | None = None, fill: int = 7
+    ) -> None:
         """Create or edit a cluster: the resource, this node's ConfigMap, and the keys."""
-        status = status or self.clusters.get(found.cluster, {}).get("status")
-        self.clusters[found.cluster] = vyos_cluster(found, status)
-        self.put(config_map(found))
-        self.give_keys(found.cluster, keys(found.uid, fill))
+        status = status or self.clusters.get(member_config.cluster, {}).get("status")
+        self.clusters[member_config.cluster] = vyos_cluster(member_config, status)
+        self.put(config_map(member_config))
+        self.give_keys(member_config.cluster, keys(member_config.uid, fill))
 
     def give_keys(self, cluster: str, its_keys: node_config.KeySet) -> None:
         """Add keys to this node's ConfigMap, now or when its public key is in the status."""
@@ -173,19 +177,19 @@ class FakeApi:
         self._seal(cluster)
 
     def _seal(self, cluster: str) -> None:
-        found = self._objects[WatchedKind.CONFIG_MAP].get(names.config_map(cluster, NODE))
+        watched = self._objects[WatchedKind.CONFIG_MAP].get(names.config_map(cluster, NODE))
         status = self.clusters.get(cluster, {}).get("status", {})
         public_key = next((n.get("publicKey") for n in status.get("nodes", []) if n["name"] == NODE), None)
-        if found is not None and cluster in self._keys and public_key is not None:
+        if watched is not None and cluster in self._keys and public_key is not None:
             text = sealed_keys.seal(self._keys[cluster], NODE, public_key, "1")
-            found = dataclasses.replace(found, data={**found.data, names.SEALED_KEYS_KEY: text})
-            self._objects[WatchedKind.CONFIG_MAP][found.name] = found
-            self._tell(WatchedKind.CONFIG_MAP, "MODIFIED", found)
+            watched = dataclasses.replace(watched, data={**watched.data, names.SEALED_KEYS_KEY: text})
+            self._objects[WatchedKind.CONFIG_MAP][watched.name] = watched
+            self._tell(WatchedKind.CONFIG_MAP, "MODIFIED", watched)
 
-    def remove(self, found: node_config.NodeConfig) -> None:
+    def remove(self, member_config: node_config.NodeConfig) -> None:
         """Delete a cluster with its children, as the garbage collector does."""
-        del self.clusters[found.cluster]
-        self.delete(config_map(found))
+        del self.clusters[member_config.cluster]
+        self.delete(config_map(member_config))
 
     def entries(self, manager: str) -> list[dict[str, Any]]:
         """Return the entries that a field manager applied."""
@@ -193,8 +197,8 @@ class FakeApi:
 
     def status(self, cluster: str) -> dict[str, Any]:
         """Return the status of a cluster."""
-        found: dict[str, Any] = self.clusters[cluster].setdefault("status", {})
-        return found
+        status: dict[str, Any] = self.clusters[cluster].setdefault("status", {})
+        return status
 
     async def list(self, kind: WatchedKind) -> tuple[str, dict[str, WatchedObject]]:
         self._check()
@@ -243,9 +247,9 @@ class FakeApi:
     def is_watched(self, kind: WatchedKind) -> bool:
         return bool(self._events[kind])
 
-    def _tell(self, kind: WatchedKind, event: str, found: WatchedObject) -> None:
+    def _tell(self, kind: WatchedKind, event: str, watched: WatchedObject) -> None:
         for queue in self._events[kind]:
-            queue.put_nowait((event, found))
+            queue.put_nowait((event, watched))
 
     def _check(self) -> None:
         self.requests += 1

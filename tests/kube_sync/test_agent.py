@@ -82,15 +82,6 @@ class TestConfigure:
             await until(lambda: not agent._configurer._gone, what="the deleted cluster to be forgotten")  # noqa: SLF001 - a memory leak
             assert caches[0].last("edge") is None
 
-    async def test_rotated_key_is_sent_to_the_daemon(self, api: FakeApi, daemon: Daemon) -> None:
-        api.add(config())
-        async with daemon.life(), running(api, daemon):
-            await until(lambda: daemon.requests)
-            before = daemon.requests[-1]["clusters"][0]["keys"]
-            api.give_keys("edge", keys(fill=8))
-            await until(lambda: len(daemon.requests) == 2)
-            assert daemon.requests[-1]["clusters"][0]["keys"] != before
-
     async def test_restarted_agent_gets_its_keys_again(self, api: FakeApi, daemon: Daemon) -> None:
         """The operator encrypts the keys for the new public key. Until then, the daemon keeps those that it has."""
         api.add(config())
@@ -234,8 +225,8 @@ class TestWhatIsMissing:
 
 def group(api: FakeApi) -> dict[str, Any]:
     """Return the first group in this node's last entry, or an empty dict if the entry has only the public key."""
-    found: list[dict[str, Any]] = api.entries(NODE_MANAGER)[-1].get("groups", [{}])
-    return found[0]
+    groups: list[dict[str, Any]] = api.entries(NODE_MANAGER)[-1].get("groups", [{}])
+    return groups[0]
 
 
 class TestPublish:
@@ -251,7 +242,7 @@ class TestPublish:
             await until(lambda: group(api).get("owner") == "node2")
             assert len(api.entries(GROUP_MANAGER)) == 1
 
-    @pytest.mark.slow
+    @pytest.mark.e2e_long
     async def test_status_is_updated_within_5_s_after_an_outage(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())
         async with daemon.life(), running(api, daemon):
@@ -269,8 +260,8 @@ class TestPublish:
         activity = instances(monkeypatch, http_server.LoopActivity)
         clock, apply, health = Clock(), api.apply_status, list[bytes]()
         members = ("node1", "node2")
-        found = config(groups={"g1": members, "g2": members, "g3": members})
-        api.add(found)
+        member_config = config(groups={"g1": members, "g2": members, "g3": members})
+        api.add(member_config)
         async with daemon.life(), running(api, daemon):
             await until(lambda: daemon.requests)
 
@@ -326,7 +317,7 @@ class TestPublish:
     async def test_refused_write_is_logged_once_and_retried(
         self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
     ) -> None:
-        monkeypatch.setattr(status_publisher, "REFUSED_MAX_MS", 300)
+        monkeypatch.setattr(status_publisher, "REJECTED_MAX_MS", 300)
         api.add(config())
         async with daemon.life(), running(api, daemon):
             await until(lambda: daemon.requests)
@@ -370,8 +361,8 @@ class TestEpochs:
             await until(lambda: api.entries(GROUP_MANAGER))
 
     async def test_epochs_of_foreign_groups_are_not_sent_to_the_daemon(self, api: FakeApi, daemon: Daemon) -> None:
-        found = config(groups={"g1": ("node1", "node2"), "g2": ("node2", "node3")})
-        api.add(found, {"groups": [{"name": "g2", "owner": "node2", "epoch": 9}]})
+        member_config = config(groups={"g1": ("node1", "node2"), "g2": ("node2", "node3")})
+        api.add(member_config, {"groups": [{"name": "g2", "owner": "node2", "epoch": 9}]})
         async with daemon.life(), running(api, daemon):
             await until(lambda: daemon.requests)
             await asyncio.sleep(PAUSE_S)

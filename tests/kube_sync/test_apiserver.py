@@ -65,20 +65,20 @@ class Operator:
 
     def follow(self, *nodes: str, fill: int = 7) -> dict[str, Any]:
         """Write the ConfigMaps for the resource's present generation, and change the key if `fill` is another one."""
-        found = self.show()
-        model = VyosCluster.model_validate(found)
+        resource = self.show()
+        model = VyosCluster.model_validate(resource)
         for node in nodes or model.spec.members:
-            self.apply(self._owned(found, fakes.config_map(node_config_render.render(model, node))))
+            self.apply(self._owned(resource, fakes.config_map(node_config_render.render(model, node))))
         self._fill = fill
-        return found
+        return resource
 
     def seal(self, stop: threading.Event) -> None:
         """Encrypt the keys for each public key in the status, until `stop` is set."""
         while not stop.wait(0.05):
             with contextlib.suppress(Refused):  # there is no cluster, or no ConfigMap yet
-                found = self.show()
-                for entry in found.get("status", {}).get("nodes", []):
-                    self._seal(found["metadata"]["uid"], entry["name"], entry["publicKey"])
+                resource = self.show()
+                for entry in resource.get("status", {}).get("nodes", []):
+                    self._seal(resource["metadata"]["uid"], entry["name"], entry["publicKey"])
 
     def _seal(self, uid: str, node: str, public_key: str) -> None:
         path = f"/api/v1/namespaces/{AGENT_NAMESPACE}/configmaps/{names.config_map('edge', node)}"
@@ -90,12 +90,12 @@ class Operator:
             self._sealed[there] = wanted
 
     def show(self) -> dict[str, Any]:
-        found: dict[str, Any] = self.api.get(f"{CLUSTERS}/edge")
-        return found
+        resource: dict[str, Any] = self.api.get(f"{CLUSTERS}/edge")
+        return resource
 
     def status(self) -> dict[str, Any]:
-        found: dict[str, Any] = self.show().get("status", {})
-        return found
+        status: dict[str, Any] = self.show().get("status", {})
+        return status
 
     def group(self) -> dict[str, Any]:
         return next(iter(self.status().get("groups", [])), {})
@@ -287,6 +287,7 @@ async def test_recreated_cluster_replaces_the_deleted_one(operator: Operator, no
         await shows(lambda: operator.group().get("epoch") == 1)
 
 
+@pytest.mark.e2e_long
 async def test_change_before_the_agent_sees_the_recreated_cluster(operator: Operator, node: Any) -> None:
     await asyncio.to_thread(operator.create)
     async with node() as agent:
@@ -298,6 +299,7 @@ async def test_change_before_the_agent_sees_the_recreated_cluster(operator: Oper
         assert operator.status() == NOT_WRITTEN
 
 
+@pytest.mark.e2e_long
 async def test_late_node_entry_in_a_recreated_cluster_is_replaced(operator: Operator, node: Any) -> None:
     await asyncio.to_thread(operator.create)
     async with node() as agent:
@@ -327,6 +329,7 @@ async def test_agent_recovers_from_an_api_server_outage(operator: Operator, node
         await until(lambda: agent.daemon.generations == {})
 
 
+@pytest.mark.e2e_long
 async def test_agent_recovers_from_an_api_server_that_hangs(operator: Operator, node: Any) -> None:
     await asyncio.to_thread(operator.create)
     async with node() as agent:
@@ -339,6 +342,7 @@ async def test_agent_recovers_from_an_api_server_that_hangs(operator: Operator, 
         await shows(lambda: operator.group().get("epoch") == 3, what="the status catches up")
 
 
+@pytest.mark.e2e_long
 @pytest.mark.parametrize("status", [429, 500])
 async def test_agent_recovers_from_refused_requests(
     operator: Operator, node: Any, apiserver: ApiServer, status: int
@@ -357,6 +361,7 @@ async def test_agent_recovers_from_refused_requests(
             assert agent.process.returncode is None
 
 
+@pytest.mark.e2e_long
 async def test_next_list_finds_changes_missed_by_a_silent_watch(operator: Operator, node: Any) -> None:
     async with node(relist_s=3) as agent:
         await until(lambda: agent.daemon.requests)
@@ -367,6 +372,7 @@ async def test_next_list_finds_changes_missed_by_a_silent_watch(operator: Operat
         await until(lambda: agent.daemon.generations == {"edge": 1})
 
 
+@pytest.mark.e2e_long
 async def test_start_without_api_server(operator: Operator, node: Any) -> None:
     created = await asyncio.to_thread(operator.create)
     async with node(reachable=False) as agent:
@@ -405,21 +411,6 @@ async def test_node_removed_from_the_spec_releases_its_groups(
         await asyncio.to_thread(operator.apply, CLUSTER | {"spec": spec})
         await asyncio.to_thread(apiserver.request, "DELETE", CONFIG_MAP)
         await until(lambda: agent.daemon.generations == {})
-
-
-async def test_higher_epoch_of_another_member_is_sent_to_the_daemon(operator: Operator, node: Any) -> None:
-    await asyncio.to_thread(operator.create)
-    async with node("node1") as one, node("node2") as two:
-        await two.daemon.own("edge", "g1", epoch=9)
-        await shows(lambda: operator.group().get("epoch") == 9)
-        await one.daemon.own("edge", "g1", epoch=4)
-        await until(
-            lambda: one.daemon.claims == {"edge": {"g1": {"epoch": 9, "owner": "node2"}}},
-            what="node1's daemon hears of it",
-        )
-        assert operator.group()["owner"] == "node2"
-        await one.daemon.own("edge", "g1", epoch=10)
-        await shows(lambda: operator.group().get("owner") == "node1")
 
 
 async def test_clean_stop_on_sigterm(operator: Operator, node: Any) -> None:

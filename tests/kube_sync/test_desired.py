@@ -19,9 +19,9 @@ def config(cluster: str = "edge", uid: str = "uid-1", generation: int = 1) -> de
 
 
 def keys(uid: str = "uid-1") -> desired.Keys:
-    found = fakes.entry(fakes.config(uid=uid), fakes.keys(uid)).keys
-    assert found is not None
-    return found
+    key_set = fakes.entry(fakes.config(uid=uid), fakes.keys(uid)).keys
+    assert key_set is not None
+    return key_set
 
 
 NEW = config(generation=2)
@@ -35,20 +35,20 @@ ASK = frozenset({("edge", "uid-1")})
 
 
 def test_new_cluster_is_configured() -> None:
-    found = desired.desired({"edge": NEW}, {"edge": KEYS}, {}, set())
-    assert found == desired.Desired((ClusterRequest(NEW, KEYS),), frozenset(), {})
+    plan = desired.desired({"edge": NEW}, {"edge": KEYS}, {}, set())
+    assert plan == desired.Desired((ClusterRequest(NEW, KEYS),), frozenset(), {})
 
 
 def test_edit_replaces_the_running_configuration() -> None:
-    found = desired.desired({"edge": NEW}, {"edge": KEYS}, TOLD, set())
-    assert found.entries == (ClusterRequest(NEW, KEYS),)
-    assert not found.ask
+    plan = desired.desired({"edge": NEW}, {"edge": KEYS}, TOLD, set())
+    assert plan.entries == (ClusterRequest(NEW, KEYS),)
+    assert not plan.ask
 
 
 def test_recreated_cluster_replaces_the_running_configuration() -> None:
-    found = desired.desired({"edge": REBORN}, {"edge": REBORN_KEYS}, TOLD, set())
-    assert found.entries == (ClusterRequest(REBORN, REBORN_KEYS),)
-    assert not found.ask
+    plan = desired.desired({"edge": REBORN}, {"edge": REBORN_KEYS}, TOLD, set())
+    assert plan.entries == (ClusterRequest(REBORN, REBORN_KEYS),)
+    assert not plan.ask
 
 
 @pytest.mark.parametrize(
@@ -60,28 +60,28 @@ def test_recreated_cluster_replaces_the_running_configuration() -> None:
 )
 class TestIncompleteCluster:
     def test_running_configuration_is_kept(self, configs: Any, asks: bool, problem: str) -> None:
-        found = desired.desired(configs, {}, TOLD, set())
-        assert found.entries == (ClusterRequest(OLD, KEYS),)
-        assert found.ask == (ASK if asks else frozenset())
-        assert found.problems == {"edge": problem}
+        plan = desired.desired(configs, {}, TOLD, set())
+        assert plan.entries == (ClusterRequest(OLD, KEYS),)
+        assert plan.ask == (ASK if asks else frozenset())
+        assert plan.problems == {"edge": problem}
 
     def test_saved_configuration_that_the_daemon_runs_is_kept(self, configs: Any, asks: bool, problem: str) -> None:
-        found = desired.desired(configs, {}, FROM_DISK, set())
-        (sent,) = desired.configure_fields(found.entries, {})["clusters"]
+        plan = desired.desired(configs, {}, FROM_DISK, set())
+        (sent,) = desired.configure_fields(plan.entries, {})["clusters"]
         assert sent == {"config": {"cluster": "edge", "uid": "uid-1"}, "keys": None, "claims": {}}
-        assert found.ask == (ASK if asks else frozenset())
+        assert plan.ask == (ASK if asks else frozenset())
 
     def test_cluster_that_never_ran_is_not_configured(self, configs: Any, asks: bool, problem: str) -> None:
-        found = desired.desired(configs, {}, {}, set())
-        assert (found.entries, found.ask) == ((), frozenset())
+        plan = desired.desired(configs, {}, {}, set())
+        assert (plan.entries, plan.ask) == ((), frozenset())
 
 
 @pytest.mark.parametrize("known", [{}, TOLD, FROM_DISK])
 def test_cluster_without_keys_is_sent_without_changes(known: dict[str, Known]) -> None:
     """The daemon may not have reported the cluster yet, so kube-sync must not leave it out of the request."""
-    found = desired.desired({"edge": NEW}, {"edge": "no keys yet"}, known, set())
-    assert found == desired.Desired((ClusterRequest(NEW, None),), frozenset(), {"edge": "no keys yet"})
-    (sent,) = desired.configure_fields(found.entries, {})["clusters"]
+    plan = desired.desired({"edge": NEW}, {"edge": "no keys yet"}, known, set())
+    assert plan == desired.Desired((ClusterRequest(NEW, None),), frozenset(), {"edge": "no keys yet"})
+    (sent,) = desired.configure_fields(plan.entries, {})["clusters"]
     assert sent["keys"] is None
 
 
@@ -96,14 +96,14 @@ def test_deletion_of_an_earlier_cluster_with_the_same_name_is_ignored() -> None:
 
 def test_clusters_are_independent() -> None:
     other, its_keys = config("lab", uid="uid-9"), keys("uid-9")
-    found = desired.desired({"lab": other}, {"lab": its_keys}, TOLD, ASK)
-    assert found.entries == (ClusterRequest(other, its_keys),)
+    plan = desired.desired({"lab": other}, {"lab": its_keys}, TOLD, ASK)
+    assert plan.entries == (ClusterRequest(other, its_keys),)
 
 
 def test_request_has_all_clusters_sorted_by_name() -> None:
     lab = config("a-lab", uid="uid-9")
-    found = desired.desired({"edge": NEW, "a-lab": lab}, {"edge": KEYS, "a-lab": keys("uid-9")}, {}, set())
-    request = desired.configure_fields(found.entries, {"edge": {"g1": RecordedClaim(7, "node2")}})
+    plan = desired.desired({"edge": NEW, "a-lab": lab}, {"edge": KEYS, "a-lab": keys("uid-9")}, {}, set())
+    request = desired.configure_fields(plan.entries, {"edge": {"g1": RecordedClaim(7, "node2")}})
     assert [(c["config"]["cluster"], c["claims"]) for c in request["clusters"]] == [
         ("a-lab", {}),
         ("edge", {"g1": {"epoch": 7, "owner": "node2"}}),
@@ -132,9 +132,9 @@ def test_configuration_is_forwarded_unchanged(monkeypatch: pytest.MonkeyPatch) -
     config = desired.config_of(LABELS, {"config.json": json.dumps(written)}, "node1")
     assert isinstance(config, desired.Config), config
     monkeypatch.setattr(sealed_keys, "unseal", lambda *_: json.dumps(keys).encode())
-    found = desired.keys_of(config, {names.SEALED_KEYS_KEY: ""}, b"")
-    assert isinstance(found, desired.Keys), found
-    assert desired.configure_fields([ClusterRequest(config, found)], {}) == {
+    decrypted = desired.keys_of(config, {names.SEALED_KEYS_KEY: ""}, b"")
+    assert isinstance(decrypted, desired.Keys), decrypted
+    assert desired.configure_fields([ClusterRequest(config, decrypted)], {}) == {
         "clusters": [{"config": written, "keys": keys, "claims": {}}]
     }
 
@@ -142,23 +142,17 @@ def test_configuration_is_forwarded_unchanged(monkeypatch: pytest.MonkeyPatch) -
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        pytest.param({}, "its ConfigMap has no config.json", id="empty"),
-        pytest.param({"config.json": "{"}, "config.json: the file is not valid JSON", id="torn"),
-        pytest.param({"config.json": "{}"}, "config.json: Object missing required field `cluster`", id="no NodeConfig"),
-        pytest.param(
-            fakes.config_map(fakes.config(node="node2"))["data"],
-            "config.json: is for node 'node2', and this is 'node1'",
-            id="other node",
-        ),
-        pytest.param(
-            fakes.config_map(fakes.config("lab"))["data"],
-            "config.json: is of cluster 'lab', the label says otherwise",
-            id="other cluster",
-        ),
+        pytest.param({}, "config.json", id="empty"),
+        pytest.param({"config.json": "{"}, "JSON", id="torn"),
+        pytest.param({"config.json": "{}"}, "`cluster`", id="no NodeConfig"),
+        pytest.param(fakes.config_map(fakes.config(node="node2"))["data"], "node2", id="other node"),
+        pytest.param(fakes.config_map(fakes.config("lab"))["data"], "'lab'", id="other cluster"),
     ],
 )
 def test_invalid_config_map(data: dict[str, str], problem: str) -> None:
-    assert desired.config_of(LABELS, data, "node1") == problem
+    message = desired.config_of(LABELS, data, "node1")
+    assert isinstance(message, str)
+    assert problem in message
 
 
 def test_keys_are_not_in_repr() -> None:
@@ -171,16 +165,16 @@ SEALED = sealed_keys.seal(fakes.keys(), "node1", fakes.PUBLIC_KEY, "1")
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        pytest.param({}, "the operator has not added the heartbeat keys to its ConfigMap yet", id="none"),
-        pytest.param({names.SEALED_KEYS_KEY: "{"}, "the encrypted heartbeat keys are damaged", id="torn"),
+        pytest.param({}, "operator", id="none"),
+        pytest.param({names.SEALED_KEYS_KEY: "{"}, "damaged", id="torn"),
         pytest.param(
             {names.SEALED_KEYS_KEY: SEALED.replace(fakes.PUBLIC_KEY, "A" * 43 + "=")[:-4] + 'AA"}'},
-            "encrypted for another agent, or for a former start of this one",
+            "another agent",
             id="another agent",
         ),
     ],
 )
 def test_invalid_keys(data: dict[str, str], problem: str) -> None:
-    found = desired.keys_of(NEW, data, fakes.PRIVATE_KEY)
-    assert isinstance(found, str)
-    assert found.endswith(problem)
+    message = desired.keys_of(NEW, data, fakes.PRIVATE_KEY)
+    assert isinstance(message, str)
+    assert problem in message

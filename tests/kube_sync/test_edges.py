@@ -67,10 +67,13 @@ class TestSettings:
         [
             ({"NODE_NAME": ""}, "NODE_NAME: is not set; it must name the node that this agent runs on"),
             ({"AGENT_NAMESPACE": ""}, "AGENT_NAMESPACE: is not set; it must name the namespace of the agents"),
-            ({"NODE_NAME": "Node"}, "NODE_NAME: 'Node' is not a node's name (lower-case letters, digits, '-' and '.')"),
+            (
+                {"NODE_NAME": "Node"},
+                "NODE_NAME: 'Node' is not a valid node name (lower-case letters, digits, '-' and '.')",
+            ),
             (
                 {"AGENT_NAMESPACE": "a.b"},
-                "AGENT_NAMESPACE: 'a.b' is not a namespace's name (lower-case letters, digits and '-')",
+                "AGENT_NAMESPACE: 'a.b' is not a valid namespace name (lower-case letters, digits and '-')",
             ),
             ({"CONTROL_SOCKET": "x"}, "CONTROL_SOCKET: 'x' must be an absolute path"),
             ({"HEALTH_PORT": "65536"}, "HEALTH_PORT: '65536' is not a whole number from 0 to 65535"),
@@ -171,8 +174,8 @@ class TestControl:
         answer = json.dumps({"ok": True, "report": {**report, "mood": "good"}, "since": 7}).encode() + b"\n"
         async with await serve(tmp_path / "s", answer):
             with contextlib.closing(AsyncSession(tmp_path / "s")) as session:
-                found = (await session.ask(ReportRequest(), ReportAnswer)).report
-        assert (found.agent_version, found.process) == ("9", None)
+                received = (await session.ask(ReportRequest(), ReportAnswer)).report
+        assert (received.agent_version, received.process) == ("9", None)
 
     @pytest.mark.parametrize("ask", [ask_async, ask_blocking])
     async def test_missing_daemon(self, tmp_path: Path, ask: Callable[[Path], Awaitable[None]]) -> None:
@@ -215,13 +218,13 @@ class TestProbe:
         async with await serve(tmp_path / "s", b""):
             assert await self.probe(tmp_path / "s") == (
                 1,
-                f"the daemon does not answer: {tmp_path / 's'}: the daemon closed the connection\n",
+                f"the daemon does not respond: {tmp_path / 's'}: the daemon closed the connection\n",
             )
 
     async def test_missing_daemon(self, tmp_path: Path) -> None:
         assert await self.probe(tmp_path / "s") == (
             1,
-            f"the daemon does not answer: {tmp_path / 's'}: No such file or directory\n",
+            f"the daemon does not respond: {tmp_path / 's'}: No such file or directory\n",
         )
 
     def test_probe_imports_few_modules(self) -> None:

@@ -34,7 +34,7 @@ def whole(*clusters: ClusterReport, refused: tuple[Refusal, ...] = ()) -> Report
     return Report(1, "node1", "0.1.0", "abc", clusters, refused)
 
 
-def found(
+def entries_for(
     what: ClusterReport, shown: status_entries.NodeView = EMPTY, refused: tuple[Refusal, ...] = ()
 ) -> dict[str, Any]:
     return {
@@ -48,7 +48,7 @@ def showing(owner: str, epoch: int) -> status_entries.NodeView:
 
 
 def test_owner_writes_group_and_node_entries() -> None:
-    assert found(cluster(OWNER)) == {
+    assert entries_for(cluster(OWNER)) == {
         "vyos-cluster-group-g1": {
             "name": "g1",
             "owner": "node1",
@@ -74,18 +74,18 @@ def test_owner_writes_group_and_node_entries() -> None:
 
 
 def test_standby_writes_only_its_node_entry() -> None:
-    assert list(found(cluster(STANDBY))) == ["vyos-cluster-node-node1"]
+    assert list(entries_for(cluster(STANDBY))) == ["vyos-cluster-node-node1"]
 
 
 def test_group_without_an_owner_is_omitted() -> None:
     alone = msgspec.structs.replace(STANDBY, state="Listening", owner=None, epoch=None)
-    assert found(cluster(alone))["vyos-cluster-node-node1"]["groups"] == [{"name": "g1", "state": "Listening"}]
+    assert entries_for(cluster(alone))["vyos-cluster-node-node1"]["groups"] == [{"name": "g1", "state": "Listening"}]
 
 
 def test_deviation_has_only_the_fields_that_apply() -> None:
     check = Deviation("Check", "web", "Failed", "g1", "port 80: Connection refused", since_ms=SINCE_MS)
     in_use = Deviation("Address", "10.0.0.9/24/eth0", "InUse", cause="02:00:00:00:00:99", since_ms=SINCE_MS)
-    assert found(cluster(deviations=(check, in_use)))["vyos-cluster-node-node1"]["deviations"] == [
+    assert entries_for(cluster(deviations=(check, in_use)))["vyos-cluster-node-node1"]["deviations"] == [
         {"kind": "Check", "group": "g1", "name": "web", "state": "Failed", "message": check.message, "since": SINCE},
         {"kind": "Address", "name": in_use.name, "state": "InUse", "cause": in_use.cause, "since": SINCE},
     ]
@@ -93,35 +93,35 @@ def test_deviation_has_only_the_fields_that_apply() -> None:
 
 def test_entries_match_the_schema() -> None:
     dead = Deviation("Peer", "node2", "Dead", since_ms=SINCE_MS)
-    made = found(cluster(OWNER, deviations=(dead,)), refused=(Refusal("edge", 4, "no"),))
+    made = entries_for(cluster(OWNER, deviations=(dead,)), refused=(Refusal("edge", 4, "no"),))
     GroupRecord.model_validate(made["vyos-cluster-group-g1"])
     assert NodeStatus.model_validate(made["vyos-cluster-node-node1"]).config_generation == 3
 
 
 def test_node_without_checks_does_not_report_them() -> None:
-    assert "checks" not in found(cluster(OWNER))["vyos-cluster-node-node1"]
-    assert found(cluster(OWNER, checks=Count(1, 2)))["vyos-cluster-node-node1"]["checks"] == "1/2"
+    assert "checks" not in entries_for(cluster(OWNER))["vyos-cluster-node-node1"]
+    assert entries_for(cluster(OWNER, checks=Count(1, 2)))["vyos-cluster-node-node1"]["checks"] == "1/2"
 
 
 def test_votes_are_reported_only_with_a_quorum_rule() -> None:
-    assert "quorum" not in found(cluster(OWNER))["vyos-cluster-node-node1"]
+    assert "quorum" not in entries_for(cluster(OWNER))["vyos-cluster-node-node1"]
     for votes, entry in (
         (Votes(2, 2, "Granted"), {"votes": 2, "needed": 2, "witness": "Granted"}),
         (Votes(2, 2, None), {"votes": 2, "needed": 2}),
     ):
-        made = found(cluster(OWNER, votes=votes))["vyos-cluster-node-node1"]
+        made = entries_for(cluster(OWNER, votes=votes))["vyos-cluster-node-node1"]
         assert made["quorum"] == entry
         NodeStatus.model_validate(made)
 
 
 @pytest.mark.parametrize("state", sorted(OWNING))
 def test_every_owning_state_writes_the_group_entry(state: str) -> None:
-    assert "vyos-cluster-group-g1" in found(cluster(msgspec.structs.replace(OWNER, state=state)))
+    assert "vyos-cluster-group-g1" in entries_for(cluster(msgspec.structs.replace(OWNER, state=state)))
 
 
 @pytest.mark.parametrize("state", ["Listening", "Standby", "Yielding"])
 def test_other_states_do_not_write_the_group_entry(state: str) -> None:
-    assert "vyos-cluster-group-g1" not in found(cluster(msgspec.structs.replace(OWNER, state=state)))
+    assert "vyos-cluster-group-g1" not in entries_for(cluster(msgspec.structs.replace(OWNER, state=state)))
 
 
 @pytest.mark.parametrize(
@@ -138,20 +138,20 @@ def test_other_states_do_not_write_the_group_entry(state: str) -> None:
 def test_written_epoch_is_never_lowered(
     owner: str, epoch: int, written: int | None, claims: dict[str, RecordedClaim]
 ) -> None:
-    made = found(cluster(OWNER), showing(owner, epoch)).get("vyos-cluster-group-g1", {})
+    made = entries_for(cluster(OWNER), showing(owner, epoch)).get("vyos-cluster-group-g1", {})
     assert made.get("epoch") == written
     assert status_entries.unknown_claims("node1", cluster(OWNER), showing(owner, epoch)) == claims
 
 
 def test_much_higher_epoch_is_written_in_steps_that_the_policy_allows() -> None:
     ahead = msgspec.structs.replace(OWNER, epoch=2500)
-    assert found(cluster(ahead), showing("node2", 7))["vyos-cluster-group-g1"]["epoch"] == 1007
-    assert found(cluster(ahead), showing("node1", 1007))["vyos-cluster-group-g1"]["epoch"] == 2007
-    assert found(cluster(ahead), showing("node1", 2007))["vyos-cluster-group-g1"]["epoch"] == 2500
-    assert found(cluster(ahead))["vyos-cluster-group-g1"]["epoch"] == 1000, (
+    assert entries_for(cluster(ahead), showing("node2", 7))["vyos-cluster-group-g1"]["epoch"] == 1007
+    assert entries_for(cluster(ahead), showing("node1", 1007))["vyos-cluster-group-g1"]["epoch"] == 2007
+    assert entries_for(cluster(ahead), showing("node1", 2007))["vyos-cluster-group-g1"]["epoch"] == 2500
+    assert entries_for(cluster(ahead))["vyos-cluster-group-g1"]["epoch"] == 1000, (
         "the first entry must also stay within the policy's step"
     )
-    assert found(cluster(ahead), showing("node1", 1000))["vyos-cluster-group-g1"]["epoch"] == 2000
+    assert entries_for(cluster(ahead), showing("node1", 1000))["vyos-cluster-group-g1"]["epoch"] == 2000
 
 
 @pytest.mark.parametrize(
@@ -187,13 +187,13 @@ def test_maximum_epoch_is_not_exceeded() -> None:
 )
 def test_unknown_claims_are_sent_to_a_standby(group: GroupReport | None, claimed: list[int]) -> None:
     reported = cluster(group) if group else None
-    found = status_entries.unknown_claims("node1", reported, showing("node2", 7))
-    assert list(found.items()) == [("g1", RecordedClaim(epoch, "node2")) for epoch in claimed]
+    unknown = status_entries.unknown_claims("node1", reported, showing("node2", 7))
+    assert list(unknown.items()) == [("g1", RecordedClaim(epoch, "node2")) for epoch in claimed]
 
 
 def test_refused_configuration_is_reported() -> None:
     refused = (Refusal("edge", 4, "groups[0]: " + "x" * 300), Refusal("lab", 1, "other"))
-    (deviation,) = found(cluster(), refused=refused)["vyos-cluster-node-node1"]["deviations"]
+    (deviation,) = entries_for(cluster(), refused=refused)["vyos-cluster-node-node1"]["deviations"]
     assert (deviation["kind"], deviation["state"]) == ("Configuration", "Refused")
     assert deviation["message"].startswith("generation 4: groups[0]: xxx")
     assert len(deviation["message"]) == limits.DEVIATION_TEXT
@@ -201,14 +201,14 @@ def test_refused_configuration_is_reported() -> None:
 
 def test_cluster_that_never_ran_has_no_generation() -> None:
     unserved = ClusterReport.unserved("edge", "uid-1")
-    made = found(unserved, refused=(Refusal("edge", 1, "no"),))["vyos-cluster-node-node1"]
+    made = entries_for(unserved, refused=(Refusal("edge", 1, "no"),))["vyos-cluster-node-node1"]
     assert "configGeneration" not in made
     assert len(made["deviations"]) == 1
 
 
 def test_number_of_deviations_is_limited() -> None:
     many = tuple(Deviation("Peer", f"n{i}", "Dead", since_ms=SINCE_MS) for i in range(limits.DEVIATIONS + 1))
-    made = found(cluster(deviations=many))["vyos-cluster-node-node1"]
+    made = entries_for(cluster(deviations=many))["vyos-cluster-node-node1"]
     assert len(made["deviations"]) == limits.DEVIATIONS
 
 
@@ -249,7 +249,7 @@ def test_deviations_of_all_members_fit_into_one_object() -> None:
     members = [f"node{n}" for n in range(limits.MEMBERS)]
     dead = [Deviation("Peer", name, "Dead", since_ms=SINCE_MS) for name in members[1:]]
     view = dataclasses.replace(EMPTY, members=frozenset(members))
-    made = found(cluster(deviations=(*dead, *[LONGEST] * 99)), view)["vyos-cluster-node-node1"]["deviations"]
+    made = entries_for(cluster(deviations=(*dead, *[LONGEST] * 99)), view)["vyos-cluster-node-node1"]["deviations"]
     assert len(json.dumps(made, ensure_ascii=False, separators=(",", ":")).encode()) * len(members) <= 1024 * 1024
     assert [d["name"] for d in made if d["kind"] == "Peer"] == members[1:], "they determine which members are alive"
 

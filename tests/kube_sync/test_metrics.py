@@ -40,35 +40,35 @@ async def answering(path: Path, answer: dict[str, Any]) -> AsyncIterator[None]:
 async def page(path: Path, shared: SharedState | None = None, counts: Counts | None = None) -> dict[str, float]:
     """Return the samples of the page by name and labels."""
     text = (await metrics.MetricsPage(str(path), shared or SharedState(), counts or Counts()).page()).decode()
-    found = {}
+    samples = {}
     for family in text_string_to_metric_families(text):
         for s in family.samples:
-            found[s.name + ("{" + ",".join(s.labels.values()) + "}" if s.labels else "")] = s.value
-    return found
+            samples[s.name + ("{" + ",".join(s.labels.values()) + "}" if s.labels else "")] = s.value
+    return samples
 
 
 async def test_documented_answer_is_converted(tmp_path: Path) -> None:
     path = tmp_path / "control.sock"
     async with answering(path, documented_metrics()):
-        found = await page(path)
-    assert found["vyos_cluster_agent_up"] == 1
-    assert found["vyos_cluster_agent_info{0.1.0}"] == 1
-    assert found["vyos_cluster_agent_loop_lag_seconds"] == 0.0004
-    assert found["vyos_cluster_group_owning{edge,cluster}"] == 1
-    assert found["vyos_cluster_group_state{edge,cluster,Owner}"] == 1
-    assert found["vyos_cluster_group_epoch{edge,cluster}"] == 7
-    assert found["vyos_cluster_group_addresses{edge,cluster}"] == 1
-    assert found["vyos_cluster_peer_state{edge,node2,Alive}"] == 1
-    assert found["vyos_cluster_check_passes{web,edge,cluster}"] == 1
-    assert found["vyos_cluster_quorum{edge}"] == 1
-    assert found["vyos_cluster_fast_takeover_state{edge,Armed}"] == 1
-    assert found["vyos_cluster_false_takeovers_total{edge}"] == 0
-    assert found["vyos_cluster_owner_silence_seconds_bucket{edge,0.002}"] == 9004
-    assert (found["vyos_cluster_votes{edge}"], found["vyos_cluster_votes_needed{edge}"]) == (2, 2)
-    assert found["vyos_cluster_transitions_total{edge,cluster,PeerDead,Owner}"] == 1
-    assert found["vyos_cluster_frames_dropped_total{edge,BadTag}"] == 12
-    assert found["vyos_cluster_send_errors_total{edge,ENETUNREACH,multicast}"] == 3
-    assert not [name for name in found if "monitor_reachable" in name], (
+        samples = await page(path)
+    assert samples["vyos_cluster_agent_up"] == 1
+    assert samples["vyos_cluster_agent_info{0.1.0}"] == 1
+    assert samples["vyos_cluster_agent_loop_lag_seconds"] == 0.0004
+    assert samples["vyos_cluster_group_owning{edge,cluster}"] == 1
+    assert samples["vyos_cluster_group_state{edge,cluster,Owner}"] == 1
+    assert samples["vyos_cluster_group_epoch{edge,cluster}"] == 7
+    assert samples["vyos_cluster_group_addresses{edge,cluster}"] == 1
+    assert samples["vyos_cluster_peer_state{edge,node2,Alive}"] == 1
+    assert samples["vyos_cluster_check_passes{web,edge,cluster}"] == 1
+    assert samples["vyos_cluster_quorum{edge}"] == 1
+    assert samples["vyos_cluster_fast_takeover_state{edge,Armed}"] == 1
+    assert samples["vyos_cluster_false_takeovers_total{edge}"] == 0
+    assert samples["vyos_cluster_owner_silence_seconds_bucket{edge,0.002}"] == 9004
+    assert (samples["vyos_cluster_votes{edge}"], samples["vyos_cluster_votes_needed{edge}"]) == (2, 2)
+    assert samples["vyos_cluster_transitions_total{edge,cluster,PeerDead,Owner}"] == 1
+    assert samples["vyos_cluster_frames_dropped_total{edge,BadTag}"] == 12
+    assert samples["vyos_cluster_send_errors_total{edge,ENETUNREACH,multicast}"] == 3
+    assert not [name for name in samples if "monitor_reachable" in name], (
         "a monitor without a verdict must have no sample"
     )
 
@@ -76,20 +76,20 @@ async def test_documented_answer_is_converted(tmp_path: Path) -> None:
 async def test_heartbeat_gaps_are_a_histogram(tmp_path: Path) -> None:
     path = tmp_path / "control.sock"
     async with answering(path, documented_metrics()):
-        found = await page(path)
+        samples = await page(path)
     gap = "vyos_cluster_heartbeat_gap_seconds"
     bounds = ("0.015", "0.03", "0.075", "0.15", "0.3", "0.75", "1.5", "3.0", "7.5", "15.0", "30.0", "+Inf")
     counts = (0, 0, 0, 9, 249, 250, 250, 250, 250, 250, 250, 250)
     expected: dict[str, float] = {f"{gap}_bucket{{edge,{le},node2}}": n for le, n in zip(bounds, counts, strict=True)}
     expected |= {f"{gap}_sum{{edge,node2}}": 49.8, f"{gap}_count{{edge,node2}}": 250}
-    assert {name: value for name, value in found.items() if name.startswith(gap)} == expected
+    assert {name: value for name, value in samples.items() if name.startswith(gap)} == expected
 
 
 async def test_own_metrics_of_kube_sync(tmp_path: Path) -> None:
     counts = Counts(writes=4, success_s=1_790_000_000.5)
     counts.errors.update(["409", "none", "none"])
-    found = await page(tmp_path / "nobody", SharedState(connected=True), counts)
-    assert found == {
+    samples = await page(tmp_path / "nobody", SharedState(connected=True), counts)
+    assert samples == {
         "vyos_cluster_agent_up": 0,
         "vyos_cluster_kube_sync_connected": 1,
         "vyos_cluster_kube_sync_api_errors_total{409}": 1,
@@ -114,9 +114,10 @@ def test_exported_metrics_match_the_documentation() -> None:
         operators.CLUSTERS: ("condition", "status"),
         operators.LEADER: (),
         operators.PAUSED: (),
+        operators.MISLABELED: (),
         operators.SERVICES: ("state",),
     }
-    assert len(known) == len(series) + 6
+    assert len(known) == len(series) + 7
     rows = re.findall(r"^\| `(vyos_cluster_\w+)` \| ([^|]*) \| (.*) \|$", DOCUMENT.read_text(), re.MULTILINE)
     assert {name: tuple(re.findall(r"`(\w+)`", labels)) for name, labels, _ in rows} == known
     texts = {name: text.replace("`", "") for name, _, text in rows}

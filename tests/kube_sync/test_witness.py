@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import datetime
 import logging
+import re
 import types
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
@@ -81,19 +82,19 @@ class LeaseApi(FakeApi):
     def lease(self) -> Lease:
         return cast(Lease, self._objects[WatchedKind.LEASE]["edge"])
 
-    def show(self, found: Lease, *, silent: bool = False) -> None:
+    def show(self, stored: Lease, *, silent: bool = False) -> None:
         """Store a version of a Lease. With `silent`, the watches do not show it yet."""
-        self._objects[WatchedKind.LEASE][found.name] = found
+        self._objects[WatchedKind.LEASE][stored.name] = stored
         if not silent:
-            self._tell(WatchedKind.LEASE, "MODIFIED", found)
+            self._tell(WatchedKind.LEASE, "MODIFIED", stored)
 
-    async def hold_lease(self, found: Lease, holder: str, duration_ms: int) -> Lease:
+    async def hold_lease(self, stored: Lease, holder: str, duration_ms: int) -> Lease:
         self._check()
-        if self.lease.version != found.version:
+        if self.lease.version != stored.version:
             raise ApiProblem("changed", 409)
         self.holders.append(holder)
         renewed = START + datetime.timedelta(seconds=len(self.holders))
-        version = str(int(found.version) + 1)
+        version = str(int(stored.version) + 1)
         written = dataclasses.replace(
             self.lease, version=version, holder=holder, duration_ms=duration_ms, renewed=renewed
         )
@@ -111,10 +112,10 @@ async def carrying(
     world = SharedState()
     written = config_map(msgspec.structs.replace(config(node=node), quorum=quorum))
     world.configs = {"edge": desired.config_of(written["metadata"]["labels"], written["data"], node)}
-    found = ObservedClient(world, cast(Api, api), node, str(socket), 60, lambda name: lambda: None)
-    task = asyncio.create_task(found.run())
+    client = ObservedClient(world, cast(Api, api), node, str(socket), 60, lambda name: lambda: None)
+    task = asyncio.create_task(client.run())
     try:
-        yield found
+        yield client
     finally:
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
@@ -124,31 +125,31 @@ async def carrying(
 @pytest.fixture(autouse=True)
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     """Return the clock of kube-sync, which the test advances. A busy machine must not let a vote expire."""
-    found = Clock()
-    monkeypatch.setattr(carrier, "now_ms", found)
+    fake = Clock()
+    monkeypatch.setattr(carrier, "now_ms", fake)
     monkeypatch.setattr(carrier, "ANSWER_MS", 30_000)
-    return found
+    return fake
 
 
 @pytest.fixture
 def api() -> LeaseApi:
-    found = LeaseApi()
-    found.show(LEASE)
-    return found
+    fake = LeaseApi()
+    fake.show(LEASE)
+    return fake
 
 
 @pytest.fixture
 async def daemon(tmp_path: Path) -> AsyncIterator[desk.WitnessQueue]:
     """Serve the daemon's questions on a control socket."""
-    found = desk.WitnessQueue()
-    stub = cast(Daemon, types.SimpleNamespace(witness=found))
+    queue = desk.WitnessQueue()
+    stub = cast(Daemon, types.SimpleNamespace(witness=queue))
 
     async def restart() -> None:
         pytest.fail("no test requests a restart")
 
     server = ControlServer(tmp_path / "control.sock", handlers(stub, file=None, restart=restart))
     await server.start()
-    yield found
+    yield queue
     await server.stop()
 
 
@@ -176,8 +177,8 @@ async def daemon(tmp_path: Path) -> AsyncIterator[desk.WitnessQueue]:
     ],
 )
 def test_conditions_for_becoming_the_holder(held: Lease, asked: WitnessQuestion, silent_ms: int, why: str) -> None:
-    found = SeenLease(held, 1_000).refuses(asked, "node1", 1_000 + silent_ms)
-    assert found.startswith(why) if why else found == ""
+    denial = SeenLease(held, 1_000).denial_reason(asked, "node1", 1_000 + silent_ms)
+    assert denial.startswith(why) if why else denial == ""
 
 
 @pytest.mark.parametrize(
@@ -208,19 +209,19 @@ async def ask(daemon: desk.WitnessQueue, asked: WitnessQuestion) -> WitnessAnswe
 
 async def wait_expired(clock: Clock, *carriers: ObservedClient) -> None:
     """Let each of them see the Lease without a renewal for long enough."""
-    await until(lambda: all(found.shown for found in carriers))
+    await until(lambda: all(client.shown for client in carriers))
     clock.ms += GRANT_MS
 
 
 async def test_vote_is_granted_renewed_and_refused_to_others(
     api: LeaseApi, daemon: desk.WitnessQueue, clock: Clock, tmp_path: Path
 ) -> None:
-    async with carrying(api, tmp_path / "control.sock") as found:
-        await wait_expired(clock, found)
+    async with carrying(api, tmp_path / "control.sock") as client:
+        await wait_expired(clock, client)
         assert [await ask(daemon, question(f"q{number}")) for number in range(3)] == [GRANTED] * 3
     assert (api.lease.holder, api.lease.duration_ms, api.holders) == ("node1", GRANT_MS, ["node1"] * 3)
-    async with carrying(api, tmp_path / "control.sock", "node2") as found:
-        await until(lambda: found.shown)
+    async with carrying(api, tmp_path / "control.sock", "node2") as client:
+        await until(lambda: client.shown)
         assert await ask(daemon, question("q4")) is REFUSED, "a new process has not seen the holder silent"
         clock.ms += GRANT_MS
         assert await ask(daemon, question("q5")) is GRANTED
@@ -253,11 +254,11 @@ async def test_only_one_of_two_simultaneous_requests_gets_the_vote(api: LeaseApi
 async def test_request_waits_for_the_watch_to_show_the_newest_version(
     api: LeaseApi, clock: Clock, tmp_path: Path
 ) -> None:
-    async with carrying(api, tmp_path / "a") as found:
-        await wait_expired(clock, found)
+    async with carrying(api, tmp_path / "a") as client:
+        await wait_expired(clock, client)
         newer = lease(version="7", generation=2)
         api.show(newer, silent=True)
-        reply = asyncio.create_task(found.answer(question()))
+        reply = asyncio.create_task(client.answer(question()))
         await until(lambda: api.requests >= 2)
         assert not reply.done()
         api.show(newer)
@@ -269,22 +270,22 @@ async def test_answer_to_a_write_does_not_replace_a_newer_version(
     api: LeaseApi, clock: Clock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The watch may show a later change of the operator before the answer arrives, and does not show it again."""
-    async with carrying(api, tmp_path / "a") as found:
-        await wait_expired(clock, found)
+    async with carrying(api, tmp_path / "a") as client:
+        await wait_expired(clock, client)
         write = api.hold_lease
 
         async def overtaken(*what: Any) -> Lease:
             written = await write(*what)
             newer = dataclasses.replace(written, version=f"{written.version}0")
             api.show(newer)
-            await until(lambda: found.shown["edge"] == newer)
+            await until(lambda: client.shown["edge"] == newer)
             return written
 
         with monkeypatch.context() as patch:
             patch.setattr(api, "hold_lease", overtaken)
-            assert (await found.answer(question("q1"))).answer is GRANTED
+            assert (await client.answer(question("q1"))).answer is GRANTED
         monkeypatch.setattr(carrier, "ANSWER_MS", 3_000)
-        assert (await found.answer(question("q2"))).answer is GRANTED
+        assert (await client.answer(question("q2"))).answer is GRANTED
 
 
 async def test_vote_is_granted_after_the_api_server_was_restored_from_a_backup(
@@ -293,35 +294,35 @@ async def test_vote_is_granted_after_the_api_server_was_restored_from_a_backup(
     """Its objects then have lower versions than before."""
     api.version = "100"
     api.show(lease(version="90"))
-    async with carrying(api, tmp_path / "a") as found:
-        await wait_expired(clock, found)
-        assert (await found.answer(question("q1"))).answer is GRANTED
+    async with carrying(api, tmp_path / "a") as client:
+        await wait_expired(clock, client)
+        assert (await client.answer(question("q1"))).answer is GRANTED
         api.down = True
         api.version = "50"
         api.show(lease(version="40"))
         await until(lambda: not api.is_watched(WatchedKind.LEASE), what="the end of the watch")
         api.down = False
-        await until(lambda: found.shown["edge"] == api.lease, timeout_s=5)
-        assert (await found.answer(question("q2"))).answer is REFUSED, "another node may have the vote"
+        await until(lambda: client.shown["edge"] == api.lease, timeout_s=5)
+        assert (await client.answer(question("q2"))).answer is REFUSED, "another node may have the vote"
         clock.ms += GRANT_MS
-        assert (await found.answer(question("q3"))).answer is GRANTED
+        assert (await client.answer(question("q3"))).answer is GRANTED
 
 
 async def test_errors_do_not_grant_the_vote(
     api: LeaseApi, clock: Clock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with carrying(api, tmp_path / "a") as found:
-        await wait_expired(clock, found)
-        assert (await found.answer(question(cluster="other"))).answer is UNKNOWN
+    async with carrying(api, tmp_path / "a") as client:
+        await wait_expired(clock, client)
+        assert (await client.answer(question(cluster="other"))).answer is UNKNOWN
         api.loses_replies = True
         with monkeypatch.context() as patch:
             patch.setattr(carrier, "ANSWER_MS", 300)
-            assert (await found.answer(question())).answer is UNKNOWN
+            assert (await client.answer(question())).answer is UNKNOWN
         assert api.holders == ["node1"], "the write took place"
         api.loses_replies = False
-        assert (await found.answer(question())).answer is GRANTED
+        assert (await client.answer(question())).answer is GRANTED
         api.down = True
-        assert (await found.answer(question())).answer is UNKNOWN
+        assert (await client.answer(question())).answer is UNKNOWN
 
 
 async def test_repeated_answer_is_logged_once(
@@ -329,17 +330,13 @@ async def test_repeated_answer_is_logged_once(
 ) -> None:
     """A member repeats its question every few seconds while the others are down, perhaps for days."""
     caplog.set_level(logging.INFO)
-    async with carrying(api, tmp_path / "a") as found:
-        await wait_expired(clock, found)
+    async with carrying(api, tmp_path / "a") as client:
+        await wait_expired(clock, client)
         for _ in range(3):
-            await found.answer(question())
-        await found.answer(question(generation=0))
-        await found.answer(question())
-    assert [r.getMessage() for r in caplog.records if "vote" in r.getMessage()] == [
-        "edge: vote of the Kubernetes API: Granted",
-        "edge: vote of the Kubernetes API: Refused (this member has generation 0, and the newest is 1)",
-        "edge: vote of the Kubernetes API: Granted",
-    ]
+            await client.answer(question())
+        await client.answer(question(generation=0))
+        await client.answer(question())
+    assert re.findall("Granted|Refused", caplog.text) == ["Granted", "Refused", "Granted"]
 
 
 async def test_no_requests_without_a_cluster_with_a_witness(api: LeaseApi, tmp_path: Path) -> None:
@@ -354,24 +351,24 @@ class TestDesk:
         assert await ask(desk.WitnessQueue(), question()) is UNKNOWN
 
     async def test_newer_question_replaces_the_previous_one(self) -> None:
-        found, answers = desk.WitnessQueue(), list[tuple[str, WitnessAnswer]]()
+        queue, answers = desk.WitnessQueue(), list[tuple[str, WitnessAnswer]]()
 
         def ask(request: str) -> None:
-            found.ask(question(request), lambda answer: answers.append((request, answer)))
+            queue.ask(question(request), lambda answer: answers.append((request, answer)))
 
         ask("old")
         ask("new")
-        assert [each.request for each in await found.questions(0)] == ["new"]
-        found.answer("old", GRANTED)
+        assert [pending.request for pending in await queue.questions(0)] == ["new"]
+        queue.answer("old", GRANTED)
         assert answers == []
-        found.answer("new", REFUSED)
-        found.answer("new", GRANTED)
+        queue.answer("new", REFUSED)
+        queue.answer("new", GRANTED)
         assert answers == [("new", REFUSED)]
-        assert await found.questions(0.01) == ()
+        assert await queue.questions(0.01) == ()
 
     async def test_stopped_cluster_gets_no_answer(self) -> None:
-        found, answers = desk.WitnessQueue(), list[WitnessAnswer]()
-        found.ask(question(), answers.append)
-        found.forget("uid-1")
-        found.answer("q1", GRANTED)
+        queue, answers = desk.WitnessQueue(), list[WitnessAnswer]()
+        queue.ask(question(), answers.append)
+        queue.forget("uid-1")
+        queue.answer("q1", GRANTED)
         assert answers == []

@@ -50,8 +50,8 @@ class Leases:
     def __init__(self, api: ApiServer) -> None:
         self._api = api
         api.kubectl("create", "-f", "-", stdin=json.dumps(CLUSTER))
-        found = api.get(f"{CLUSTERS}/edge")
-        self.uid: str = found["metadata"]["uid"]
+        resource = api.get(f"{CLUSTERS}/edge")
+        self.uid: str = resource["metadata"]["uid"]
 
     def write(self, generation: int) -> None:
         owner = {"apiVersion": f"{names.GROUP}/{names.VERSION}", "kind": names.KIND, "name": "edge", "uid": self.uid}
@@ -73,9 +73,9 @@ class Leases:
 
 @pytest.fixture
 def lease(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[Leases]:
-    found = Leases(apiserver)
-    found.write(generation=1)
-    yield found
+    leases = Leases(apiserver)
+    leases.write(generation=1)
+    yield leases
     apiserver.kubectl("delete", "vyoscluster", "edge")
     apiserver.kubectl("delete", "lease", "edge", f"--namespace={AGENT_NAMESPACE}", "--ignore-not-found")
 
@@ -83,9 +83,9 @@ def lease(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[Leases]:
 @contextlib.asynccontextmanager
 async def carrying(kubeconfig: Path, node: str, tmp_path: Path) -> AsyncIterator[WitnessClient]:
     """Run the part of a node's kube-sync that carries questions, with the node's own token."""
-    found = lightkube.KubeConfig.from_file(kubeconfig).get()
-    assert found is not None
-    api, world = Api(found, AGENT_NAMESPACE, node), SharedState()
+    config = lightkube.KubeConfig.from_file(kubeconfig).get()
+    assert config is not None
+    api, world = Api(config, AGENT_NAMESPACE, node), SharedState()
     written = fakes.config_map(fakes.config(node=node))
     text = json.dumps(json.loads(written["data"][names.CONFIG_KEY]) | {"quorum": "Witness"})
     world.configs = {"edge": desired.config_of(written["metadata"]["labels"], {names.CONFIG_KEY: text}, node)}
@@ -148,6 +148,7 @@ async def test_newer_configuration_ends_the_vote_of_older_members(
         assert await ask(lease, one, generation=2) is GRANTED
 
 
+@pytest.mark.e2e_long
 async def test_lease_is_not_written_without_a_question(lease: Leases, agents: dict[str, Path], tmp_path: Path) -> None:
     async with carrying(agents["node1"], "node1", tmp_path):
         version = lease.read()["metadata"]["resourceVersion"]

@@ -37,7 +37,7 @@ def test_all_variables_set() -> None:
             "OPERATOR_NAMESPACE: is not set; it must name the namespace this operator runs in",
         ),
         ({"AGENT_NAMESPACE": ""}, "AGENT_NAMESPACE: is not set; it must name the namespace of the agents"),
-        ({"AGENT_NAMESPACE": "A_b"}, "AGENT_NAMESPACE: 'A_b' is not a namespace's name"),
+        ({"AGENT_NAMESPACE": "A_b"}, "AGENT_NAMESPACE: 'A_b' is not a valid namespace name"),
         ({"AGENT_NAMESPACE": "a" * 64}, "AGENT_NAMESPACE: "),
         ({"LIVENESS_PORT": "http"}, "LIVENESS_PORT: 'http' is not a whole number from 1 to 65535"),
         ({"LIVENESS_PORT": "65536"}, "LIVENESS_PORT: "),

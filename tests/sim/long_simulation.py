@@ -203,5 +203,5 @@ def replay(path: pathlib.Path) -> int:
 
 
 if __name__ == "__main__":
-    with env_settings.readable():
+    with env_settings.quiet_broken_pipe():
         sys.exit(main(sys.argv[1:]))

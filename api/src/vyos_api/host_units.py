@@ -36,17 +36,8 @@ NEEDED = (
     # VyOS: its configuration, with all addresses and routes
     *("vyos-router.*", "vyos-configd.*"),
     # disks
-    *(
-        "multipathd.*",
-        "iscsid.*",
-        "iscsi.*",
-        "open-iscsi.*",
-        "iscsiuio.*",
-        "lvm2-*",
-        "blk-availability.*",
-        "mdmonitor*.*",
-    ),
-    *("zfs-*", "nvmf-*", "nvmefc-*"),
+    *("multipathd.*", "iscsid.*", "iscsi.*", "open-iscsi.*", "iscsiuio.*", "lvm2-*", "blk-availability.*"),
+    *("mdmonitor*.*", "zfs-*", "nvmf-*", "nvmefc-*"),
     # configuration by a cloud provider
     *("cloud-init*.*", "cloud-config.*", "cloud-final.*"),
 )
@@ -63,11 +54,11 @@ def full_name(text: str) -> str:
 
 def patterns(text: str) -> tuple[str, ...]:
     """Parse a comma-separated list of allowed units. An empty text allows none. Raises ValueError."""
-    found = tuple(part.strip() for part in text.split(",")) if text.strip() else ()
-    for part in found:
+    globs = tuple(part.strip() for part in text.split(",")) if text.strip() else ()
+    for part in globs:
         if not PATTERN.fullmatch(part):
             raise ValueError(f"{part!r} is neither the name of a unit nor a glob (ssh, openvpn@*)")
-    return found
+    return globs
 
 
 class HostUnits:
@@ -91,7 +82,7 @@ class HostUnits:
         if also:
             return f"systemd stops {also[0]} with it, which a node needs"
         if not any(_matches(name, self._globs) for name in names):
-            return "the list of allowed units does not have it" if not self.none else "no unit is allowed"
+            return "it is not in the list of allowed units" if not self.none else "no unit is allowed"
         return None
 
 

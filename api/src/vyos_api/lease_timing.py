@@ -24,7 +24,7 @@ QUORUM_MARGIN_MS = KERNEL_LATE_MS + 150
 QUORUM_REST_MS = 3_000
 """By how much the dead interval must exceed two keepalive intervals if owners need votes."""
 WITNESS_MS = 500
-"""How long an answer of the Kubernetes API may take before an owner that depends on it loses its addresses."""
+"""How long a reply from the Kubernetes API may take before an owner that depends on it loses its addresses."""
 
 
 def is_quiet(fence: str, quorum: str) -> bool:
@@ -68,7 +68,7 @@ def min_tolerant_dead_ms(keepalive_ms: int) -> int:
 def min_quorum_dead_ms(keepalive_ms: int) -> int:
     """Return the shortest dead interval with which an owner that needs votes survives one lost frame.
 
-    Its newest vote is then two keepalive intervals old. The remaining time is enough for an answer of the witness, the
+    Its newest vote is then two keepalive intervals old. The remaining time is enough for a reply from the witness, the
     shortest lifetime and the margin.
     """
     return 2 * keepalive_ms + QUORUM_REST_MS

@@ -2,7 +2,7 @@
 
 The limits of the spec keep its CEL rules within the API server's cost limit. Kubernetes 1.31 estimates more than 1.34,
 because it ignores maxLength for a duration; tests/chart/test_release.py installs the CRD on both. If a status exceeds a
-limit, the API server refuses all of it, so its writers must cut their entries to these limits.
+limit, the API server rejects all of it, so its writers must cut their entries to these limits.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ RULES = 16
 """With 32 groups, the default priorities of all rules are lower than that of the main table."""
 NETWORKS = 32
 NETWORK_TEXT = 49
-"""ADDRESS_TEXT and "/128"."""
+"""The length of the longest address, followed by "/128"."""
 REQUIREMENTS, LABEL_VALUES = 8, 64
-"""Of a label selector."""
+"""The requirements in one label selector, and the values in one requirement."""
 LABEL_KEY, LABEL_VALUE = 317, 63
-"""The limits of Kubernetes."""
+"""Kubernetes' limits for the length of a label's key and value."""
 CHECKS = 8
 """Checks of one group in a spec."""
 CHECK_NAME = 63

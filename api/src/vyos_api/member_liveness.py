@@ -27,24 +27,24 @@ class Death:
 
 def living(reporters: Collection[str], deaths: Iterable[Death], dead_ms: int) -> frozenset[str]:
     """Return the living members among those that have a status entry (`reporters`)."""
-    accused = _standing(reporters, deaths, dead_ms)
+    reports = _valid_reports(reporters, deaths, dead_ms)
     alive: set[str] = set()
     dead: set[str] = set()
-    open_ = set(reporters)
-    while open_:
-        cleared = {m for m in open_ if all(reporter in dead for reporter, subject in accused if subject == m)}
+    undecided = set(reporters)
+    while undecided:
+        cleared = {m for m in undecided if all(reporter in dead for reporter, subject in reports if subject == m)}
         if cleared:
             alive |= cleared
-            dead |= {subject for reporter, subject in accused if reporter in cleared and subject in open_}
+            dead |= {subject for reporter, subject in reports if reporter in cleared and subject in undecided}
         else:
-            # Members report each other as dead in a circle. The author of the newest report outlived the others.
-            ring = {pair: at for pair, at in accused.items() if set(pair) <= open_}
-            dead.add(max(ring, key=lambda pair: (ring[pair], pair))[1])
-        open_ -= alive | dead
+            # Members report each other as dead in a cycle. The author of the newest report outlived the others.
+            cycle = {pair: at for pair, at in reports.items() if set(pair) <= undecided}
+            dead.add(max(cycle, key=lambda pair: (cycle[pair], pair))[1])
+        undecided -= alive | dead
     return frozenset(alive)
 
 
-def _standing(reporters: Collection[str], deaths: Iterable[Death], dead_ms: int) -> dict[tuple[str, str], int]:
+def _valid_reports(reporters: Collection[str], deaths: Iterable[Death], dead_ms: int) -> dict[tuple[str, str], int]:
     """Return the reports that count. If two members report each other as dead, only a much later report counts.
 
     A report that is more than two dead intervals later is from the survivor. If the reports are closer together, both
@@ -73,18 +73,18 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[D
     away = {(r, d.name): d for r, entry in entries.items() for d in entry.deviations or () if is_away(d)}
     unheard = {pair for pair, d in away.items() if d.state == Liveness.UNHEARD and pair[1] in entries}
     vanished = {subject for reporter, subject in unheard if (subject, reporter) not in away}
-    found = [Death(r, s, milliseconds(d.since)) for (r, s), d in away.items() if d.state != Liveness.UNHEARD]
+    reports = [Death(r, s, milliseconds(d.since)) for (r, s), d in away.items() if d.state != Liveness.UNHEARD]
     for reporter, subject in sorted(unheard):
-        answer, since_ms = away.get((subject, reporter)), milliseconds(away[reporter, subject].since)
-        if answer is None:
+        reverse, since_ms = away.get((subject, reporter)), milliseconds(away[reporter, subject].since)
+        if reverse is None:
             counts = all((witness, subject) in away for witness in entries.keys() - vanished - {subject})
         else:
             counts = subject in absent
-            if not counts and answer.state != Liveness.UNHEARD:
-                found.append(Death(reporter, subject, milliseconds(answer.since)))
+            if not counts and reverse.state != Liveness.UNHEARD:
+                reports.append(Death(reporter, subject, milliseconds(reverse.since)))
         if counts:
-            found.append(Death(reporter, subject, since_ms))
-    return found
+            reports.append(Death(reporter, subject, since_ms))
+    return reports
 
 
 def milliseconds(timestamp: str | None) -> int:

@@ -35,14 +35,14 @@ ANNOTATION_GENERATION = f"{GROUP}/generation"
 LOAD_BALANCER_CLASS = f"{GROUP}/vyoscluster"
 """loadBalancerClass of the Services to which the operator assigns shared addresses."""
 ANNOTATION_GROUP = f"{GROUP}/group"
-"""Annotation of such a Service: the group whose addresses it gets, as CLUSTER/GROUP."""
+"""Annotation of a LoadBalancer Service: the group whose addresses it gets, as CLUSTER/GROUP."""
 ANNOTATION_ADDRESS = f"{GROUP}/address"
-"""Optional annotation of such a Service: the addresses of the group that it gets, separated by commas."""
+"""Optional annotation of a LoadBalancer Service: the addresses of the group that it gets, separated by commas."""
 
 POLICY_PARAMETERS = f"shared-addresses.{GROUP}"
-"""The Secret in the agents' namespace that the admission policy for externalIPs reads. No cluster's name has a dot."""
+"""The Secret in the agents' namespace that the admission policy for externalIPs reads."""
 ANNOTATION_SHARED_ADDRESSES = f"{GROUP}/shared-addresses"
-"""Annotation of that Secret: the shared addresses of all clusters, separated by commas."""
+"""Annotation of the Secret POLICY_PARAMETERS: the shared addresses of all clusters, separated by commas."""
 
 FILE_UID = "file"
 """The UID of a cluster that was read from a file, and not from Kubernetes."""
@@ -52,7 +52,7 @@ AGENT_SELECTOR = ",".join(f"{key}={value}" for key, value in AGENT_LABELS.items(
 LABEL_HEARTBEAT = f"{GROUP}/heartbeat"
 """Label of a Node and of agents' pods. With the value "static", the heartbeat daemon runs in a static pod."""
 OWNER_LABEL_PREFIX = f"owner.{GROUP}/"
-"""Begins each `owner_label`. The chart's admission policy lets the operator change only such labels of a Node."""
+"""The prefix of each `owner_label`. The chart's admission policy lets the operator change no other Node labels."""
 
 CONFIG_KEY = "config.json"
 """Key of the NodeConfig in a member's ConfigMap."""
@@ -70,7 +70,7 @@ LEASE_MANAGER = "vyos-cluster-witness"
 
 SHORT_HEAD = 52
 SHORT_HASH = 10
-"""52 characters, '-' and 10 hex digits have limits.LABEL_VALUE characters."""
+"""A shortened name has 52 characters, '-' and 10 hex digits, which is the longest label value."""
 
 
 def short(node: str) -> str:
@@ -92,8 +92,7 @@ def owner_label(cluster: str, group: str) -> str:
 
 
 def key_secret(cluster: str) -> str:
-    """Return the name of the Secret with the heartbeat keys of a cluster, in the agents' namespace. Agents cannot read
-    it."""
+    """Return the name of the Secret with a cluster's heartbeat keys. Only the operator can read it."""
     return cluster
 
 
@@ -103,7 +102,7 @@ def witness_lease(cluster: str) -> str:
 
 
 def agent_lease(node: str) -> str:
-    """Return the name of the Lease that the agent of a node renews. No cluster's name has a dot."""
+    """Return the name of the Lease that a node's agent renews. The dot keeps it distinct from any witness Lease."""
     return f"agent.{short(node)}"
 
 

@@ -78,9 +78,9 @@ def _assign(choices: Mapping[str, Collection[str]], loads: Counter[str], cluster
         loads[last] += 1
         target: str | None = last
         while target is not None:
-            group, former = moves[target]
+            group, previous = moves[target]
             owners[group] = target
-            target = former
+            target = previous
     return owners
 
 

@@ -1,13 +1,13 @@
 """Health checks that the operator adds to a group for Services with externalTrafficPolicy Local: names and messages.
 
-kube-proxy answers them on each node: status 200 if a ready pod of the Service runs there, and 503 otherwise. Standard
+kube-proxy serves them on each node: status 200 if a ready pod of the Service runs there, and 503 otherwise. Standard
 library only.
 """
 
 from __future__ import annotations
 
 PREFIX = "Service "
-"""Beginning of the names. Users' checks cannot have such a name, because it contains a space."""
+"""The prefix of a Service check's name. It contains a space, so no user's check can have it."""
 NO_POD = "status 503"
 """Beginning of the problem that an agent reports if the node has no ready pod."""
 

@@ -31,7 +31,7 @@ class ConditionType(enum.StrEnum):
     AVAILABLE = "Available"
     """Every group has exactly one owner, seen by every living member."""
     VERIFIED = "Verified"
-    """The addresses answer on the LAN, and only from their owners."""
+    """Only the owner replies for each address on the LAN."""
     FAILOVER_READY = "FailoverReady"
     """Each owner serves its clients, and each standby could replace it."""
     FAST_TAKEOVER_ARMED = "FastTakeoverArmed"
@@ -41,7 +41,7 @@ class ConditionType(enum.StrEnum):
     RECONCILING = "Reconciling"
     """Programmed or Available is not True yet (kstatus). This condition exists only while it is True."""
     STALLED = "Stalled"
-    """The newest generation is refused (kstatus). This condition exists only while it is True."""
+    """The newest generation is rejected (kstatus). This condition exists only while it is True."""
 
 
 class AcceptedReason(enum.StrEnum):
@@ -86,7 +86,7 @@ class AvailableReason(enum.StrEnum):
 
 
 class VerifiedReason(enum.StrEnum):
-    """Whether the addresses answer on the LAN. Agents report problems under these names, as deviations."""
+    """Whether the addresses respond on the LAN. Agents report problems under these names, as deviations."""
 
     VERIFIED = "Verified"
     NOT_CHECKED = "NotChecked"
@@ -135,7 +135,7 @@ class FailoverReason(enum.StrEnum):
 
 
 UNFIT = frozenset({FailoverReason.NOT_IN_SYNC, FailoverReason.NOT_FORWARDING, FailoverReason.NO_NAT})
-"""A standby with one of these problems does not count as in sync: it lacks the connections, or cannot use them."""
+"""A standby with one of these problems does not count as in sync: it lacks the entries, or cannot use them."""
 UNABLE_TO_FORWARD = frozenset(
     {
         FailoverReason.NOT_FORWARDING,
@@ -147,13 +147,13 @@ UNABLE_TO_FORWARD = frozenset(
 )
 """A member with a deviation of the kind Gateway in one of these states ranks below those without."""
 CONNECTIONS_LOST = "ConnectionsLost"
-"""The reason of an Event, and the state of the deviation that causes one. It says nothing about the next failover."""
+"""The Event reason and deviation state for connections lost in a merge. It does not affect FailoverReady."""
 
 
 def connections_outcome(reason: str) -> str:
     """Return what a problem with this FailoverReason means for connections, as the predicate of a sentence."""
     if reason == CONNECTIONS_LOST:
-        return "may have been lost when two owners met"
+        return "may have been lost when a split brain ended"
     failing = reason in (FailoverReason.OWNER_UNHEALTHY, FailoverReason.ASYMMETRIC_PATH)
     return "may be failing now" if failing else "would not survive a failover"
 
@@ -162,14 +162,14 @@ class Arming(_Explained):
     """Whether a member's fast takeover is armed, or why not. These are also the reasons of FastTakeoverArmed."""
 
     ARMED = "Armed", "The owner's kernel replies to echo requests on two independent links."
-    NOT_STANDBY = "NotStandby", "This member stands by for no owner."
+    NOT_STANDBY = "NotStandby", "This member is not the standby of any owner."
     NOT_ENABLED = "NotEnabled", "A member does not use fastTakeover: give both the same version and configuration."
     BACKING_OFF = (
         "BackingOff",
-        "A takeover was false or undone, so it is off for 30 s to an hour: consider a longer fastTakeover.timeout.",
+        "After a false or undone takeover, it pauses for 30 s to an hour: consider a longer fastTakeover.timeout.",
     )
     LISTING_CONNTRACK = "ListingConntrack", "A member is listing its conntrack table, which delays echo replies."
-    STARTING = "Starting", "It is waiting for the first 20 echo replies."
+    STARTING = "Starting", "The standby is waiting for the first 20 echo replies."
     NO_ECHO_REPLY = (
         "NoEchoReply",
         "The owner does not reply to echo requests: allow them and their replies between the members on the heartbeat "
@@ -205,19 +205,19 @@ class SyncError(enum.StrEnum):
     BUSY = "Busy"
     """Too many TCP connections had not authenticated yet."""
     UNAUTHENTICATED = "Unauthenticated"
-    """A peer did not prove in time that it has the cluster's key."""
+    """TLS authentication of a peer failed or timed out."""
     GARBAGE = "Garbage"
-    """A peer with the key sent something invalid, or too much."""
+    """An authenticated peer sent invalid data, or too much data."""
     SLOW = "Slow"
     """A standby did not read its stream fast enough."""
     EVENTS_LOST = "EventsLost"
-    """The kernel dropped events of connections."""
+    """The kernel dropped conntrack events."""
     ENDED = "Ended"
     """The sync process ended or hung, and was started again."""
 
 
 class DegradedReason(enum.StrEnum):
-    """What is wrong."""
+    """The reasons of the condition Degraded."""
 
     HEALTHY = "Healthy"
     NOT_RUNNING = "NotRunning"
@@ -286,7 +286,7 @@ class State(enum.StrEnum):
     SUSPENDED = "Suspended"
     """Owner that was suspended. It adds and renews no addresses until its peers have acknowledged it again."""
     YIELDING = "Yielding"
-    """Former owner whose addresses may still be in the kernel. It becomes Standby when they are removed."""
+    """Previous owner whose addresses may still be in the kernel. It becomes Standby when they are removed."""
 
 
 OWNING = frozenset({State.OWNER, State.ASKING, State.GIVING, State.SUSPENDED})
@@ -297,15 +297,15 @@ class Liveness(enum.StrEnum):
     """Whether a peer is alive, as a member sees it."""
 
     ALIVE = "Alive"
-    """Its heartbeats arrive."""
+    """The peer's heartbeats arrive."""
     LISTENING = "Listening"
-    """Its heartbeats arrive, and it has just started."""
+    """The peer's heartbeats arrive, and it has just started."""
     DEAD = "Dead"
     """No heartbeat arrived for its dead interval."""
     LEFT = "Left"
-    """It announced that it leaves the cluster."""
+    """The peer announced that it is leaving the cluster."""
     UNHEARD = "Unheard"
-    """None of its heartbeats has ever arrived."""
+    """No heartbeat from the peer has ever arrived."""
 
 
 AWAY = frozenset({Liveness.DEAD, Liveness.LEFT, Liveness.UNHEARD})
@@ -316,15 +316,15 @@ class Serving(enum.StrEnum):
     """The state of the host services of one group on this node."""
 
     STOPPED = "Stopped"
-    """None of them runs."""
+    """No unit is running."""
     STARTING = "Starting"
-    """They are being started, in the order of the list."""
+    """The units are being started, in the order of the list."""
     RUNNING = "Running"
-    """All of them run."""
+    """All units are running."""
     STOPPING = "Stopping"
-    """They are being stopped, in reverse order."""
+    """The units are being stopped, in reverse order."""
     FAILED = "Failed"
-    """One of them did not start, ended unexpectedly, or did not stop."""
+    """A unit did not start, ended unexpectedly, or did not stop."""
     ABSENT = "Absent"
     """One of the units does not exist on this node; the others are stopped."""
 
@@ -341,7 +341,7 @@ class Quorum(enum.StrEnum):
 
 
 class Fence(enum.StrEnum):
-    """What stops a member from answering for its addresses if its daemon and its guardian die together."""
+    """What stops a member from replying on its addresses if its daemon and its guardian die together."""
 
     NONE = "None"
     """Nothing, until the daemon restarts or a long lifetime ends."""
@@ -352,37 +352,37 @@ class Fence(enum.StrEnum):
 
 
 class WitnessAnswer(enum.StrEnum):
-    """The answer to a member that asks for the vote of the Kubernetes API."""
+    """The result of a member's request for the vote of the Kubernetes API."""
 
     GRANTED = "Granted"
     """The vote is this member's."""
     REFUSED = "Refused"
     """Another member has the vote."""
     UNKNOWN = "Unknown"
-    """No answer arrived in time. This counts as not granted."""
+    """The request failed or timed out. This counts as not granted."""
 
 
 class WitnessState(enum.StrEnum):
     """Whether the vote of the Kubernetes API counts for a member."""
 
     UNUSED = "Unused"
-    """It is not needed, because enough members hear each other."""
+    """The vote is not needed, because enough members hear each other."""
     ASKED = "Asked"
-    """It was requested, and no answer has arrived yet."""
+    """The vote was requested, and no reply has arrived yet."""
     GRANTED = "Granted"
-    """This member has it, or a member whose heartbeats arrive here."""
+    """This member or a reachable peer has the vote."""
     REFUSED = "Refused"
-    """A member whose heartbeats do not arrive here has it."""
+    """An unreachable peer has the vote."""
     UNREACHABLE = "Unreachable"
-    """The Kubernetes API does not answer."""
+    """The Kubernetes API does not respond."""
 
 
 WITNESS_TEXTS: dict[str | None, str] = {
     WitnessState.UNUSED: "the vote of the Kubernetes API is not requested",
-    WitnessState.ASKED: "the Kubernetes API has not answered the request for its vote yet",
+    WitnessState.ASKED: "the Kubernetes API has not replied to the vote request yet",
     WitnessState.GRANTED: "the Kubernetes API has granted its vote",
-    WitnessState.REFUSED: "the Kubernetes API has refused its vote, because another member has it",
-    WitnessState.UNREACHABLE: "the Kubernetes API does not answer the request for its vote",
+    WitnessState.REFUSED: "the Kubernetes API has denied its vote, because another member has it",
+    WitnessState.UNREACHABLE: "the Kubernetes API does not reply to the vote request",
 }
 """Each WitnessState as a clause for messages."""
 
@@ -420,24 +420,24 @@ class DeviationKind(enum.StrEnum):
     FENCE = "Fence"
     """The nftables fence cannot be set up."""
     ANSWER = "Answer"
-    """The wrong host or no host answers for an address on the LAN. The state is a VerifiedReason."""
+    """The wrong host or no host replies for an address on the LAN. The state is a VerifiedReason."""
     MONITOR = "Monitor"
-    """A monitor does not answer."""
+    """A monitor does not reply."""
     CHECK = "Check"
     """A health check fails."""
     SERVICE = "Service"
     """A host service is not in the state that it should have."""
     AGENT = "Agent"
-    """Something weakens the daemon as a whole. The state is a DegradedReason."""
+    """The daemon itself has a problem. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"
-    """The agent refuses a configuration, or defers a part of it. The state is a ProgrammedReason."""
+    """The agent rejects a configuration, or defers a part of it. The state is a ProgrammedReason."""
 
 
 class AddressProblem(enum.StrEnum):
     """The state of a deviation of the kind Address."""
 
     FAILED = "Failed"
-    """The kernel refuses the address."""
+    """The kernel rejects the address."""
     NO_INTERFACE = "NoInterface"
     """The address names no interface, and no interface of the member is in its subnet."""
     OCCUPIED = "Occupied"
@@ -450,38 +450,38 @@ class Reason(_Explained):
     """Why a group moved or did not. Logs, metrics, history, Events and status.groups[].reason use the same names."""
 
     FIRST_CLAIM = "FirstClaim", "No member has owned the group since this member started."
-    PEER_DEAD = "PeerDead", "The owner was not heard for its dead interval."
+    PEER_DEAD = "PeerDead", "No heartbeat arrived from the owner for its dead interval."
     FAST_TAKEOVER = "FastTakeover", "The owner's kernel replied to no echo request for fastTakeover.timeout."
     FALSE_TAKEOVER = (
         "FalseTakeover",
-        "This member undid its fast takeover: the former owner is alive but does not hear it.",
+        "This member undid its fast takeover: the previous owner is alive but gets none of its heartbeats.",
     )
-    PEER_LEFT = "PeerLeft", "The owner announced that it leaves."
+    PEER_LEFT = "PeerLeft", "The owner announced that it is leaving."
     PEER_RELEASED = (
         "PeerReleased",
         "The owner released the group and stays a member (a lost link, a failback in progress).",
     )
-    FAILBACK = "Failback", "A better-placed member is back and autoFailback is on."
+    FAILBACK = "Failback", "A preferred member is back and autoFailback is on."
     LINK_LOST = "LinkLost", "The interface of an address went down and another member can take the group."
-    SETTLED = "Settled", "Two owners heard each other, and the other one stays the owner."
+    SETTLED = "Settled", "A split brain ended, and the other owner keeps the group."
     LEAVING = "Leaving", "This member is stopping."
     REMOVED = "Removed", "This member or the group was removed from the configuration."
     SLEPT = "Slept", "This process was suspended for longer than its lease, so it listens first."
     HEARTBEATS_REFUSED = (
         "HeartbeatsRefused",
-        "The kernel refused this member's heartbeats for longer than its lease, so another member may take over.",
+        "This member could not send heartbeats for longer than its lease, so another member may take over.",
     )
     RESUMED = (
         "Resumed",
-        "After the suspension, all living peers have acknowledged this member, and none of them owns the group.",
+        "After the suspension, all live peers have acknowledged this member, and none of them owns the group.",
     )
-    LISTENED = "Listened", "All members were heard, or the initial dead interval is over."
-    ADD_FAILED = "AddFailed", "The kernel refused an address, or did not add it in time for a handover."
+    LISTENED = "Listened", "All members sent heartbeats, or initDeadInterval has passed."
+    ADD_FAILED = "AddFailed", "The kernel rejected an address, or did not add it in time for a handover."
     NO_QUORUM = "NoQuorum", "Too few members acknowledge this one, so another side of a partition may own the group."
-    SERVICE_FAILED = "ServiceFailed", "A host service did not start here, or ended by itself."
+    SERVICE_FAILED = "ServiceFailed", "A host service failed to start, or stopped unexpectedly."
     EPOCH_RAISED = (
         "EpochRaised",
-        "The owner continues with an epoch above one that it has learned of. The group does not move.",
+        "The owner raised its epoch above another epoch that it has seen. The group does not move.",
     )
     ADOPTED = "Adopted", "This member owned the group before it restarted, and still has the addresses."
     HANDOVER_REQUESTED = "HandoverRequested", "A user requested the move (`force active`, `force standby`)."
@@ -493,17 +493,17 @@ class Reason(_Explained):
     HANDED_OVER = "HandedOver", "The target of a handover owns the group."
     TAKEN_BACK = (
         "TakenBack",
-        "The target of a handover did not take the group, so its former owner continues with a new epoch.",
+        "The target of a handover did not take the group, so the previous owner continues with a new epoch.",
     )
     CANCELLED = (
         "Cancelled",
-        "A handover ended early: the target refused it or did not answer in time, or it is no longer needed.",
+        "A handover ended early: the target rejected it or timed out, or it is no longer needed.",
     )
 
 
 def reason_text(name: str) -> str:
     """Explain a Reason by its name, which may be from a newer release."""
-    return next((reason.text for reason in Reason if reason == name), "a reason of another release.")
+    return next((reason.text for reason in Reason if reason == name), "This release does not know the reason.")
 
 
 class HookEvent(enum.StrEnum):

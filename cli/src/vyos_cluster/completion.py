@@ -41,5 +41,5 @@ def offer(words: Sequence[str]) -> str:
 
 def main() -> None:
     """Print the candidates for the command line that kubectl passes."""
-    with env_settings.readable():
+    with env_settings.quiet_broken_pipe():
         sys.stdout.write(offer(sys.argv[1:]))

@@ -207,7 +207,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except ControlError as error:
         print(error, file=sys.stderr)
         return 1
-    with env_settings.readable():
+    with env_settings.quiet_broken_pipe():
         print(json.dumps(reply, indent=2))
     return 0 if reply.get("ok") is True else 1
 

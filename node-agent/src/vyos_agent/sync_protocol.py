@@ -1,6 +1,6 @@
-"""What the heartbeat daemon and its sync process send each other: one line of JSON for each message, over pipes.
+"""Messages between the heartbeat daemon and its sync process. Each is one line of JSON on a pipe.
 
-Both are of the same release. Each message replaces the one before, so a slow reader needs only the newest.
+Both processes have the same version. Each message replaces the previous one, so a slow reader can skip some.
 """
 
 from __future__ import annotations
@@ -31,22 +31,22 @@ class PeerPath(msgspec.Struct, frozen=True):
 
 
 class GroupSyncConfig(msgspec.Struct, frozen=True):
-    """One group of a cluster. Even one that is not copied decides to which group a connection belongs."""
+    """The sync settings of one group. Groups without connection sync are included, to classify entries."""
 
     name: str
     addresses: tuple[str, ...]
-    """Including those of its uplinks."""
+    """The group's shared addresses, and the addresses of its uplinks."""
     networks: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
     """Empty unless the group has connection sync, and this node is a member of it."""
     owner: str | None = None
     epoch: int = 0
     paths: tuple[PeerPath, ...] = ()
-    """To the owner, best first."""
+    """The network paths to the owner, best first."""
     subnets: tuple[str, ...] = ()
-    """Of the addresses, except link-local ones. They are the default of `networks`."""
+    """The subnets of the shared addresses, except link-local ones. They are the default of `networks`."""
     interfaces: tuple[str, ...] = ()
-    """Those that the addresses name, and their macvlans."""
+    """The interfaces of the shared addresses, and their macvlans."""
     held: tuple[str, ...] = ()
     """The addresses that this node has now."""
     has_routes: bool = False
@@ -54,15 +54,15 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     uplinks: tuple[str, ...] = ()
     """The names of its uplinks, and of their macvlans."""
     replaced: tuple[str, ...] = ()
-    """The addresses that its uplinks had before the present ones."""
+    """The previous addresses of the group's uplinks."""
     merge: int = 0
     """Identifies a request to pass this node's entries to the owner; 0: there is none."""
     without_copy: bool = False
-    """Of an owner: it has taken the group without being in sync. Of a standby: it has had no copy since its start."""
+    """Whether this owner took the group while out of sync, or this standby has had no copy since it started."""
 
 
 class ClusterSyncConfig(msgspec.Struct, frozen=True):
-    """One cluster."""
+    """The sync settings of one cluster."""
 
     id: str
     node: str
@@ -73,7 +73,7 @@ class ClusterSyncConfig(msgspec.Struct, frozen=True):
     """The addresses of the other members."""
     groups: tuple[GroupSyncConfig, ...]
     interfaces: tuple[str, ...] = ()
-    """Those that carry heartbeats."""
+    """The interfaces that carry heartbeats."""
     fast_takeover: bool = False
 
     def __repr__(self) -> str:
@@ -81,7 +81,7 @@ class ClusterSyncConfig(msgspec.Struct, frozen=True):
 
 
 class SyncConfig(msgspec.Struct, frozen=True, dict=True):
-    """From the daemon: everything that the sync process must do."""
+    """The complete configuration that the daemon sends to the sync process."""
 
     own: tuple[str, ...]
     """The node's own addresses."""
@@ -104,27 +104,27 @@ class MergeResult(msgspec.Struct, frozen=True):
 
 
 class GroupState(msgspec.Struct, frozen=True):
-    """The sync of one group."""
+    """The state of one group's connection sync."""
 
     key: GroupKey
     owner: str | None
     """The owner to which the other fields refer."""
     in_sync: bool = False
     problems: dict[str, str] = {}
-    """Messages for people, by FailoverReason."""
+    """Human-readable messages, by FailoverReason."""
     counts: ConnectionCounts = ConnectionCounts()
     merged: MergeResult = MergeResult()
     peer_problems: dict[str, str] = {}
-    """By member; "" if it reports none."""
+    """The problem that each peer reports, or "" if it has none."""
 
 
 class SyncReport(msgspec.Struct, frozen=True):
-    """From the sync process."""
+    """The periodic report that the sync process sends to the daemon."""
 
     groups: tuple[GroupState, ...]
     errors: dict[str, int]
-    """By SyncError."""
+    """The number of errors, by SyncError."""
     listing: int = 0
     """Identifies a listing of the conntrack table that waits or is in progress; 0: there is none."""
     has_copies: bool = False
-    """Whether the process has copies to shorten before it ends."""
+    """Whether the process must shorten the timeouts of copied entries before it exits."""

@@ -53,7 +53,7 @@ IDENTITY: Any = "vyos-cluster-operator"
 
 def main() -> None:
     """Entry point of vyos-cluster-operator."""
-    env_settings.answer(USAGE, sys.argv[1:])
+    env_settings.handle_arguments(USAGE, sys.argv[1:])
     try:
         found = settings.from_environment(os.environ)
     except SettingsError as error:

@@ -91,7 +91,7 @@ async def test_former_lease_does_not_stop_a_refused_unit(host: Host) -> None:
         first.alive = False
         second.serve()
         await second.until(Serving.STOPPED)
-        text = "the list of allowed units does not have it"
+        text = "it is not in the list of allowed units"
         assert second.slot.forbidden == {"cluster": {"sleeper.service": text}}
         assert host.leases() == []
         await asyncio.sleep(service_lease.life_ms(dead_ms=3000, keepalive_ms=500) / 1000 + 0.5)

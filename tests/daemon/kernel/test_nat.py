@@ -36,4 +36,4 @@ def test_only_reachable_rules_for_source_nat_count(script: str, expected: list[s
         run("sh", "-ec", script)
         found = nat.read()
     assert found.enabled
-    assert list(filter(found.translates_to, (V4, V6))) == expected
+    assert list(filter(found.has_snat_to, (V4, V6))) == expected

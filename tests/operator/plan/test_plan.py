@@ -56,7 +56,7 @@ REF = "spec.preSharedSecret.secretKeyRef"
             world(cluster(group(), group("two", "node2", "node1"))),
             "False",
             "InvalidSpec",
-            "spec.groups[1].services[0]: 192.168.0.123 is already held by spec.groups[0].services[0]",
+            "spec.groups[1].services[0]: 192.168.0.123 is already used by spec.groups[0].services[0]",
             id="one address in two groups",
         ),
         pytest.param(

@@ -94,10 +94,10 @@ SERVICE = "spec.groups[0].services"
                 "ssh.service",
                 "NotAllowed",
                 group="cluster",
-                cause="the list of allowed units does not have it",
+                cause="it is not in the list of allowed units",
             ),
-            "ssh.service of group cluster is neither started nor stopped on node1, because the list of allowed units "
-            f"does not have it: remove {SERVICE}[2], or allow the unit in agents.hostServices.allow of the chart.",
+            "ssh.service of group cluster is neither started nor stopped on node1, because it is not in the list of "
+            f"allowed units: remove {SERVICE}[2], or allow the unit in agents.hostServices.allow of the chart.",
         ),
         (
             Reported("node1", "Service", "", "Absent", group="cluster", message="ssh.service does not exist"),

@@ -56,7 +56,7 @@ def test_no_quorum_has_one_event_and_names_the_answer() -> None:
     refused, unanswered = (plan.plan_for(without_quorum(state)) for state in ("Refused", "Unreachable"))
     (event,) = refused.events
     assert (event["type"], event["reason"]) == ("Warning", "NoQuorum")
-    assert "1 of 2 votes (the Kubernetes API has refused its vote, because another member has it): " in event["note"]
+    assert "1 of 2 votes (the Kubernetes API has denied its vote, because another member has it): " in event["note"]
     assert event["note"] in message(refused, "Available")
-    assert "the Kubernetes API does not answer" in message(unanswered, "Degraded")
+    assert "the Kubernetes API does not reply" in message(unanswered, "Degraded")
     assert [e["metadata"] for e in unanswered.events] == [event["metadata"]]

@@ -1,4 +1,4 @@
-"""Requests to the heartbeat daemon over its control socket, and its answers (docs/control-socket.md).
+"""Requests to the heartbeat daemon over its control socket, and its replies (docs/control-socket.md).
 
 Each is one line of JSON. Daemon and client may have different versions: unknown fields are ignored, and a field that
 is added later needs a default. States, reasons and kinds are plain strings here, because a newer daemon may have more.
@@ -21,21 +21,21 @@ Timeout = Annotated[int, msgspec.Meta(ge=0, le=TIMEOUT_MAX_MS)]
 
 
 class Message(msgspec.Struct, frozen=True, rename="camel"):
-    """A JSON object."""
+    """Base class of all JSON objects on the control socket."""
 
 
 class Request(Message, frozen=True, tag_field="op", omit_defaults=True):
-    """A request. The tag of its class is its `op`."""
+    """Base class of the requests. Each subclass sets the field `op` with its tag."""
 
 
 class Answer(Message, frozen=True, kw_only=True):
-    """An answer to an accepted request."""
+    """The reply to a successful request."""
 
     ok: bool = True
 
 
 class Failure(Message, frozen=True):
-    """The answer to a request that failed. `error` is for people."""
+    """The reply to a request that failed. `error` is a human-readable message."""
 
     error: str = ""
     ok: bool = False
@@ -74,11 +74,11 @@ class Deviation(Message, frozen=True):
     group: str = ""
     """The affected group, if the problem concerns only one."""
     message: str = ""
-    """What is wrong, for people. It may include the fix. Programs must not parse it."""
+    """A human-readable description of the problem. It may include the fix. Programs must not parse it."""
     cause: str = ""
-    """Only the cause, if the message includes the fix: an interface, a MAC address, the kernel's error."""
+    """The cause without the fix, such as an interface, a MAC address or the kernel's error."""
     since_ms: int = 0
-    """Wall-clock time of its beginning. The daemon sets it when it first reports the deviation."""
+    """The wall-clock time at which the daemon first reported the problem."""
 
     @property
     def text(self) -> str:
@@ -103,7 +103,7 @@ class GroupReport(Message, frozen=True):
     services: tuple[str, ...]
     """The host services that run here."""
     in_sync: bool | None = None
-    """Whether this member has the owner's connections; None without connection sync, and unless it is a standby."""
+    """Whether this standby has the owner's conntrack entries; None on other members, and without connection sync."""
     connections_lost: bool = False
     """Whether this member owns the group, and took it although it was not in sync."""
     favored: bool = False
@@ -113,7 +113,7 @@ class GroupReport(Message, frozen=True):
 
 
 class KeyNumbers(Message, frozen=True):
-    """The numbers of the heartbeat keys, never the keys."""
+    """The IDs of the heartbeat keys in use. It contains no secrets."""
 
     send: int
     accept: tuple[int, ...]
@@ -132,13 +132,13 @@ class FastTakeover(Message, frozen=True):
     """The fast takeover of one member."""
 
     state: str
-    """An Arming."""
+    """Armed, or why not: a value of `Arming`."""
     false_takeovers: int = 0
-    """How often this daemon has declared an owner dead that was alive."""
+    """How often this daemon has wrongly declared an owner dead."""
     last_false_takeover_ms: int | None = None
-    """The wall-clock time at which it noticed the last of them."""
+    """The wall-clock time at which the daemon noticed its last false takeover."""
     silence_ms: int | None = None
-    """How long the owner was silent then."""
+    """How long the owner was silent before the last false takeover."""
 
 
 class ClusterReport(Message, frozen=True):
@@ -154,13 +154,13 @@ class ClusterReport(Message, frozen=True):
     deviations: tuple[Deviation, ...]
     keys: KeyNumbers | None = None
     drops: dict[str, int] = {}
-    """The number of refused frames by reason."""
+    """The number of dropped frames by reason."""
     checks: Count | None = None
     """How many health checks pass; None if there are none."""
     votes: Votes | None = None
     """None if the members do not vote."""
     catching_up: bool = False
-    """Whether this member has just started, and still waits for its first copy of a group's connections."""
+    """Whether this member has just started, and still waits for its first copy of a group's conntrack entries."""
     fast_takeover: FastTakeover | None = None
     """None without `spec.fastTakeover`."""
 
@@ -172,7 +172,7 @@ class ClusterReport(Message, frozen=True):
 
 
 class Refusal(Message, frozen=True):
-    """A configuration that the daemon refused."""
+    """A configuration that the daemon rejected."""
 
     cluster: str
     generation: int
@@ -180,7 +180,7 @@ class Refusal(Message, frozen=True):
 
 
 class Process(Message, frozen=True):
-    """The daemon's process."""
+    """Scheduling and memory statistics of the daemon's process."""
 
     memory_locked: bool
     real_time: bool
@@ -215,7 +215,7 @@ class ReportRequest(Request, frozen=True, tag="report"):
 
 
 class ReportAnswer(Answer, frozen=True):
-    """The answer to `report`."""
+    """The reply to `report`."""
 
     report: Report
 
@@ -230,7 +230,7 @@ class ConfigureRequest(Request, frozen=True, tag="configure"):
 
 
 class ConfigureAnswer(Answer, frozen=True):
-    """The answer to `configure`."""
+    """The reply to `configure`."""
 
     refused: tuple[Refusal, ...] = ()
 
@@ -247,7 +247,7 @@ class ForceRequest(Request, frozen=True, tag="force"):
 
 
 class ForceAnswer(Answer, frozen=True):
-    """The answer to `force`: the clusters that it concerns."""
+    """The reply to `force`: the clusters that it concerns."""
 
     clusters: tuple[str, ...]
 
@@ -257,7 +257,7 @@ class RestartRequest(Request, frozen=True, tag="restart"):
 
 
 class RestartAnswer(Answer, frozen=True):
-    """The answer to `restart`: the instance that ends."""
+    """The reply to `restart`: the instance that ends."""
 
     instance: str
 
@@ -275,25 +275,25 @@ class WitnessQuestion(Message, frozen=True):
     grant_ms: int
     """For how long the vote is requested, a multiple of 1,000. 0: the member gives it back."""
     generation: int
-    """The configuration of the member that asks."""
+    """The generation of the requesting member's configuration."""
 
 
 class WitnessReply(Message, frozen=True):
-    """The answer to a question."""
+    """The result of one WitnessQuestion."""
 
     request: str
     answer: WitnessAnswer
 
 
 class WitnessRequest(Request, frozen=True, tag="witness"):
-    """Answer earlier questions. Return the open ones as soon as there are any, or none after the timeout."""
+    """Deliver the results of earlier questions, and wait for new questions until the timeout."""
 
     answers: tuple[WitnessReply, ...] = ()
     timeout_ms: Timeout = TIMEOUT_MS
 
 
 class WitnessQuestions(Answer, frozen=True):
-    """The answer to `witness`: at most one question for each cluster."""
+    """The reply to `witness`: at most one question for each cluster."""
 
     questions: tuple[WitnessQuestion, ...]
 
@@ -309,21 +309,21 @@ class CandidateReport(Message, frozen=True):
     """None if nothing is known about the member."""
     rank: int
     candidate: bool
-    """Whether it reports that it could take the group."""
+    """Whether the member reports that it could take the group."""
     ready: bool
     """Whether a handover to it could begin: it is ready, heard directly, and has this member's generation."""
     monitors: int | None
     """The number of monitors that it reaches, including undecided ones; None if it has other monitors or checks."""
     checks: int | None = None
-    """The number of health checks that it passes; None as for `monitors`."""
+    """The number of health checks that the member passes; None if its monitors or checks differ from ours."""
     in_sync: bool | None = None
-    """Whether it has the group's connections; None without connection sync."""
+    """Whether the member has the group's conntrack entries; None without connection sync."""
     unserved: int = 0
     """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
     handicap: tuple[int, ...] = ()
-    """Empty unless it is known not to forward. It counts before all other criteria, and the lower one is better."""
+    """The penalty of a member that cannot forward, otherwise empty. It is compared first; lower is better."""
 
 
 class HandoverReport(Message, frozen=True):
@@ -350,12 +350,12 @@ class ConnectionCounts(Message, frozen=True):
     """How many connections the group has on its owner; None while no copy is made. Some that end during a complete
     copy are counted until the next one."""
     lag_ms: int | None = None
-    """How long a change takes into the kernel of this standby, or of the slowest one, plus the way back."""
+    """The round-trip time of the stream to this standby or, on the owner, to the slowest standby."""
     sent: int = 0
     received: int = 0
-    """Changes of connections since the sync process started."""
+    """The number of conntrack updates since the sync process started."""
     refused: int = 0
-    """Those of the received ones that could not be used."""
+    """The number of received conntrack entries that could not be written."""
 
 
 class GroupStatus(GroupReport, frozen=True, kw_only=True):
@@ -391,7 +391,7 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     settle_ms: int = 0
     """How long a check with `when: Owner` may need to fail on a new owner. Until then, it counts as passed."""
     peer_problems: dict[str, str] = {}
-    """Why other members could not carry the connections, for people. A standby knows this only of the owner."""
+    """Why connections would not survive a move, by member. A standby has only the owner's message."""
 
 
 class PeerStatus(Message, frozen=True):
@@ -420,14 +420,14 @@ class ClusterStatus(Message, frozen=True):
 
 
 class StatusRequest(Request, frozen=True, tag="status"):
-    """Return the state of all clusters. `after` and `timeout_ms` are those of `report`."""
+    """Return the state of all clusters. `after` and `timeout_ms` work as in ReportRequest."""
 
     after: Natural | None = None
     timeout_ms: Timeout = TIMEOUT_MS
 
 
 class StatusAnswer(Answer, frozen=True):
-    """The answer to `status`, a snapshot of one moment."""
+    """The reply to `status`, a snapshot of one moment."""
 
     node: str
     revision: int
@@ -470,7 +470,7 @@ class HistoryRequest(Request, frozen=True, tag="history"):
 
 
 class HistoryAnswer(Answer, frozen=True):
-    """The answer to `history`."""
+    """The reply to `history`."""
 
     node: str
     clusters: tuple[ClusterHistory, ...]
@@ -489,8 +489,7 @@ class Transitions(Message, frozen=True):
 
 
 class PeerGaps(Message, frozen=True):
-    """The intervals between the heartbeats of one peer: how many there are between each bound and the previous one, and
-    their sum."""
+    """A non-cumulative histogram of the intervals between one peer's heartbeats."""
 
     counts: tuple[int, ...]
     sum_ms: int
@@ -504,8 +503,7 @@ class Gaps(Message, frozen=True):
 
 
 class Silences(Message, frozen=True):
-    """The times from an echo request to the owner's next reply: how many there are between each bound and the previous
-    one, then above the last bound, and their sum."""
+    """A non-cumulative histogram of the time until the owner replies to a ping. The last bucket is unbounded."""
 
     bounds_ms: tuple[int, ...]
     counts: tuple[int, ...]
@@ -532,11 +530,11 @@ class Metrics(Message, frozen=True):
     node: str
     agent_version: str
     refused: int
-    """The number of configurations that the daemon refuses."""
+    """The number of configurations that the daemon has rejected."""
     process: Process
     clusters: tuple[ClusterMetrics, ...]
     sync_errors: dict[str, int] = {}
-    """How often connection sync has refused a peer, lost events or ended, by reason."""
+    """How often connection sync has rejected a peer, lost events or ended, by reason."""
     weaknesses: tuple[Deviation, ...] = ()
 
 
@@ -545,6 +543,6 @@ class MetricsRequest(Request, frozen=True, tag="metrics"):
 
 
 class MetricsAnswer(Answer, frozen=True):
-    """The answer to `metrics`."""
+    """The reply to `metrics`."""
 
     metrics: Metrics

@@ -35,7 +35,7 @@ UID_TEXT = 64
 Number = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 Positive = Annotated[int, Meta(ge=1, le=2**32 - 1)]
 INTERFACE = rf"^[!-.0-9;-~]{{1,{limits.INTERFACE_NAME}}}$"
-"""Printable ASCII except '/' and ':', which Linux refuses in interface names (dev_valid_name in net/core/dev.c)."""
+"""Printable ASCII except '/' and ':', which Linux rejects in interface names (dev_valid_name in net/core/dev.c)."""
 Interface = Annotated[str, Meta(pattern=rf"^(?!\.\.?$){INTERFACE[1:]}")]
 
 COMMAND = r"^[a-zA-Z0-9][-a-zA-Z0-9_.]*$"
@@ -47,15 +47,14 @@ TcpPort = Annotated[int, Meta(ge=1, le=65_535)]
 MAIN_TABLE = 254
 """RT_TABLE_MAIN in linux/rtnetlink.h."""
 IPV6_METRIC = 1024
-"""What the kernel makes of the metric 0 for IPv6 (IP6_RT_PRIO_USER)."""
+"""The metric that the kernel gives to an IPv6 route with metric 0 (IP6_RT_PRIO_USER)."""
 OBJECTS_CHECK = "kernel objects"
-"""The name of the health check that fails while the kernel refuses a route, a rule or a macvlan. No spec can have this
-name."""
+"""The reserved name of the health check that fails while the kernel rejects a route, a rule or a macvlan."""
 Mac = Annotated[str, Meta(pattern="^[0-9a-f]{2}(:[0-9a-f]{2}){5}$")]
 VRRP_MACS = {4: "00:00:5e:00:01:", 6: "00:00:5e:00:02:"}
 """The MAC addresses of VRRP by IP version, without the VRID (RFC 9568 section 7.3)."""
 MACVLAN_TEXT = "virtual MAC"
-"""How the text of a macvlan begins. A deviation has only this text to tell a macvlan from a route or a rule."""
+"""The prefix of `Macvlan.text`. It distinguishes a macvlan from a route or a rule in a deviation."""
 NAME_BYTES = 15
 """IFNAMSIZ without its NUL: a longer name of an interface can only be an alternative one."""
 
@@ -76,18 +75,18 @@ class Macvlan:
     interface: str
     mac: str
     of_uplink: bool = dataclasses.field(default=False, compare=False)
-    """Whether it has no shared address. It is then left out on an interface that is no Ethernet, such as ppp0."""
+    """Whether the macvlan is for an uplink. If so, it is skipped on non-Ethernet interfaces such as ppp0."""
 
     @property
     def name(self) -> str:
-        """Its name: eth0v51v4 for a VRID, as in VyOS, and otherwise eth0v3fa2, with the end of the address."""
+        """The interface name: eth0v51v4 for a VRID, as in VyOS, or else eth0v3fa2 for a MAC ending in 3f:a2."""
         version = next((version for version, start in VRRP_MACS.items() if self.mac.startswith(start)), None)
         end = f"{int(self.mac[-2:], 16)}v{version}" if version else self.mac[-5:].replace(":", "")
         return f"{self.interface}v{end}"[-NAME_BYTES:]
 
     @property
     def text(self) -> str:
-        """The macvlan in messages."""
+        """The macvlan as it is named in messages."""
         return f"{MACVLAN_TEXT} {self.mac} on {self.name}"
 
 
@@ -118,7 +117,7 @@ class Address:
         return self.interface if self.macvlan is None else self.macvlan.name
 
     def clash(self, other: Address, *, same_group: bool = False) -> str:
-        """Return why a node cannot have the virtual MAC addresses of both addresses, or ""."""
+        """Return why the virtual MAC of this address conflicts with that of `other`, or "" if it does not."""
         if self.mac is None or other.mac is None:
             return ""
         if self.mac == other.mac and not same_group:
@@ -137,7 +136,7 @@ class Address:
 
     @property
     def scoped(self) -> str:
-        """What only one group may have: the address, with its interface if it is link-local (fe80::1%eth0)."""
+        """The IP address, with its zone if it is link-local (fe80::1%eth0). It is unique among all groups."""
         return f"{self.ip}%{self.interface}" if self.interface and is_link_local(self.ip) else self.ip
 
 
@@ -161,7 +160,7 @@ class Uplink:
 
     @property
     def text(self) -> str:
-        """The uplink in messages."""
+        """The uplink as it is named in messages."""
         return f"uplink {self.interface}"
 
 
@@ -186,11 +185,11 @@ class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="
 
     @property
     def key(self) -> tuple[object, ...]:
-        """What the kernel allows only once."""
+        """The fields that identify a route in the kernel."""
         return self.to, self.table, self.metric
 
     def clashes(self, other: KernelObject) -> bool:
-        """Return whether the kernel cannot tell this from another object of the same table."""
+        """Return whether the kernel would confuse this object with `other`, which is in the same table."""
         return self.key == other.key
 
     @property
@@ -225,11 +224,11 @@ class RoutingRule(msgspec.Struct, frozen=True, rename="camel", tag_field="kind",
 
     @property
     def key(self) -> tuple[object, ...]:
-        """What identifies the rule."""
+        """The fields that identify the rule."""
         return msgspec.structs.astuple(self)
 
     def clashes(self, other: KernelObject) -> bool:
-        """Return whether the kernel cannot tell this from another object of the same table.
+        """Return whether the kernel would confuse this object with `other`, which is in the same table.
 
         When it adds or removes a rule, a missing field matches any value.
         """
@@ -247,7 +246,7 @@ class RoutingRule(msgspec.Struct, frozen=True, rename="camel", tag_field="kind",
 
 
 KernelObject = Route | RoutingRule
-"""What the owner of a group has in its kernel besides the addresses."""
+"""A route or a routing rule that the owner of a group installs."""
 
 
 def _check_version(version: int, *networks: str | None) -> None:
@@ -318,7 +317,7 @@ class ForwardingProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="ki
             ipaddress.ip_address(text)
 
     def gateways(self, shared: Sequence[Address], version: int) -> list[Address]:
-        """Return those of a group's addresses of one IP version that are, or may be, on the LAN of this check."""
+        """Return the shared addresses of one IP version that are, or may be, on the LAN of this check."""
         lan = self.interface or next((address.interface for address in shared), None)
         return [a for a in shared if a.version == version and (lan is None or a.interface in (lan, None))]
 
@@ -338,7 +337,7 @@ class Check(msgspec.Struct, frozen=True, rename="camel"):
     on_failure: Literal["Demote", "Release"] = "Demote"
     when: Literal["Always", "Owner"] = "Always"
     members: tuple[str, ...] = ()
-    """The members that run it; none: all."""
+    """The members that run the check. If empty, all do."""
 
     @property
     def of_service(self) -> bool:
@@ -351,17 +350,18 @@ class Check(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def immediate(self) -> bool:
-        """Whether an event decides it, and not periodic runs. On a new owner, a link may need time to appear."""
+        """Whether link events decide the check. With `when: Owner` it is polled, so that the link has time to
+        appear."""
         return isinstance(self.probe, LinkProbe) and self.when == "Always"
 
     @property
     def of_forwarding(self) -> bool:
-        """Whether the standbys run it, and its result counts for the owner."""
+        """Whether this is a forwarding check, which the standbys run to test the owner."""
         return isinstance(self.probe, ForwardingProbe)
 
     @property
     def periodic(self) -> bool:
-        """Whether a member runs it on itself, at each interval."""
+        """Whether a member runs the check on itself, at each interval."""
         return not (self.immediate or self.of_forwarding)
 
 
@@ -378,7 +378,7 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     maintenance: tuple[str, ...] = ()
     checks: Annotated[tuple[Check, ...], Meta(max_length=limits.GROUP_CHECKS)] = ()
     objects: Annotated[tuple[KernelObject, ...], Meta(max_length=limits.ROUTES + 2 * limits.RULES)] = ()
-    """In the order in which they are added."""
+    """The routes and rules, in the order in which they are added."""
     connection_sync: ConnectionSync | None = None
     favored: tuple[str, ...] = ()
     """The members whose Node is Ready, if the group has Kubernetes Services and another member's Node is not."""
@@ -392,7 +392,7 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def macvlans(self) -> frozenset[Macvlan]:
-        """What each member needs for the group's virtual MAC addresses."""
+        """The macvlans that each member needs for the group's virtual MAC addresses."""
         return macvlans(*self.addresses, *self.uplinks)
 
     @property
@@ -423,9 +423,9 @@ def subnets(addresses: Iterable[Address]) -> tuple[str, ...]:
 
 
 def object_texts(addresses: Iterable[Address], objects: Iterable[KernelObject]) -> tuple[str, ...]:
-    """Return the virtual MAC addresses, routes and rules of a group, for people."""
+    """Return the virtual MAC addresses, routes and rules of a group as readable text."""
     macs = (a.macvlan.text if a.macvlan else f"{MACVLAN_TEXT} {a.mac}" for a in addresses if a.mac)
-    return (*dict.fromkeys(macs), *(found.text for found in objects))
+    return (*dict.fromkeys(macs), *(kernel_object.text for kernel_object in objects))
 
 
 class Announcements(msgspec.Struct, frozen=True, rename="camel"):
@@ -444,9 +444,9 @@ class Requirement(msgspec.Struct, frozen=True):
     values: tuple[str, ...] = ()
 
     def is_met(self, labels: Mapping[str, str]) -> bool:
-        """Return whether an object with these labels meets it."""
-        found = labels.get(self.key) in self.values if self.operator in ("In", "NotIn") else self.key in labels
-        return found == (self.operator in ("In", "Exists"))
+        """Return whether an object with these labels meets the requirement."""
+        matches = labels.get(self.key) in self.values if self.operator in ("In", "NotIn") else self.key in labels
+        return matches == (self.operator in ("In", "Exists"))
 
 
 class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version", tag=VERSION):
@@ -477,7 +477,7 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     standby: bool = False
     """Whether the node is cordoned and onCordon is Standby."""
     namespaces: Mapping[str, tuple[Requirement, ...]] = {}
-    """The namespaceSelector of each group that has one. The operator reads it here while a newer spec is refused."""
+    """The namespaceSelector of each group that has one. The operator reads it here while a newer spec is invalid."""
     shared_node_addresses: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """Addresses that the members' Nodes report, and that are or were shared. Only the operator reads it."""
     ignored_chains: tuple[str, ...] = ()
@@ -532,8 +532,8 @@ File = TypeVar("File", NodeConfig, KeySet)
 
 def to_dict(file: NodeConfig | KeySet) -> dict[str, Any]:
     """Return the JSON form. That of a KeySet contains secrets: write it only to a Secret or to a file of mode 0600."""
-    found: dict[str, Any] = msgspec.to_builtins(file)
-    return found
+    document: dict[str, Any] = msgspec.to_builtins(file)
+    return document
 
 
 def to_json(file: NodeConfig | KeySet) -> str:

@@ -30,8 +30,8 @@ def render(
 
     `cordoned`: the cordoned nodes. Used only with `onCordon: Standby`, and only for the member itself.
 
-    `departing`: former members that still own a group. No group of their configuration lists them, so they hand over to
-    the listed members.
+    `departing`: removed members that still own a group. No group of their configuration lists them, so they hand over
+    to the listed members.
     """
     spec, metadata = placement.ordered(cluster).spec, cluster.metadata
     if node not in spec.members and node not in departing:
@@ -78,8 +78,8 @@ def _nodes(
 ) -> dict[str, tuple[str, ...]]:
     """Return the addresses of these nodes, without shared addresses that Kubernetes reports as node addresses."""
     shared = spec.shared_ips
-    found = {name: tuple(a for a in addresses.get(name, ()) if a not in shared) for name in names}
-    return {name: own[: limits.NODE_ADDRESSES] for name, own in found.items() if own}
+    by_node = {name: tuple(a for a in addresses.get(name, ()) if a not in shared) for name in names}
+    return {name: own[: limits.NODE_ADDRESSES] for name, own in by_node.items() if own}
 
 
 def _group(

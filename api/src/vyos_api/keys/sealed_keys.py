@@ -20,7 +20,7 @@ from vyos_api.agent.node_config import KeySet, to_json
 
 SUITE = Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.CHACHA20_POLY1305)
 CACHED = 256
-"""Decrypted key sets that are kept. A node serves at most 256 clusters (CLUSTERS_MAX in daemon/daemon.py)."""
+"""The number of decrypted key sets in the cache. It equals CLUSTERS_MAX, the most clusters on one node."""
 
 
 class SealedKeysError(ValueError):
@@ -28,7 +28,7 @@ class SealedKeysError(ValueError):
 
 
 class SealedKeys(msgspec.Struct, frozen=True, rename="camel"):
-    """A KeySet that only one agent can read, and what it was made from."""
+    """A KeySet that only one agent can read, with the public key and the Secret version used to encrypt it."""
 
     public_key: str
     """The public key of the agent."""
@@ -60,24 +60,24 @@ def seal(keys: KeySet, node: str, recipient: str, secret_version: str) -> str:
 def is_current(text: str | None, recipient: str, secret_version: str) -> bool:
     """Return whether `text` was encrypted with this public key, from this version of the Secret."""
     try:
-        found = msgspec.json.decode(text or "", type=SealedKeys)
+        sealed = msgspec.json.decode(text or "", type=SealedKeys)
     except (msgspec.DecodeError, ValueError):
         return False
-    return (found.public_key, found.secret_version) == (recipient, secret_version)
+    return (sealed.public_key, sealed.secret_version) == (recipient, secret_version)
 
 
 @functools.lru_cache(maxsize=CACHED)
 def unseal(text: str, uid: str, node: str, private_key: bytes) -> bytes:
     """Return the JSON of the KeySet for this cluster and node. Raises SealedKeysError."""
     try:
-        found = msgspec.json.decode(text, type=SealedKeys)
+        sealed = msgspec.json.decode(text, type=SealedKeys)
     except (msgspec.DecodeError, ValueError):
         raise SealedKeysError("the encrypted heartbeat keys are damaged") from None
     try:
-        return SUITE.decrypt(found.ciphertext, X25519PrivateKey.from_private_bytes(private_key), info=_info(uid, node))
+        return SUITE.decrypt(sealed.ciphertext, X25519PrivateKey.from_private_bytes(private_key), info=_info(uid, node))
     except InvalidTag:
-        if found.public_key != public_key(private_key):
-            message = "the heartbeat keys are encrypted for another agent, or for a former start of this one"
+        if sealed.public_key != public_key(private_key):
+            message = "the heartbeat keys are encrypted for another agent, or for a previous run of this one"
         else:
             message = "the encrypted heartbeat keys are damaged, or belong to another cluster or node"
         raise SealedKeysError(message) from None

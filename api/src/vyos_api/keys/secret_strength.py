@@ -5,8 +5,7 @@ from __future__ import annotations
 MIN_BYTES = 16
 """The length of a 128-bit key. In base64, it still has 96 random bits."""
 PLACEHOLDER = b"openssl rand"
-"""A part of the secret in the examples of 0.1.0, and of the guides' command if no shell has run it. All other published
-secrets are too short."""
+"""Matches the example secret of 0.1.0, and the guides' command if it was pasted without being run by a shell."""
 
 
 def warning(secret: bytes) -> str | None:

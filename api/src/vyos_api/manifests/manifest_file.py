@@ -1,7 +1,7 @@
 """Parser for the manifest files of routers without Kubernetes. It validates as the API server and the operator do.
 
 A file has one VyosCluster, and the Secret that its secretKeyRef names, if any. It is the same manifest as for kubectl.
-Any other document is refused, because nothing would apply it.
+Any other document is rejected, because nothing would apply it.
 """
 
 from __future__ import annotations
@@ -31,25 +31,20 @@ class Manifest:
     cluster: VyosCluster
     secret: bytes = dataclasses.field(repr=False)
     warnings: tuple[str, ...] = ()
-    """Each begins with the path of a field."""
+    """Each warning begins with the path of a field."""
 
 
 def read(text: str, default_secret: bytes | None = None) -> Manifest:
     """Parse a manifest file. It may omit its Secret if there is a `default_secret`. Raises ManifestError."""
-    clusters, secrets = _sort(_documents(text))
+    clusters, secrets = _split_by_kind(_documents(text))
     if len(clusters) != 1:
         raise ManifestError(f"the file must hold exactly one VyosCluster, not {len(clusters)}")
     try:
         cluster = v1alpha1.parse(clusters[0])
     except validation_errors.InvalidObject as error:
         raise ManifestError("\n".join(error.problems)) from None
-    named = cluster.metadata
-    metadata = named.model_copy(
-        update={
-            "uid": names.FILE_UID,
-            "generation": named.generation or FIRST_GENERATION,
-        }
-    )
+    generation = cluster.metadata.generation or FIRST_GENERATION
+    metadata = cluster.metadata.model_copy(update={"uid": names.FILE_UID, "generation": generation})
     secret, warnings = _secret(cluster, secrets, default_secret), tuple(map(": ".join, null_fields(clusters[0])))
     return Manifest(cluster.model_copy(update={"metadata": metadata}), secret, warnings)
 
@@ -70,9 +65,7 @@ def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]], default: b
     wanted = source.secret_key_ref.name if source.secret_key_ref else ""
     for name in secrets:
         if name != wanted:
-            raise ManifestError(
-                f"Secret {name}: is not the one that spec.preSharedSecret.secretKeyRef names; remove it"
-            )
+            raise ManifestError(f"Secret {name}: is not named in spec.preSharedSecret.secretKeyRef; remove it")
     if source.value is not None:
         return source.value.get_secret_value().encode()
     assert source.secret_key_ref is not None
@@ -82,14 +75,14 @@ def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]], default: b
             return default
         raise ManifestError(f"{path}.name: the file holds no Secret {wanted!r}; add it as a second document")
     try:
-        found = content(secrets[wanted], key)
+        secret = content(secrets[wanted], key)
     except ManifestError as error:
         raise ManifestError(f"Secret {wanted}: {error}") from None
-    if found is None:
+    if secret is None:
         raise ManifestError(f"{path}.key: Secret {wanted!r} has no key {key!r}")
-    if not found:
+    if not secret:
         raise ManifestError(f"{path}.key: key {key!r} of Secret {wanted!r} is empty")
-    return found
+    return secret
 
 
 def content(secret: Mapping[str, Any], key: str) -> bytes | None:
@@ -108,14 +101,16 @@ def content(secret: Mapping[str, Any], key: str) -> bytes | None:
         try:
             return values[key].encode() if field == "stringData" else base64.b64decode(values[key], validate=True)
         except ValueError:
-            what = "is not Unicode text" if field == "stringData" else "is not base64; plain text goes into stringData"
-            raise ManifestError(f"{field}.{key}: {what}") from None
+            problem = (
+                "is not Unicode text" if field == "stringData" else "is not base64; plain text goes into stringData"
+            )
+            raise ManifestError(f"{field}.{key}: {problem}") from None
     return None
 
 
-def _sort(found: list[Any]) -> tuple[list[dict[str, Any]], dict[str, dict[str, Any]]]:
+def _split_by_kind(documents: list[Any]) -> tuple[list[dict[str, Any]], dict[str, dict[str, Any]]]:
     clusters, secrets = [], {}
-    for number, document in enumerate(found, 1):
+    for number, document in enumerate(documents, 1):
         if not isinstance(document, dict):
             raise ManifestError(f"document {number}: must be an object with apiVersion and kind")
         metadata = document.get("metadata")
@@ -127,8 +122,10 @@ def _sort(found: list[Any]) -> tuple[list[dict[str, Any]], dict[str, dict[str, A
             case "v1", "Secret":
                 raise ManifestError(f"document {number}: Secret: metadata.name: is required")
             case version, kind:
-                what = f"{version}/{kind}"
-                raise ManifestError(f"document {number}: {what} is not used here; keep the VyosCluster and its Secret")
+                type_name = f"{version}/{kind}"
+                raise ManifestError(
+                    f"document {number}: {type_name} is not used here; keep the VyosCluster and its Secret"
+                )
     return clusters, secrets
 
 

@@ -26,7 +26,7 @@ class DocumentsError(ValueError):
     def __init__(self, problem: str, line: int = 0, column: int = 0) -> None:
         self.problem, self.line, self.column = problem, line, column
         """`line` and `column` count from 1. They are 0 if the position is unknown."""
-        super().__init__((f"line {line}: " if line else "") + f"not YAML as kubectl takes it: {problem}")
+        super().__init__((f"line {line}: " if line else "") + f"invalid YAML: {problem}")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -49,42 +49,42 @@ class Document:
 
 def comments(text: str) -> list[tuple[int, int]]:
     """Return the line and column, from 1, of each comment, except comments after the | or > of a block scalar."""
-    found, end = [], 0
+    positions, end = [], 0
     for token in yaml.scan(text, Loader):
         between = text[end : token.start_mark.index]
-        found += [_place(text, end + match.start()) for match in _COMMENT.finditer(between)]
+        positions += [_position(text, end + match.start()) for match in _COMMENT.finditer(between)]
         end = token.end_mark.index
-    return found
+    return positions
 
 
 def read(text: str) -> tuple[Document, ...]:
     """Return the documents of the text, without empty ones. Raises DocumentsError."""
-    found = []
+    documents = []
     try:
         loader = Loader(text)
         while loader.check_node():
             node: Any = loader.get_node()
             value = loader.construct_document(node)
             if value is not None:
-                found.append(Document(value, node))
+                documents.append(Document(value, node))
     except yaml.MarkedYAMLError as error:
         # The text of the error quotes the line, and its problem quotes an alias or tag. Each may be an unquoted secret.
         problem = str(error.problem)
-        if not isinstance(error, _OwnError):
+        if not isinstance(error, _SafeError):
             problem = re.sub(r"'.*'", "...", problem, flags=re.DOTALL)
         mark = error.problem_mark
         raise DocumentsError(problem, mark.line + 1 if mark else 0, mark.column + 1 if mark else 0) from None
     except yaml.reader.ReaderError as error:
-        raise DocumentsError(_NO_CHARACTER, *_place(text, error.position)) from None
+        raise DocumentsError(_NO_CHARACTER, *_position(text, error.position)) from None
     except (ValueError, OverflowError):  # from PyYAML's scanner: a number in an escape or directive is out of range
         mark = loader.get_mark()
         raise DocumentsError("a number out of range", mark.line + 1, mark.column + 1) from None
     except RecursionError:
         raise DocumentsError("it is nested too deeply") from None
-    return tuple(found)
+    return tuple(documents)
 
 
-def _place(text: str, index: int) -> tuple[int, int]:
+def _position(text: str, index: int) -> tuple[int, int]:
     starts = [0, *(match.end() for match in _LINE.finditer(text, 0, index))]
     return len(starts), index - starts[-1] + 1
 
@@ -95,46 +95,46 @@ def _step(node: yaml.Node, rest: str) -> tuple[yaml.Node, yaml.Mark, str] | None
         item = re.match(r"\[([0-9]{1,9})\]\.?", rest)
         if item is None or int(item[1]) >= len(node.value):
             return None
-        below = node.value[int(item[1])]
-        return below, below.start_mark, rest[item.end() :]
+        child = node.value[int(item[1])]
+        return child, child.start_mark, rest[item.end() :]
     if not isinstance(node, yaml.MappingNode):
         return None
-    fits = [
+    candidates = [
         (key, value)
         for key, value in node.value
         if isinstance(key, yaml.ScalarNode)
         and key.value
         and (f"{rest}.").startswith((f"{key.value}.", f"{key.value}["))
     ]
-    if not fits:
+    if not candidates:
         return None
-    key, value = max(fits, key=lambda pair: len(pair[0].value))  # a key may have dots in it
+    key, value = max(candidates, key=lambda pair: len(pair[0].value))  # a key may have dots in it
     return value, key.start_mark, rest[len(key.value) :].removeprefix(".")
 
 
-class _OwnError(yaml.constructor.ConstructorError):
+class _SafeError(yaml.constructor.ConstructorError):
     """An error with a message of this module, which quotes no value."""
 
 
 class Loader(yaml.SafeLoader):
-    """YAML loader that agrees with kubectl: it refuses duplicate keys, and keeps dates and base-60 numbers as text."""
+    """YAML loader that agrees with kubectl: it rejects duplicate keys, and keeps dates and base-60 numbers as text."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
-        """Return a mapping. Refuse duplicate keys."""
+        """Return a mapping. Reject duplicate keys."""
         seen = set()
         if isinstance(node, yaml.MappingNode):
             for key, _ in node.value:
                 if isinstance(key, yaml.ScalarNode) and key.tag != _MERGE:
                     if key.value in seen:
-                        raise _OwnError(None, None, f"key {key.value!r} occurs twice in one object", key.start_mark)
+                        raise _SafeError(None, None, f"key {key.value!r} occurs twice in one object", key.start_mark)
                     seen.add(key.value)
         return super().construct_mapping(node, deep=deep)
 
     def construct_scalar(self, node: yaml.ScalarNode | yaml.MappingNode) -> Any:
-        """Return a scalar. Refuse half a surrogate pair (`"\\ud800"`), which is not a character."""
+        """Return a scalar. Reject half a surrogate pair (`"\\ud800"`), which is not a character."""
         value = super().construct_scalar(node)
         if isinstance(value, str) and _SURROGATE.search(value):
-            raise _OwnError(None, None, _NO_CHARACTER, node.start_mark)
+            raise _SafeError(None, None, _NO_CHARACTER, node.start_mark)
         return value
 
     def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
@@ -142,14 +142,14 @@ class Loader(yaml.SafeLoader):
         try:
             return super().construct_object(node, deep=deep)
         except (ValueError, LookupError, AttributeError, TypeError, ArithmeticError):
-            raise _OwnError(None, None, "a value does not fit its tag", node.start_mark) from None
+            raise _SafeError(None, None, "a value does not fit its tag", node.start_mark) from None
 
 
 _TAG = "tag:yaml.org,2002:"
 _MERGE = _TAG + "merge"
 Loader.yaml_implicit_resolvers = {
-    first: [(tag, syntax) for tag, syntax in found if tag.removeprefix(_TAG) in ("null", "bool", "merge")]
-    for first, found in yaml.SafeLoader.yaml_implicit_resolvers.items()
+    first: [(tag, syntax) for tag, syntax in resolvers if tag.removeprefix(_TAG) in ("null", "bool", "merge")]
+    for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
 }
 Loader.add_implicit_resolver(
     _TAG + "float",

@@ -11,10 +11,10 @@ from vyos_api.schema.field_types import ApiModel, InterfaceName, Many, Network, 
 
 
 class ConnectionSync(ApiModel):
-    """Copies the owner's tracked connections to the other members, over TCP on spec.port."""
+    """Copies the owner's conntrack entries to the other members, over TCP on spec.port."""
 
     networks: Annotated[Many[Network], Field(min_length=1, max_length=limits.NETWORKS), Ordered] | None = None
-    """Connections from or to these networks belong to the group, and so do all that are translated to or from one of
+    """Connections from or to these networks belong to the group, and so do all with NAT to or from one of
     its addresses. Default: the subnets of the group's addresses."""
     interface: InterfaceName | None = None
-    """The interface that carries the copies; one of spec.interfaces. Default: the first one that works."""
+    """The interface that carries the conntrack entries; one of spec.interfaces. Default: the first one that works."""

@@ -32,12 +32,12 @@ CheckName = Annotated[
     Satisfies(
         matches(
             PLAIN_NAME,
-            "a check's name is letters, digits, '-' and '_', with a letter or digit at both ends",
+            "a check name must consist of letters, digits, '-' and '_', with a letter or digit at both ends",
         )
     ),
 ]
 _Member = Annotated[str, Field(max_length=limits.NODE_NAME)]
-"""The group checks the names. A pattern for each would exceed the cost limit of a CRD."""
+"""A member's name in a check. Group validates it, because a pattern here would exceed the CRD's cost limit."""
 Port = Annotated[int, Field(ge=1, le=65535)]
 Address = Annotated[str, Field(max_length=limits.ADDRESS_TEXT), ip_address("address")]
 
@@ -46,16 +46,16 @@ class TcpCheck(ApiModel):
     """Passes if the member can connect to a TCP port."""
 
     port: Port
-    """The port."""
+    """The TCP port to connect to."""
     address: Address = "127.0.0.1"
     """The IP address to connect to. The default is the member itself."""
 
 
 class HttpCheck(ApiModel):
-    """Passes if an HTTP server answers a GET request with the expected status code."""
+    """Passes if an HTTP server replies to a GET request with the expected status code."""
 
     port: Port
-    """The port."""
+    """The TCP port to connect to."""
     path: Annotated[
         str,
         Field(min_length=1, max_length=limits.HTTP_PATH),
@@ -76,7 +76,7 @@ class HttpCheck(ApiModel):
     scheme: Literal["HTTP", "HTTPS"] = "HTTP"
     """HTTP or HTTPS. The server's certificate is not verified."""
     expect: Annotated[int, Field(ge=100, le=599)] | None = None
-    """The status code that the answer must have. Default: any from 200 to 399."""
+    """The status code that the response must have. Default: any from 200 to 399."""
 
 
 class ExecCheck(ApiModel):
@@ -86,9 +86,7 @@ class ExecCheck(ApiModel):
         str,
         Field(min_length=1, max_length=limits.COMMAND),
         Satisfies(
-            matches(
-                COMMAND, "command must be the name of a file in the directory of the hooks, without path and arguments"
-            )
+            matches(COMMAND, "command must be the name of a file in the hooks directory, without a path or arguments")
         ),
     ]
     """The name of an executable in the hooks directory (docs/hooks.md)."""
@@ -138,7 +136,7 @@ class ForwardingCheck(ApiModel):
     """The size of each IP packet in bytes, which is not fragmented. 1500 tests the MTU of Ethernet. Default: 64."""
 
     def rendered(self) -> node_config.ForwardingProbe:
-        """Return the check as members get it."""
+        """Return the check for a member's configuration."""
         return node_config.ForwardingProbe(self.addresses, self.interface, self.size or limits.PACKET_LEAST)
 
     def problems(self, shared: Sequence[node_config.Address]) -> Iterator[tuple[tuple[str | int, ...], str]]:

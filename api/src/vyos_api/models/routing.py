@@ -1,4 +1,4 @@
-"""The models of a group's routes and routing rules (`spec.groups[].routes` and `rules`), with netplan's words."""
+"""The models of a group's routes and routing rules (`spec.groups[].routes` and `rules`), with netplan's names."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Route(ApiModel):
     to: Network
     """The destination. 0.0.0.0/0 or ::/0 is the default route."""
     via: Annotated[str, Field(max_length=limits.ADDRESS_TEXT), ip_address("via")] | None = None
-    """The next router."""
+    """The IP address of the next hop."""
     interface: InterfaceName | None = None
     """The outgoing interface. Default: the one whose subnet contains via."""
     source: Annotated[str, Field(max_length=limits.ADDRESS_TEXT), ip_address("from")] | None = Field(None, alias="from")
@@ -69,7 +69,7 @@ class Route(ApiModel):
     table: Table = node_config.MAIN_TABLE
     """The number of the routing table. 254 is the main table."""
     type: Literal["unicast", "blackhole", "unreachable", "prohibit"] = "unicast"
-    """unicast forwards packets. blackhole drops them, and unreachable and prohibit answer with an ICMP error."""
+    """unicast forwards packets. blackhole drops them, and unreachable and prohibit reject them with an ICMP error."""
     on_link: bool = False
     """Whether via is on the link of the interface, although no subnet of the interface contains it."""
 
@@ -116,7 +116,7 @@ class Route(ApiModel):
 
 
 class RoutingRule(ApiModel):
-    """A rule of policy routing that only the owner of the group has. Set at least one of from, to and mark."""
+    """A policy routing rule that only the owner of the group has. Set at least one of from, to and mark."""
 
     source: Network | None = Field(None, alias="from")
     """The rule applies to packets from this network."""
@@ -141,7 +141,7 @@ class RoutingRule(ApiModel):
     def rendered(self, place: int, versions: Collection[int]) -> list[node_config.RoutingRule]:
         """Return the rule for a member's configuration, once for each IP version.
 
-        `place`: how many rules of the cluster precede it. `versions`: those of a rule that has only a mark.
+        `place`: how many rules of the cluster precede it. `versions`: the IP versions to use if it has only a mark.
         """
         named = self.source or self.to
         source, to, priority = _network(self.source), _network(self.to), self.priority or FIRST_PRIORITY + place

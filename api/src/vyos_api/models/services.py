@@ -73,10 +73,10 @@ def is_unicast(text: str) -> bool:
 
 
 def _is_host(text: str) -> bool:
-    found = _network(text)
-    if found is None or found.network.max_prefixlen - found.network.prefixlen < 2:
+    address = _network(text)
+    if address is None or address.network.max_prefixlen - address.network.prefixlen < 2:
         return True
-    return found.ip != found.network[0] and (found.version == 6 or found.ip != found.network[-1])
+    return address.ip != address.network[0] and (address.version == 6 or address.ip != address.network[-1])
 
 
 def _has_interface(text: str) -> bool:
@@ -92,7 +92,7 @@ def _has_broadcast(text: str) -> bool:
 RULES = (
     Rule(
         cel=f"self.contains('/') || self.matches('{UNIT.replace(chr(92), chr(92) * 2)}')",
-        message=r"a host service is the name of a systemd unit: letters, digits and : _ . \ @ -",
+        message=r"a host service must be the name of a systemd unit: letters, digits and : _ . \ @ -",
         holds=lambda s: "/" in s or re.fullmatch(UNIT[1:-1], s) is not None,
     ),
     Rule(

@@ -1,7 +1,7 @@
 """The models of a VyosCluster's status, which the agents and the operator write.
 
 Entries of `groups` and `nodes` are atomic: each has its own field manager (names.group_manager, names.node_manager),
-which replaces it as a whole. The entry of a new owner therefore contains nothing from the former owner.
+which replaces it as a whole. The entry of a new owner therefore contains nothing from the previous owner.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ class GroupRecord(LenientModel):
     uplinks: Annotated[Many[_Service], Field(max_length=limits.UPLINK_ADDRESSES), Ordered] | None = None
     """The addresses that the owner has from the provider, as ADDRESS/PREFIX/INTERFACE. Empty while it has none."""
     connections_lost: bool = False
-    """Whether the owner took the group although its copy of the connections was incomplete."""
+    """Whether the owner took the group although its copy of the conntrack entries was incomplete."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -113,7 +113,7 @@ class MemberGroup(LenientModel):
     owner: _NodeName | None = None
     """The owner of the group as seen by this member. Absent if there is none."""
     in_sync: bool | None = None
-    """Whether this standby has a complete copy of the owner's connections. Absent without connectionSync."""
+    """Whether this standby has a complete copy of the owner's conntrack entries. Absent without connectionSync."""
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
 
@@ -132,7 +132,7 @@ class Deviation(LenientModel):
     message: _Text = ""
     """What is wrong, in plain English, if the state does not say it all. It may include the fix."""
     cause: _Text = ""
-    """Only the cause, if the message includes the fix: for example the MAC address of a host that has the address."""
+    """The cause without the fix, such as the MAC address of another host that uses the address."""
     since: Timestamp | None = None
     """When the problem started."""
 
@@ -160,11 +160,11 @@ class FastTakeoverStatus(LenientModel):
     state: _State
     """Armed, or why the member would wait for the dead interval: NotStandby, TooFewLinks, NoEchoReply, ..."""
     false_takeovers: Int64 | None = None
-    """How often the member has declared an owner dead that was alive, since its agent started. Absent if never."""
+    """How often the member has wrongly declared an owner dead since its agent started. Absent if never."""
     last_false_takeover: Timestamp | None = None
-    """When it last did so."""
+    """When the last false takeover happened."""
     silence_milliseconds: Int64 | None = None
-    """How long the owner was silent then."""
+    """How long the owner was silent before the last false takeover."""
 
 
 class NodeStatus(LenientModel):
@@ -184,9 +184,9 @@ class NodeStatus(LenientModel):
     renews_lease: bool = False
     """Whether the agent renews a Lease while this entry is up to date. Agents of 0.1 do not."""
     send_key: Int64 | None = None
-    """The number of the heartbeat key with which the member sends."""
+    """The ID of the heartbeat key with which the member sends."""
     accept_keys: Annotated[Many[Int64], Field(max_length=node_config.KEYS_MAX), Ordered] | None = None
-    """The numbers of the heartbeat keys that the member accepts: two while the pre-shared secret is being changed."""
+    """The IDs of the heartbeat keys that the member accepts: two while the pre-shared secret is being changed."""
     groups: Annotated[Many[MemberGroup], Field(max_length=limits.GROUPS), Ordered] | None = None
     """The groups that the member belongs to. Absent while the agent has no heartbeat keys."""
     peers: Count | None = None
@@ -209,7 +209,7 @@ class NodeStatus(LenientModel):
         return next((g.state for g in self.groups or () if g.name == group), None)
 
     def in_sync(self, group: str) -> bool | None:
-        """Return whether this standby has the connections of a group; None if it does not report that."""
+        """Return whether this standby has the conntrack entries of a group; None if it does not report that."""
         return next((g.in_sync for g in self.groups or () if g.name == group), None)
 
     def owner(self, group: str) -> str | None:

@@ -21,14 +21,14 @@ _ROUTABLE = Rule(
 
 
 class UnicastAddress(ApiModel):
-    """The own address of one member on one heartbeat interface."""
+    """A member's own IP address on one heartbeat interface."""
 
     node: NodeName
-    """The member."""
+    """The name of the member's node."""
     interface: InterfaceName
-    """One of spec.interfaces."""
+    """The heartbeat interface; one of spec.interfaces."""
     address: Annotated[str, Field(max_length=limits.ADDRESS_TEXT), Satisfies(_ROUTABLE)]
-    """The member sends its heartbeats from this address, and receives those of the others at it."""
+    """The IP address from which the member sends heartbeats, and at which it receives them."""
 
     @property
     def ip(self) -> str:
@@ -38,10 +38,10 @@ class UnicastAddress(ApiModel):
 
 def by_interface(entries: Sequence[UnicastAddress]) -> dict[str, dict[str, str]]:
     """Return the address of each node, by interface."""
-    found: dict[str, dict[str, str]] = {}
+    addresses: dict[str, dict[str, str]] = {}
     for entry in entries:
-        found.setdefault(entry.interface, {})[entry.node] = entry.ip
-    return found
+        addresses.setdefault(entry.interface, {})[entry.node] = entry.ip
+    return addresses
 
 
 def problems(
@@ -49,14 +49,14 @@ def problems(
 ) -> Iterator[tuple[tuple[int | str, ...], str]]:
     """Yield a path in the list and a message for each error that CEL cannot find within its cost limit."""
     for i, entry in enumerate(entries):
-        beside = [other for other in entries[:i] if other.interface == entry.interface]
+        same_link = [other for other in entries[:i] if other.interface == entry.interface]
         if entry.interface not in interfaces:
             yield (i, "interface"), f"{entry.interface} is not one of spec.interfaces: add it there"
-        elif any(other.node == entry.node for other in beside):
+        elif any(other.node == entry.node for other in same_link):
             yield (i,), f"{entry.node} already has an address on {entry.interface}: remove one"
         elif entry.ip in shared or any(other.ip == entry.ip for other in entries[:i]):
             yield (i, "address"), f"{entry.ip} is shared or listed twice: use an address that only this interface has"
-        elif beside and (":" in beside[0].ip) != (":" in entry.ip):
+        elif same_link and (":" in same_link[0].ip) != (":" in entry.ip):
             yield (i, "address"), f"all addresses on {entry.interface} must have the same IP version"
     for interface, nodes in by_interface(entries).items():
         if interface in interfaces and (missing := sorted(set(members) - nodes.keys())):

@@ -47,7 +47,7 @@ from vyos_api.schema.field_types import (
     SecretKey,
     SecretName,
     ServiceText,
-    blame,
+    invalid,
 )
 from vyos_api.schema.validation_errors import InvalidObject
 
@@ -55,7 +55,7 @@ _NAME = f"^{names.DNS_LABEL}$"
 _ChainPattern = Annotated[str, Field(min_length=1, max_length=limits.CHAIN_PATTERN)]
 _UplinkName = Annotated[str, Field(max_length=limits.INTERFACE_NAME, pattern="^[a-zA-Z0-9_][-a-zA-Z0-9_.]*$")]
 _UNIT = "; a number without a unit means milliseconds"
-"""For users who meant seconds. To print numbers with their unit would exceed the cost limit of Kubernetes 1.31."""
+"""A hint for users who meant seconds. Printing each number with its unit would exceed the CEL cost limit."""
 
 
 def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
@@ -104,7 +104,7 @@ _FIRST = "self.groups[0].primary, self.groups[0].secondaries[0]"
 _QUORUM_OF_TWO = Rule(
     cel="self.quorum != 'Majority' || self.groups.exists(g, g.secondaries.size() > 1 || "
     f"!(g.primary in [{_FIRST}]) || !(g.secondaries[0] in [{_FIRST}]))",
-    message="Majority needs three members or more: of two, neither would own a group when the other is down. "
+    message="Majority needs three members or more: with two, neither would own a group when the other is down. "
     "Use Witness",
     at=".quorum",
     holds=lambda s: s.quorum != "Majority" or len(s.members) > 2,
@@ -174,7 +174,7 @@ class Group(ApiModel):
     routes: Annotated[Many[Route], Field(max_length=limits.ROUTES), Ordered] = ()
     """Routes that the owner adds after the addresses, and removes with them."""
     routing_rules: Annotated[Many[RoutingRule], Field(max_length=limits.RULES), Ordered] = Field((), alias="rules")
-    """Rules of policy routing that the owner adds after the routes, and removes with the addresses."""
+    """Policy routing rules that the owner adds after the routes, and removes with the addresses."""
     uplinks: Annotated[Many[_UplinkName], Field(max_length=limits.UPLINKS), Ordered] | None = None
     """Interfaces whose address comes from the provider, by DHCP or PPP, and belongs to the group. List the client's
     unit in services. With virtualMAC, an Ethernet uplink gets a macvlan for that client (docs/uplinks.md)."""
@@ -224,21 +224,21 @@ class Group(ApiModel):
     @model_validator(mode="after")
     def _checks_fit(self) -> Self:
         for i, check in enumerate(self.checks):
-            for stranger in (name for name in check.members or () if name not in self.members):
-                raise blame((("checks", i, "members"), f"members must name members of the group only, not {stranger}"))
+            for unknown in (name for name in check.members or () if name not in self.members):
+                raise invalid((("checks", i, "members"), f"members must name members of the group only, not {unknown}"))
             for loc, message in check.forwarding.problems(self.addresses) if check.forwarding else ():
-                raise blame((("checks", i, "forwarding", *loc), message))
+                raise invalid((("checks", i, "forwarding", *loc), message))
         return self
 
     @property
     def addresses(self) -> tuple[Address, ...]:
         """The addresses among the services."""
-        return tuple(found for text in self.services if isinstance(found := services.parse(text), Address))
+        return tuple(service for text in self.services if isinstance(service := services.parse(text), Address))
 
     @property
     def units(self) -> tuple[str, ...]:
         """The full names of the systemd units among the services."""
-        return tuple(found.name for text in self.services if isinstance(found := services.parse(text), services.Unit))
+        return tuple(unit.name for text in self.services if isinstance(unit := services.parse(text), services.Unit))
 
     def mac(self, cluster: str, ip: str) -> str | None:
         """Return the virtual MAC address for an address or a network, if the group has one."""
@@ -283,7 +283,7 @@ class Spec(ApiModel):
     monitor_dead_interval: Annotated[Duration, DurationField("monitorDeadInterval", under=limits.INTERVAL_UNDER)] = (
         Duration(20_000, "20s")
     )
-    """A monitor that does not answer for this long is considered unreachable. Must be more than twice
+    """A monitor that does not reply for this long is considered unreachable. Must be more than twice
     keepaliveInterval."""
     init_dead_interval: Annotated[Duration, DurationField("initDeadInterval", most="24h")] = Duration(30_000, "30s")
     """How long a member that has just started, or whose heartbeat links have returned, waits for the other members
@@ -306,20 +306,20 @@ class Spec(ApiModel):
     """The members' own addresses on heartbeat interfaces. An interface that is listed here carries heartbeats by
     unicast between these addresses, instead of by multicast."""
     fence: Literal["None", "Lifetime", "Nftables"] | None = None
-    """What stops an owner from answering for its addresses if both processes of its agent die, as in a killed
+    """What stops an owner from replying on its addresses if both processes of its agent die, as in a killed
     container. None: nothing, until the agent restarts, or for at most 30 s. Lifetime: the addresses expire before
     another member takes over; their frequent renewals disturb daemons such as ntpd and radvd. Nftables: the node drops
     packets for the addresses. Default: None without a quorum, and Lifetime with one."""
     placement: Literal["Ordered", "Spread"] = "Ordered"
     """How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in
-    which each member gets about the same number of groups, even after the loss of a member."""
+    which each member gets description the same number of groups, even after the loss of a member."""
     paused: bool = False
     """Whether the operator stops applying changes to the spec. The members keep their configuration, and fail over as
     usual."""
     quorum: Literal["None", "Majority", "Witness"] = "None"
     """Which side of a network partition may own groups. None: each side. Majority: only the side with more than half of
-    the members. Witness: the same, and if the number of members is even, the Kubernetes API decides between two equal
-    sides. Use Witness for two members."""
+    the members. Witness: like Majority, but if the number of members is even, the Kubernetes API decides between two
+    equal sides. Use Witness for two members."""
     conflict_policy: Literal["Refuse", "Report"] = "Refuse"
     """What happens if another host on the LAN has a shared address that no member has had before. Refuse: the host
     keeps it, and the owner of the group adds it when it is free. Report: the owner adds it anyway, and reports the
@@ -396,32 +396,32 @@ class Spec(ApiModel):
         members = self.members
         if len(members) > limits.MEMBERS:
             message = f"at most {limits.MEMBERS} nodes can be members of a cluster, not {len(members)}"
-            raise blame((("groups",), message))
+            raise invalid((("groups",), message))
         seen: dict[str, str] = {}
-        for loc, what in self._held():
-            if what in seen:
-                how = f", or once on each interface if all are named: {services.FORM}" if is_link_local(what) else ""
-                raise blame((loc, f"{what} is already held by {seen[what]}; one cluster holds it once{how}"))
-            seen[what] = validation_errors.path(("spec", *loc))
+        for loc, name in self._service_keys():
+            if name in seen:
+                hint = f", or once on each interface if all are named: {services.FORM}" if is_link_local(name) else ""
+                raise invalid((loc, f"{name} is already used by {seen[name]}; a cluster may list it only once{hint}"))
+            seen[name] = validation_errors.path(("spec", *loc))
         for loc, message in unicast.problems(self.unicast_addresses, self.interfaces, members, self.shared_ips):
-            raise blame((("unicastAddresses", *loc), message))
+            raise invalid((("unicastAddresses", *loc), message))
         if self.fast_takeover is not None:
             for loc, message in self.fast_takeover.problems(members, self.interfaces, self.quorum, self.dead_interval):
-                raise blame((("fastTakeover", *loc), message))
+                raise invalid((("fastTakeover", *loc), message))
         return self
 
     @model_validator(mode="after")
     def _objects_differ(self) -> Self:
-        """Refuse routes and rules that a node could have twice: removing one would remove the other."""
+        """Reject routes and rules that a node could have twice: removing one would remove the other."""
         tables: dict[int, list[tuple[tuple[int, str, int], KernelObject]]] = {}
-        for at, found in self.kernel_objects():
-            for former, other in tables.setdefault(found.table, []):
-                if found.clashes(other) and not set(self.groups[at[0]].members).isdisjoint(
-                    self.groups[former[0]].members
+        for at, added in self.kernel_objects():
+            for other_at, other in tables.setdefault(added.table, []):
+                if added.clashes(other) and not set(self.groups[at[0]].members).isdisjoint(
+                    self.groups[other_at[0]].members
                 ):
-                    path = validation_errors.path(("spec", "groups", *former))
-                    raise blame((("groups", *at), f"a member's kernel could not tell it from {path}: {found.HINT}"))
-            tables[found.table].append((at, found))
+                    path = validation_errors.path(("spec", "groups", *other_at))
+                    raise invalid((("groups", *at), f"is indistinguishable in the kernel from {path}: {added.HINT}"))
+            tables[added.table].append((at, added))
         return self
 
     @model_validator(mode="after")
@@ -429,7 +429,7 @@ class Spec(ApiModel):
         for i, group in enumerate(self.groups):
             for j, name in enumerate(group.uplinks or ()):
                 for message in self._uplink_problems(group, name):
-                    raise blame((("groups", i, "uplinks", j), message))
+                    raise invalid((("groups", i, "uplinks", j), message))
         return self
 
     def _uplink_problems(self, group: Group, name: str) -> Iterator[str]:
@@ -448,21 +448,23 @@ class Spec(ApiModel):
                 )
 
     def kernel_objects(self) -> Iterator[tuple[tuple[int, str, int], KernelObject]]:
-        """Yield all routes and rules as members get them, each with its group's index, its field, and its index."""
+        """Yield each rendered route and rule, with its path in spec.groups, such as (0, "routes", 1)."""
         places = itertools.count()
         for i, group in enumerate(self.groups):
-            # The kernel accepts a next router only if it already has a route to it.
-            for j, route in sorted(enumerate(group.routes), key=lambda each: each[1].via is not None):
+            # The kernel accepts a next hop only if it already has a route to it.
+            for j, route in sorted(enumerate(group.routes), key=lambda numbered: numbered[1].via is not None):
                 yield (i, "routes", j), route.rendered()
             for j, rule in enumerate(group.routing_rules):
                 versions = {6 if ":" in address.ip else 4 for address in group.addresses}
-                yield from (((i, "rules", j), each) for each in rule.rendered(next(places), versions))
+                yield from (((i, "rules", j), rendered) for rendered in rule.rendered(next(places), versions))
 
-    def _held(self) -> Iterator[tuple[tuple[int | str, ...], str]]:
+    def _service_keys(self) -> Iterator[tuple[tuple[int | str, ...], str]]:
         """Yield the path of each service, and the name that only one service of a cluster may have."""
-        found = [(i, j, services.parse(s)) for i, group in enumerate(self.groups) for j, s in enumerate(group.services)]
-        anywhere = {s.ip for _, _, s in found if isinstance(s, Address) and s.interface is None}
-        for i, j, service in found:
+        parsed = [
+            (i, j, services.parse(s)) for i, group in enumerate(self.groups) for j, s in enumerate(group.services)
+        ]
+        anywhere = {s.ip for _, _, s in parsed if isinstance(s, Address) and s.interface is None}
+        for i, j, service in parsed:
             if isinstance(service, Address):
                 name = service.ip if service.ip in anywhere else service.scoped
             else:
@@ -512,13 +514,13 @@ class VyosCluster(ApiModel):
 
     @model_validator(mode="after")
     def _macs_differ(self) -> Self:
-        """Refuse a virtual MAC address that could have two owners on one LAN."""
+        """Reject a virtual MAC address that could have two owners on one LAN."""
         groups = enumerate(self.spec.groups)
-        found = [(i, a) for i, g in groups if g.virtual_mac for a in g.rendered_addresses(self.metadata.name)]
-        distinct = {(i, address.interface, address.mac): (i, address) for i, address in found}
+        addresses = [(i, a) for i, g in groups if g.virtual_mac for a in g.rendered_addresses(self.metadata.name)]
+        distinct = {(i, address.interface, address.mac): (i, address) for i, address in addresses}
         for (i, one), (j, other) in itertools.combinations(distinct.values(), 2):
             if why := one.clash(other, same_group=i == j):
-                raise blame((("spec", "groups", j, "virtualMAC"), f"conflicts with spec.groups[{i}]: {why}"))
+                raise invalid((("spec", "groups", j, "virtualMAC"), f"conflicts with spec.groups[{i}]: {why}"))
         return self
 
     @model_validator(mode="after")
@@ -527,7 +529,9 @@ class VyosCluster(ApiModel):
             name = names.owner_label(self.metadata.name, group.name).removeprefix(names.OWNER_LABEL_PREFIX)
             if group.label_owner and len(name) > limits.LABEL_VALUE:
                 problem = f"the label's name {name} has more than {limits.LABEL_VALUE} characters"
-                raise blame((("spec", "groups", i, "labelOwner"), f"{problem}: shorten the group's or cluster's name"))
+                raise invalid(
+                    (("spec", "groups", i, "labelOwner"), f"{problem}: shorten the group's or cluster's name")
+                )
         return self
 
 
@@ -554,12 +558,12 @@ def field_names(path: str) -> tuple[str, ...]:
     return tuple(f.alias or n for n, f in model.model_fields.items()) if model else ()
 
 
-def about(field: str) -> str:
+def description(field: str) -> str:
     """Return the description of a field, as in `kubectl explain`; "" if the field is unknown or has none."""
     *above, last = _parts(field) or [""]
     parent = object_at(".".join(above))
-    found = _field(parent, last) if parent else None
-    return (found.description or "") if found else ""
+    field_info = _field(parent, last) if parent else None
+    return (field_info.description or "") if field_info else ""
 
 
 def _parts(field: str) -> list[str]:

@@ -12,7 +12,7 @@ from vyos_api.schema.cel_rules import Rule
 from vyos_api.schema.field_types import ApiModel, Satisfies, matches
 
 DERIVED = "02:76"
-"""The beginning of a derived address: locally administered and unicast (IEEE 802c), then 'v'."""
+"""The prefix of a generated MAC address: locally administered and unicast (IEEE 802c), then 'v'."""
 
 
 class VirtualMac(ApiModel):
@@ -44,7 +44,7 @@ class VirtualMac(ApiModel):
         Rule(
             cel="!has(self.vrid) || !has(self.address)",
             message="at most one of vrid and address can be set",
-            holds=lambda v: v.vrid is None or v.address is None,
+            holds=lambda mac: mac.vrid is None or mac.address is None,
         ),
     )
 

@@ -23,17 +23,17 @@ class SettingsError(ValueError):
 
 def namespace(environ: Mapping[str, str], name: str, meaning: str) -> str:
     """Return the name of a namespace. `meaning` describes it in the error message. Raises SettingsError."""
-    value = _needed(environ, name, meaning)
+    value = _required(environ, name, meaning)
     if not re.fullmatch(names.DNS_LABEL, value):
-        raise SettingsError(f"{name}: {value!r} is not a namespace's name (lower-case letters, digits and '-')")
+        raise SettingsError(f"{name}: {value!r} is not a valid namespace name (lower-case letters, digits and '-')")
     return value
 
 
 def node(environ: Mapping[str, str], name: str, meaning: str) -> str:
     """Return the name of a Node. `meaning` describes it in the error message. Raises SettingsError."""
-    value = _needed(environ, name, meaning)
+    value = _required(environ, name, meaning)
     if not re.fullmatch(names.DNS_SUBDOMAIN, value):
-        raise SettingsError(f"{name}: {value!r} is not a node's name (lower-case letters, digits, '-' and '.')")
+        raise SettingsError(f"{name}: {value!r} is not a valid node name (lower-case letters, digits, '-' and '.')")
     return value
 
 
@@ -72,7 +72,7 @@ def choice(environ: Mapping[str, str], name: str, default: str, known: tuple[str
     return value
 
 
-def _needed(environ: Mapping[str, str], name: str, meaning: str) -> str:
+def _required(environ: Mapping[str, str], name: str, meaning: str) -> str:
     value = environ.get(name, "")
     if not value:
         raise SettingsError(f"{name}: is not set; it must name {meaning}")
@@ -85,10 +85,10 @@ BAD_USAGE = 2
 """Exit code for a wrong command line, the same as argparse's."""
 
 
-def answer(text: str, arguments: Sequence[str]) -> None:
+def handle_arguments(text: str, arguments: Sequence[str]) -> None:
     """Handle `--help` and `--version`, and exit. Without arguments, return. `text` begins with "usage: PROGRAM"."""
     program = text.split()[1]
-    with readable():
+    with quiet_broken_pipe():
         match arguments:
             case []:
                 return
@@ -104,7 +104,7 @@ def answer(text: str, arguments: Sequence[str]) -> None:
 
 
 @contextlib.contextmanager
-def readable(*, end: bool = True) -> Iterator[None]:
+def quiet_broken_pipe(*, end: bool = True) -> Iterator[None]:
     """If standard output was closed by its reader (`| head`), suppress the traceback and, if `end`, exit with 1."""
     try:
         try:

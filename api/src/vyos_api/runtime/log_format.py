@@ -34,7 +34,7 @@ class ClusterLogger(logging.LoggerAdapter[logging.Logger]):
     """A logger that adds the cluster, and optionally the group, to each line."""
 
     def __init__(self, logger: logging.Logger, name: str, **fields: str | int | None) -> None:
-        """Prefix each message with `name`, which is CLUSTER or CLUSTER/GROUP. `fields` are further ones of FIELDS."""
+        """Prefix each message with `name`, which is CLUSTER or CLUSTER/GROUP. `fields` may set the other FIELDS."""
         super().__init__(logger)
         cluster, _, group = name.partition("/")
         self._name = name

@@ -1,6 +1,6 @@
 """Validation rules, each defined in CEL for the API server and in Python for all other programs.
 
-The API server cannot run Python, and a heartbeat daemon without Kubernetes has no CEL. Both must refuse the same
+The API server cannot run Python, and a heartbeat daemon without Kubernetes has no CEL. Both must reject the same
 manifests with the same messages, and tests/api checks that they do. Standard library only: `field_types` applies the
 rules to pydantic models.
 """
@@ -27,8 +27,7 @@ class Rule:
     message: str
     holds: Callable[[Any], bool] | None
     message_cel: str = ""
-    """messageExpression: a CEL expression that returns the message with the value in it. `describe` is the same in
-    Python."""
+    """The messageExpression, which puts the invalid value into the message. `describe` is its Python equivalent."""
     describe: Callable[[Any], str] | None = None
     at: str = ""
     """The child field that the error names, such as ".deadInterval"."""
@@ -55,7 +54,7 @@ class Rule:
             "fieldPath": self.at,
             "reason": "FieldValueForbidden" if self.forbidden else "FieldValueInvalid",
         }
-        return {k: v for k, v in entry.items() if v}
+        return {key: value for key, value in entry.items() if value}
 
 
 def is_ip(text: str) -> bool:
@@ -64,7 +63,7 @@ def is_ip(text: str) -> bool:
 
 
 def parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """Return the address that CEL's ip() returns, or None if CEL refuses the text."""
+    """Return the address that CEL's ip() returns, or None if CEL rejects the text."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
@@ -75,7 +74,7 @@ def parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 
 def parse_network(text: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
-    """Return what CEL's cidr() returns for ADDRESS/PREFIX, or None: leading zeros and netmasks are refused."""
+    """Return what CEL's cidr() returns for ADDRESS/PREFIX, or None: leading zeros and netmasks are rejected."""
     address, _, prefix = text.partition("/")
     if not (is_ip(address) and re.fullmatch(r"0|[1-9][0-9]{0,2}", prefix)):
         return None

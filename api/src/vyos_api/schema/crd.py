@@ -44,10 +44,10 @@ _OBJECT = {
     "metadata": {"type": "object"},
 }
 """Fields that the API server defines. A CRD's schema must not restrict them further."""
-_NOT_KUBERNETES = ("title", "writeOnly", "$defs")
+_NOT_KUBERNETES = ("title", "writeOnly", "$defs", "$ref")
 """Keywords of JSON schema that a structural schema does not allow."""
 _NO_EFFECT = (("additionalProperties", False), ("format", "password"))
-"""The API server removes unknown fields anyway, and hides nothing."""
+"""Keywords that are left out because the API server ignores them."""
 
 
 class _Schema(GenerateJsonSchema):
@@ -65,13 +65,13 @@ class _Schema(GenerateJsonSchema):
 def schema() -> dict[str, Any]:
     """Return the structural schema of a VyosCluster."""
     raw = VyosCluster.model_json_schema(by_alias=True, schema_generator=_Schema, mode="validation")
-    found: dict[str, Any] = _structural(raw, raw["$defs"])
-    found["properties"] |= _OBJECT
-    found["required"] = ["spec"]
-    _drop_defaults(found["properties"]["status"])
+    root: dict[str, Any] = _structural(raw, raw["$defs"])
+    root["properties"] |= _OBJECT
+    root["required"] = ["spec"]
+    _drop_defaults(root["properties"]["status"])
     # With this default, kstatus (Flux, Helm) considers the resource in progress until the operator writes the status
-    found["properties"]["status"]["default"] = {"observedGeneration": 0}
-    return found
+    root["properties"]["status"]["default"] = {"observedGeneration": 0}
+    return root
 
 
 def definition() -> dict[str, Any]:
@@ -85,7 +85,7 @@ def definition() -> dict[str, Any]:
         "served": True,
         "storage": True,
         "subresources": {"status": {}},
-        "additionalPrinterColumns": [{k: v for k, v in c.items() if v not in (0, "")} for c in columns],
+        "additionalPrinterColumns": [{key: value for key, value in c.items() if value not in (0, "")} for c in columns],
         "schema": {"openAPIV3Schema": schema()},
     }
     return {
@@ -117,7 +117,7 @@ def main(arguments: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(prog="python -m vyos_api.schema.crd", description=main.__doc__)
     parser.add_argument("--print", action="store_true", required=True, help="print to standard output")
     parser.parse_args(arguments)
-    with env_settings.readable():
+    with env_settings.quiet_broken_pipe():
         print(plain(), end="")
 
 
@@ -128,19 +128,19 @@ def _structural(node: Any, definitions: dict[str, Any]) -> Any:
     if not isinstance(node, dict):
         return node
     if "$ref" in node:
-        node = definitions[node["$ref"].rpartition("/")[2]] | {k: v for k, v in node.items() if k != "$ref"}
-    found: dict[str, Any] = {}
+        node = definitions[node["$ref"].rpartition("/")[2]] | node
+    structural: dict[str, Any] = {}
     for key, value in node.items():
         if key == "properties":
-            found[key] = {name: _structural(inner, definitions) for name, inner in value.items()}
+            structural[key] = {name: _structural(inner, definitions) for name, inner in value.items()}
         elif key == "description":
-            found[key] = " ".join(value.split())
+            structural[key] = " ".join(value.split())
         elif key in ("default", "enum", "required"):
             if value is not None:
-                found[key] = value
+                structural[key] = value
         elif key not in _NOT_KUBERNETES and (key, value) not in _NO_EFFECT:
-            found[key] = _structural(value, definitions)
-    return found
+            structural[key] = _structural(value, definitions)
+    return structural
 
 
 def _drop_defaults(node: dict[str, Any]) -> None:

@@ -1,7 +1,7 @@
 """Durations as users write them: a whole number of milliseconds (as in VyOS) or a Go duration string.
 
 Standard library only. All timers have a resolution of one millisecond, so a text that is not a whole number of
-milliseconds is refused and not rounded.
+milliseconds is rejected and not rounded.
 """
 
 from __future__ import annotations
@@ -80,8 +80,7 @@ def _cel_text_ok(value: str, syntax: str) -> str:
 
 
 def cel_ok(value: str) -> str:
-    """Return a CEL expression for whether `value` can be converted. Use it before each conversion: users would see a
-    failed one as a CEL error."""
+    """Return a CEL expression for whether `value` is a valid duration. It must guard each `cel_duration`."""
     return _cel_ok(value, _CONVERTIBLE)
 
 
@@ -99,8 +98,8 @@ def rules(field: str, *, least: str = "", under: str = "", most: str = "", many:
     syntax = Rule(cel=_cel_ok("self", SYNTAX), message=f"{field} must be {HELP}", holds=None)
     bounds = [_Bound("at least", ">=", least), _Bound("less than", "<", under), _Bound("at most", "<=", most)]
     bounds = [bound for bound in bounds if bound.text]
-    found = (syntax, _within(field, bounds)) if bounds else (syntax,)
-    return tuple(dataclasses.replace(rule, cel="") for rule in found) if many else found
+    all_rules = (syntax, _within(field, bounds)) if bounds else (syntax,)
+    return tuple(dataclasses.replace(rule, cel="") for rule in all_rules) if many else all_rules
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -127,7 +126,7 @@ class _Bound:
 
 def _within(field: str, bounds: list[_Bound]) -> Rule:
     """Return one rule for all bounds, because one for each would cost more. Its message names the violated bound."""
-    numbers, texts = (" && ".join(found) for found in zip(*((b.cel_number, b.cel_text) for b in bounds), strict=True))
+    numbers, texts = (" && ".join(terms) for terms in zip(*((b.cel_number, b.cel_text) for b in bounds), strict=True))
     too_long = f"self.matches('{_escaped(_TOO_LONG)}')"
     *least, last = bounds
     broken = f"'{last}'"

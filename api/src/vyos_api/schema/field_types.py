@@ -33,7 +33,7 @@ from vyos_api.schema.durations import Duration
 
 T = TypeVar("T")
 CEL_KEY = "x-kubernetes-validations"
-BROKEN = "rule"
+RULE_ERROR = "rule"
 """Type of the pydantic errors that come from a Rule. Their messages need no translation."""
 
 _NODE = f"^{names.DNS_SUBDOMAIN}$"
@@ -44,33 +44,33 @@ _SITE_SCOPE = r"^[fF][fF][0-9a-fA-F][2-5]:"
 """RFC 4291 section 2.7: the fourth digit is the scope, and 5 is site-local. Linux sends nothing to scope 1."""
 
 
-def blame(*found: tuple[tuple[int | str, ...], str]) -> ValidationError:
+def invalid(*problems: tuple[tuple[int | str, ...], str]) -> ValidationError:
     """Return a ValidationError from pairs of path and message. Paths are relative to the value that is validated."""
     return ValidationError.from_exception_data(
         "rule",
         [
-            InitErrorDetails(type=PydanticCustomError(BROKEN, "{message}", {"message": text}), loc=loc, input=None)
-            for loc, text in found
+            InitErrorDetails(type=PydanticCustomError(RULE_ERROR, "{message}", {"message": text}), loc=loc, input=None)
+            for loc, text in problems
         ],
     )
 
 
-def _check(found: tuple[Rule, ...], value: Any, *, all_of_them: bool = False) -> None:
-    """Raise an error for the first violated rule, or if `all_of_them` for each.
+def _check(rules: tuple[Rule, ...], value: Any, *, report_all: bool = False) -> None:
+    """Raise an error for the first violated rule, or if `report_all` for each.
 
     The rules for a string depend on each other, so only the first violated one matters. Those for an object are
     independent.
     """
-    broken = [(r.loc, r.text(value)) for r in found if r.holds is not None and not r.holds(value)]
+    broken = [(r.loc, r.text(value)) for r in rules if r.holds is not None and not r.holds(value)]
     if broken:
-        raise blame(*(broken if all_of_them else broken[:1]))
+        raise invalid(*(broken if report_all else broken[:1]))
 
 
 class Satisfies:
     """Annotation: the value must satisfy these rules."""
 
-    def __init__(self, *found: Rule) -> None:
-        self.rules = found
+    def __init__(self, *rules: Rule) -> None:
+        self.rules = rules
 
     def __get_pydantic_core_schema__(self, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
         def check(value: Any) -> Any:
@@ -94,7 +94,7 @@ class ListMap:
             keys = [getattr(item, self.key) for item in items]
             for i, name in enumerate(keys):
                 if name in keys[:i]:
-                    raise blame(((i, self.key), f"{name!r} is used twice; every {self.key} must be unique"))
+                    raise invalid(((i, self.key), f"{name!r} is used twice; every {self.key} must be unique"))
             return items
 
         return core_schema.no_info_after_validator_function(check, handler(source))
@@ -113,11 +113,11 @@ class DurationField:
     def __get_pydantic_core_schema__(self, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
         def read(value: object) -> Duration:
             try:
-                found = durations.parse(value)
+                duration = durations.parse(value)
             except durations.DurationError:
-                raise blame(((), self.rules[0].message)) from None
-            _check(self.rules, found)
-            return found
+                raise invalid(((), self.rules[0].message)) from None
+            _check(self.rules, duration)
+            return duration
 
         return core_schema.no_info_plain_validator_function(
             read, serialization=core_schema.plain_serializer_function_ser_schema(lambda d: d.given)
@@ -128,9 +128,9 @@ class DurationField:
         return _with_rules({"x-kubernetes-int-or-string": True} | kinds | self.schema, self.rules)
 
 
-def _with_rules(schema: JsonSchemaValue, found: tuple[Rule, ...]) -> JsonSchemaValue:
-    said = [r.kubernetes() for r in found if r.cel]
-    return schema | {CEL_KEY: [*schema.get(CEL_KEY, []), *said]} if said else schema
+def _with_rules(schema: JsonSchemaValue, rules: tuple[Rule, ...]) -> JsonSchemaValue:
+    validations = [r.kubernetes() for r in rules if r.cel]
+    return schema | {CEL_KEY: [*schema.get(CEL_KEY, []), *validations]} if validations else schema
 
 
 class ApiModel(BaseModel):
@@ -155,18 +155,18 @@ class ApiModel(BaseModel):
         if not isinstance(raw, dict):
             return raw
         known = {f.alias for f in cls.model_fields.values()}
-        return {k: v for k, v in raw.items() if v is not None or k not in known}
+        return {key: value for key, value in raw.items() if value is not None or key not in known}
 
     @model_validator(mode="after")
     def _rules_hold(self) -> ApiModel:
-        _check(self.rules, self, all_of_them=True)
+        _check(self.rules, self, report_all=True)
         return self
 
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        found = handler.resolve_ref_schema(handler(schema))
-        found.update(_with_rules(found, cls.rules))
-        return found
+        resolved = handler.resolve_ref_schema(handler(schema))
+        resolved.update(_with_rules(resolved, cls.rules))
+        return resolved
 
 
 class LenientModel(ApiModel):
@@ -206,7 +206,7 @@ InterfaceName = Annotated[
     Satisfies(
         Rule(
             cel=f"self.matches('{INTERFACE}') && !(self in ['.', '..'])",
-            message=f"an interface's name is {services.INTERFACE_HELP}",
+            message=f"an interface name must have {services.INTERFACE_HELP}",
             holds=services.interface_name,
         )
     ),
@@ -216,7 +216,9 @@ NodeName = Annotated[
     str,
     Field(min_length=1, max_length=limits.NODE_NAME),
     Satisfies(
-        matches(_NODE, "a node's name is lower-case letters, digits, '-' and '.', as kubectl get nodes prints it")
+        matches(
+            _NODE, "a node name must consist of lower-case letters, digits, '-' and '.', as kubectl get nodes prints it"
+        )
     ),
 ]
 
@@ -224,20 +226,22 @@ GroupName = Annotated[
     str,
     Field(min_length=1, max_length=limits.GROUP_NAME),
     Satisfies(
-        matches(PLAIN_NAME, "a group's name is letters, digits, '-' and '_', with a letter or digit at both ends")
+        matches(
+            PLAIN_NAME, "a group name must consist of letters, digits, '-' and '_', with a letter or digit at both ends"
+        )
     ),
 ]
 
 SecretName = Annotated[
     str,
     Field(min_length=1, max_length=limits.NODE_NAME),
-    Satisfies(matches(_NODE, "a Secret's name is lower-case letters, digits, '-' and '.'")),
+    Satisfies(matches(_NODE, "a Secret name must consist of lower-case letters, digits, '-' and '.'")),
 ]
 
 SecretKey = Annotated[
     str,
     Field(min_length=1, max_length=limits.NODE_NAME),
-    Satisfies(matches(_DATA_KEY, "a key of a Secret is letters, digits, '-', '_' and '.'")),
+    Satisfies(matches(_DATA_KEY, "a Secret key must consist of letters, digits, '-', '_' and '.'")),
 ]
 
 MulticastGroup = Annotated[
@@ -260,8 +264,8 @@ MonitorAddress = Annotated[
     Satisfies(
         Rule(
             cel="isIP(self) && (ip(self).isGlobalUnicast() || ip(self).isLinkLocalUnicast())",
-            message="a monitor is the IPv4 or IPv6 address of another machine (not 0.0.0.0, ::, loopback, multicast or "
-            "255.255.255.255)",
+            message="a monitor must be the IPv4 or IPv6 address of another machine (not 0.0.0.0, ::, loopback, "
+            "multicast or 255.255.255.255)",
             holds=services.is_unicast,
         )
     ),
@@ -276,8 +280,8 @@ def ip_address(field: str) -> Satisfies:
 
 
 def _is_whole_network(text: str) -> bool:
-    found = cel_rules.parse_network(text)
-    return found is None or found.ip == found.network.network_address
+    address = cel_rules.parse_network(text)
+    return address is None or address.ip == address.network.network_address
 
 
 Network = Annotated[
@@ -286,7 +290,7 @@ Network = Annotated[
     Satisfies(
         Rule(
             cel="isCIDR(self) || isIP(self)",
-            message="a network is ADDRESS/PREFIX or one address; all addresses are 0.0.0.0/0 or ::/0",
+            message="a network must be ADDRESS/PREFIX or one address; use 0.0.0.0/0 or ::/0 for all addresses",
             holds=lambda text: cel_rules.parse_network(text) is not None or cel_rules.is_ip(text),
         ),
         Rule(

@@ -12,7 +12,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from vyos_api.schema.field_types import BROKEN
+from vyos_api.schema.field_types import RULE_ERROR
 
 _MUST_BE = {
     "string_type": "a string",
@@ -37,10 +37,10 @@ class InvalidObject(ValueError):
 
 def problems(error: ValidationError, known: Callable[[str], Iterable[str]]) -> tuple[str, ...]:
     """Return one line for each invalid field. `known(path)`: the field names of an object, for suggestions."""
-    found = error.errors(include_url=False)
+    errors = error.errors(include_url=False)
     # pydantic counts only the valid items of a list, and may therefore also report it as too short.
-    parents = {tuple(e["loc"][:n]) for e in found for n in range(len(e["loc"]))}
-    return tuple(_line(e, known) for e in found if e["type"] != "too_short" or e["loc"] not in parents)
+    parents = {tuple(e["loc"][:n]) for e in errors for n in range(len(e["loc"]))}
+    return tuple(_line(e, known) for e in errors if e["type"] != "too_short" or e["loc"] not in parents)
 
 
 def path(loc: Iterable[int | str]) -> str:
@@ -53,14 +53,14 @@ def path(loc: Iterable[int | str]) -> str:
 
 def _line(error: Any, known: Callable[[str], Iterable[str]]) -> str:
     loc = error["loc"]
-    return f"{path(loc)}: {_words(error, loc, known)}"
+    return f"{path(loc)}: {_message(error, loc, known)}"
 
 
-def _words(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iterable[str]]) -> str:
+def _message(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iterable[str]]) -> str:
     kind, context, value = error["type"], error.get("ctx", {}), error.get("input")
     shown = "" if _NEVER_SHOWN in loc else f", not {_show(value)}"
     match kind:
-        case _ if kind == BROKEN:
+        case _ if kind == RULE_ERROR:
             return str(error["msg"])
         case _ if kind in _MUST_BE:
             return f"must be {_MUST_BE[kind]}{shown}"

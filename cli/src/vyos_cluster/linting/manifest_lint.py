@@ -129,7 +129,7 @@ def _parsed(item: ManifestObject, findings: list[LintFinding]) -> VyosCluster | 
 def _fix(field: str, text: str) -> str:
     """Return what to do about an error whose message does not say it."""
     if text == "is required":
-        what = v1alpha1.about(field).rstrip(".")
+        what = v1alpha1.description(field).rstrip(".")
         return f"; add it: {what[:1].lower()}{what[1:]}" if what else ""
     if text == "is not a known field":
         parent = field[: max(field.rfind("."), 0)]

@@ -1,6 +1,6 @@
-"""The sync process: copies the tracked connections of each group from its owner's kernel to those of its standbys.
+"""The sync process: copies the conntrack entries of each group from its owner's kernel to those of its standbys.
 
-It is a child of the heartbeat daemon, which config what to do (`vyos_agent.sync_protocol`) and never waits for it.
+It is a child of the heartbeat daemon, which configures it (`vyos_agent.sync_protocol`) and never waits for it.
 docs/protocol.md, section 29, describes the stream.
 """
 

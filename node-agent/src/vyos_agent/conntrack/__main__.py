@@ -1,4 +1,4 @@
-"""The sync process. It reads config from its standard input, writes reports to its output, and ends with its input."""
+"""The sync process. It reads configurations from stdin, writes reports to stdout, and exits when stdin closes."""
 
 from __future__ import annotations
 
@@ -31,15 +31,15 @@ from vyos_api.agent.control_protocol import ConnectionCounts
 from vyos_api.states_and_reasons import UNFIT, FailoverReason
 
 HEAP_MAX = 160 << 20
-"""With more, this process ends. Otherwise the container's memory limit would end the daemon, too."""
+"""The heap limit of this process. Without it, the container's OOM kill would take the daemon, too."""
 REVIEW_S = 5.0
 """How often the node's settings are read again."""
-FAREWELL_S = 0.2
-"""How long the last connections are sent after the daemon has ended."""
+FLUSH_S = 0.2
+"""How long the last entries are sent after the daemon has ended."""
 
 
 class Sync:
-    """All parts of the process."""
+    """Connects the parts of the sync process, and reports their state to the daemon."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -72,19 +72,19 @@ class Sync:
         context.changed.set()
 
     async def finish(self) -> None:
-        """Send the last connections, and clean up the table."""
-        await asyncio.sleep(FAREWELL_S)
+        """Send the last entries, and clean up the table."""
+        await asyncio.sleep(FLUSH_S)
         self._context.listings.daemon_left()
         await self._stale_nat.delete_lost_snat()
         await self._expiry.finish()
 
     def _notice_lost_copies(self) -> None:
-        """A full table evicts copies, and a stray packet gives one the short timeout of its protocol."""
+        """Request a new copy if the kernel has evicted a copied entry, or a stray packet has made it expire."""
         context, expired = self._context, self._context.table.read_expired()
         for ended in entry.usable(expired if self._receivers else ()):
             key = context.classifier.group(ended.ends)
             # Broadcasts, and the connections of this node's pods, have entries of their own here.
-            matters = ended.is_lasting and (ended.answered or context.classifier.has_shared_snat(ended.ends))
+            matters = ended.is_lasting and (ended.seen_reply or context.classifier.has_shared_snat(ended.ends))
             if matters and key in self._receivers and not self._receivers[key].incomplete:
                 self._receivers[key].incomplete = not any(map(context.topology.is_hosted, ended.hosts))
 
@@ -109,22 +109,22 @@ class Sync:
             states = tuple(map(self._state, context.groups))
             report = SyncReport(states, dict(context.errors), context.listings.request, self._expiry.has_copies)
             context.problems = {g.key: "; ".join(g.problems.values())[:PROBLEM_MAX] for g in report.groups}
-            # This blocks if the daemon hangs. Its groups move then, so the config are out of date anyway.
+            # This blocks if the daemon hangs. Its groups move then, so the configuration is out of date anyway.
             with contextlib.suppress(BrokenPipeError):
                 sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
                 sys.stdout.buffer.flush()
 
     def _state(self, key: GroupKey) -> GroupState:
-        context, receiver, tally = self._context, self._receivers.get(key), self._sender.tallies.get(key)
+        context, receiver, count = self._context, self._receivers.get(key), self._sender.entry_counts.get(key)
         problems = receiver.problems() if receiver is not None else {}
         if context.owns(key):
-            problems |= host.owner_lacks(context.settings.of(context.groups[key]), context.groups[key])
+            problems |= host.owner_problems(context.settings.of(context.groups[key]), context.groups[key])
             problems |= self._sender.uncopied.problems(key)
         if self._unsupported:
             problems[FailoverReason.KERNEL_UNSUPPORTED] = self._unsupported
         if why := self._listener.problems.get(context.clusters[key[0]].port):
             problems[FailoverReason.NOT_RUNNING] = why
-        entries, lag_ms = None if tally is None else max(0, tally), self._sender.lag_ms(key)
+        entries, lag_ms = None if count is None else max(0, count), self._sender.lag_ms(key)
         if receiver is not None:
             entries = None if receiver.pong is None else receiver.pong.entries
             lag_ms = None if receiver.lag_s is None else round(receiver.lag_s * 1000)

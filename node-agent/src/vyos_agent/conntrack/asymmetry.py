@@ -18,7 +18,7 @@ WATCH_S = 5.0
 HANDSHAKE_S = 0.8
 """After this time, the copy of a watched SYN no longer presumes a reply, because that would hide a real one."""
 REPORT_S = 300.0
-"""How long the last such connection is reported, unless a group moves. The alert needs 2 minutes."""
+"""How long an asymmetric path stays reported, unless a group moves. The alert needs 2 minutes."""
 
 
 class Asymmetry:
@@ -27,7 +27,7 @@ class Asymmetry:
     def __init__(self, context: Context, owner: str) -> None:
         self._context, self._owner = context, owner
         self._samples: dict[bytes, tuple[Entry, float]] = {}
-        """By `Entry.key`, each with the time when it was received."""
+        """The watched entries and their arrival times, by `Entry.key`."""
         self._suspects: set[bytes] = set()
         self._exact: set[bytes] = set()
         """The samples whose copy no longer presumes a reply."""
@@ -42,7 +42,7 @@ class Asymmetry:
         """Take samples of the owner's entries, and drop those that have got a reply there."""
         for received in entries:
             self._exact.discard(received.key)
-            if received.change < 0 or received.answered:
+            if received.change < 0 or received.seen_reply:
                 self._samples.pop(received.key, None)
             elif received.change > 0 and len(self._samples) < SAMPLES_MAX:
                 self._samples[received.key] = received, time.monotonic()
@@ -85,6 +85,8 @@ class Asymmetry:
         local, topology = self._context.table.get(sample, by_reply=True), self._context.topology
         if local is None:
             return False
-        if not (local.answered or (local.presumes_reply and sample.key in self._exact) or local.is_reverse_of(sample)):
+        if not (
+            local.seen_reply or (local.presumes_reply and sample.key in self._exact) or local.is_reverse_of(sample)
+        ):
             return False
         return not any(topology.is_pod(host) or topology.is_hosted(host) for host in sample.hosts)

@@ -20,8 +20,7 @@ class Prefixes:
             table = tables.setdefault((network.max_prefixlen // 8, shift), {})
             table.setdefault(int(network.network_address) >> shift, key)
         self._tables = {size: [(at[1], tables[at]) for at in sorted(tables) if at[0] == size] for size in (4, 16)}
-        """By the length of an address: the number of host bits and the groups of such networks, longest prefix
-        first."""
+        """For each address length: pairs of host bit count and {network: group}, longest prefix first."""
 
     def group(self, address: bytes, shortest: int = 0) -> GroupKey | None:
         """Return the group of the longest prefix that contains a packed address, and has `shortest` bits or more."""
@@ -38,7 +37,7 @@ class Classifier:
     def __init__(self, config: SyncConfig) -> None:
         groups = config.groups.items()
         self.definitions = [(key, group.addresses, group.networks, bool(group.members)) for key, group in groups]
-        """What the specs contribute."""
+        """The inputs that come from the specs. They are compared to detect an edit."""
         self.shared = {_packed(text): key for key, group in groups for text in group.addresses}
         """The group of each shared address."""
         self.own = frozenset(map(_packed, config.own)).difference(self.shared)
@@ -63,9 +62,9 @@ class Classifier:
         return by_nat or of_network(source, shortest=1) or of_network(destination)
 
     def may_extend(self, earlier: Classifier) -> bool:
-        """Return whether a group may have connections that it did not have by an earlier classifier."""
-        former_members = map(ipaddress.ip_address, earlier.members - self.members)
-        return self.definitions != earlier.definitions or not all(ip.is_link_local for ip in former_members)
+        """Return whether this classifier may assign more connections to a group than `earlier` did."""
+        removed = map(ipaddress.ip_address, earlier.members - self.members)
+        return self.definitions != earlier.definitions or not all(ip.is_link_local for ip in removed)
 
     def has_replaced_nat(self, ends: Ends) -> bool:
         """Return whether a connection has NAT to or from an address that the provider has taken back."""

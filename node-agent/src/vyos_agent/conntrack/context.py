@@ -1,4 +1,4 @@
-"""What all parts of the sync process share."""
+"""The state that all parts of the sync process share."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ class Context:
         self.clusters: dict[str, ClusterSyncConfig] = {}
         """The clusters with a group that this node sends or receives, by ID."""
         self.groups: dict[GroupKey, GroupSyncConfig] = {}
-        """Those groups."""
+        """The groups whose entries this node sends or receives."""
         self.redefined: set[GroupKey] = set()
-        """Those to which other connections belong than before the latest config, so that they need a complete copy."""
+        """The groups whose addresses or networks the latest configuration changed. They need a complete copy."""
         self.reclassified = False
-        """Whether that may be true of any group, for example because another one was edited."""
+        """Whether the latest configuration may assign additional connections to any group."""
         self.credentials: dict[str, Credentials] = {}
         self.config = SyncConfig((), ())
         self.classifier = Classifier(self.config)
@@ -46,7 +46,7 @@ class Context:
         """When this node last ceased to own a group."""
         self.errors: collections.Counter[str] = collections.Counter()
         self.counters: collections.Counter[tuple[GroupKey, str]] = collections.Counter()
-        """By group and field of `ConnectionCounts`."""
+        """Entry counts, by group and field of `ConnectionCounts`."""
         self.problems: dict[GroupKey, str] = {}
         """What this node has last reported about each group, shortened for its peers."""
         self.changed = asyncio.Event()
@@ -55,7 +55,7 @@ class Context:
         self._tasks = tasks
 
     def apply_config(self, config: SyncConfig) -> None:
-        """Replace the config."""
+        """Apply a new configuration."""
         before = {key: (group.addresses, group.networks) for key, group in self.groups.items()}
         owned = list(filter(self.owns, self.groups))
         if _ownership(config) != _ownership(self.config):
@@ -65,7 +65,7 @@ class Context:
         self.clusters = {c.id: c for c in config.clusters if any(g.members for g in c.groups)}
         if not all(map(self.owns, owned)):
             self.released_s = time.monotonic()
-        known = {each.keys: each for each in self.credentials.values()}
+        known = {credentials.keys: credentials for credentials in self.credentials.values()}
         self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
         earlier, self.classifier = self.classifier, Classifier(config)
         self.reclassified = self.classifier.may_extend(earlier)

@@ -1,4 +1,4 @@
-"""Entries of the connection table as ctnetlink reports them, and the requests that copy them. Pure.
+"""Conntrack entries as ctnetlink reports them, and the requests that copy them. Pure.
 
 This slices bytes, because pyroute2 needs 128 µs to decode an entry. The numbers are those of
 linux/netfilter/nfnetlink_conntrack.h and nf_conntrack_common.h.
@@ -11,26 +11,24 @@ import socket
 import struct
 from collections.abc import Iterable, Iterator, Mapping
 
-HEADER = struct.Struct("=IHHII")
-"""struct nlmsghdr: length, type, flags, sequence number, port ID. struct nfgenmsg follows, with the family first."""
+from vyos_agent.netlink.netlink_socket import ATTRIBUTE, HEADER, attribute
+
 NEW, GET, DELETE, GET_STATISTICS = 0x100, 0x101, 0x102, 0x105
-REQUEST, EXCLUSIVE, DUMP, CREATE = 0x1, 0x200, 0x300, 0x400
+REQUEST, EXCLUSIVE, CREATE = 0x1, 0x200, 0x400
 
 PASS_S = 3_600
 """The time between two complete copies at rest. Traffic extends the timeout of an entry without an event."""
 LIFETIME_S = 7_440
-"""The least timeout of a copy that traffic can extend, so that it lasts until the next complete copy, even a late one.
-It is not added to that of the original, which may be a copy itself."""
+"""The minimum timeout of a copied long-lived entry. It outlasts the next complete copy, even a late one."""
 ESTABLISHED_MIN_S = PASS_S + 7_440
-"""The same for a TCP connection, which may be idle for 7,440 s after a takeover (RFC 5382, REQ-5). The
-timeout of the original is 300 s for as long as data is not acknowledged."""
+"""The minimum timeout of a copied TCP connection, which may be idle for 7,440 s after a takeover (RFC 5382, REQ-5). The
+original's timeout cannot be used: it is only 300 s while data is unacknowledged."""
 HELPER_S = 3_600
 """The timeout that a helper may give to its connection. It is the default for SIP."""
 OTHER_PROTOCOLS = -1
 OFFLOADED_S = 120
 """The timeout of an entry in a flowtable, for which Linux 6.1 reports none. It is the default for a UDP stream."""
 
-_ATTRIBUTE = struct.Struct("=HH")
 _START = struct.Struct("=IHH")
 _NUMBER = struct.Struct("!I")
 _NESTED, _TYPE_MASK = 0x8000, 0x3FFF
@@ -44,7 +42,7 @@ _TCP, _LIBERAL, _SEEN_ACK = 1, 8, 32
 _SYN_SENT, _SYN_RECV, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT, _TIME_WAIT, _CLOSE = 1, 2, 3, 4, 5, 7, 8
 _EXTENDED_BY_TRAFFIC = frozenset({None, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT})
 """The TCP states in which packets renew the timeout. None stands for other protocols."""
-_TUPLES_AT = HEADER.size + 4
+_TUPLES_AT = HEADER.size + 4  # after struct nfgenmsg, which begins with the family
 _ADDRESS_BYTES: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 16}
 _TUPLE_FIELDS: dict[int, tuple[slice, slice, slice, slice]] = {
     socket.AF_INET: (slice(12, 16), slice(20, 24), slice(40, 42), slice(48, 50)),
@@ -52,7 +50,7 @@ _TUPLE_FIELDS: dict[int, tuple[slice, slice, slice, slice]] = {
 }
 """Where an encoded tuple has its two addresses and its two ports."""
 _ADDRESS_PAIRS = {True: struct.Struct("12x4s4x4s"), False: struct.Struct("12x16s4x16s")}
-"""The addresses in an encoded tuple, by whether it is of IPv4."""
+"""The layout of the two addresses in an encoded tuple, for IPv4 (True) and IPv6 (False)."""
 _ICMP = (socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6)
 _WITH_PORTS = (socket.IPPROTO_TCP, socket.IPPROTO_UDP, socket.IPPROTO_GRE, socket.IPPROTO_SCTP, socket.IPPROTO_UDPLITE)
 
@@ -64,23 +62,19 @@ it is established (TCP) or assured (other protocols)."""
 
 
 class Malformed(ValueError):
-    """Data that neither a kernel nor a member produces."""
-
-
-def _attribute(kind: int, value: bytes) -> bytes:
-    return _ATTRIBUTE.pack(len(value) + 4, kind) + value + bytes(-len(value) % 4)
+    """An invalid conntrack message or stream record."""
 
 
 def _nested(kind: int, *members: bytes) -> bytes:
-    return _attribute(kind | _NESTED, b"".join(members))
+    return attribute(kind | _NESTED, b"".join(members))
 
 
-_WINDOWS_IGNORED = b"".join(_attribute(direction, bytes((_LIBERAL, _LIBERAL | _SEEN_ACK))) for direction in (4, 5))
-_TCP_STATES = [_nested(_PROTOINFO, _nested(_TCP, _attribute(1, bytes([n])), _WINDOWS_IGNORED)) for n in range(256)]
+_WINDOWS_IGNORED = b"".join(attribute(direction, bytes((_LIBERAL, _LIBERAL | _SEEN_ACK))) for direction in (4, 5))
+_TCP_STATES = [_nested(_PROTOINFO, _nested(_TCP, attribute(1, bytes([n])), _WINDOWS_IGNORED)) for n in range(256)]
 """The protocol information of a copy, by TCP state. A copy cannot follow the windows, so it must not check them.
 IP_CT_TCP_FLAG_MAXACK_SET is cleared, so that it shows whether a packet has passed since."""
-_MASTER_KIND = _ATTRIBUTE.pack(0, _MASTER | _NESTED)[2:]
-_STATUS_HEAD, _TIMEOUT_HEAD = (_ATTRIBUTE.pack(8, kind) for kind in (_STATUS, _TIMEOUT))
+_MASTER_KIND = ATTRIBUTE.pack(0, _MASTER | _NESTED)[2:]
+_STATUS_HEAD, _TIMEOUT_HEAD = (ATTRIBUTE.pack(8, kind) for kind in (_STATUS, _TIMEOUT))
 
 
 def split(data: bytes) -> Iterator[bytes]:
@@ -96,14 +90,14 @@ def split(data: bytes) -> Iterator[bytes]:
 
 def ends(message: bytes) -> Ends:
     """Return the addresses in a message of the kernel, whose first attributes are the two tuples."""
-    reply = _TUPLES_AT + _ATTRIBUTE.unpack_from(message, _TUPLES_AT)[0]
+    reply = _TUPLES_AT + ATTRIBUTE.unpack_from(message, _TUPLES_AT)[0]
     pair = _ADDRESS_PAIRS[message[HEADER.size] == socket.AF_INET]
     return pair.unpack_from(message, _TUPLES_AT) + pair.unpack_from(message, reply)
 
 
 def original(message: bytes) -> bytes:
     """Return the original tuple in a message of the kernel, encoded."""
-    return message[_TUPLES_AT : _TUPLES_AT + _ATTRIBUTE.unpack_from(message, _TUPLES_AT)[0]]
+    return message[_TUPLES_AT : _TUPLES_AT + ATTRIBUTE.unpack_from(message, _TUPLES_AT)[0]]
 
 
 def change(message: bytes) -> int:
@@ -131,14 +125,14 @@ def is_deleted_by_program(message: bytes) -> bool:
 
 
 def may_have_master(message: bytes) -> bool:
-    """Return whether it is worth decoding a message to look for the connection that has expected this one."""
+    """Return whether a message may have a master connection (CTA_TUPLE_MASTER), without decoding it."""
     return _MASTER_KIND in message
 
 
 class Entry:
     """One event of a connection, or its entry in a dump. Raises Malformed.
 
-    Each request takes a `number`, which the kernel repeats if it refuses the request.
+    Each request takes a `number`, which the kernel repeats if it rejects the request.
     """
 
     __slots__ = ("_attributes", "_family", "_status", "change", "ends", "key", "original", "reply")
@@ -147,7 +141,7 @@ class Entry:
         attributes: dict[int, bytes] = {}
         at, end = _TUPLES_AT, len(message)
         while at < end:
-            length, kind = _ATTRIBUTE.unpack_from(message, at)
+            length, kind = ATTRIBUTE.unpack_from(message, at)
             following = at + (length + 3 & ~3)
             if length < 4 or following > end:
                 raise Malformed("the length of an attribute is wrong")
@@ -157,7 +151,7 @@ class Entry:
         self.change = change(message)
         self.original, self.reply = attributes.get(_ORIGINAL, b""), attributes.get(_REPLY, b"")
         self.key = self.original + attributes.get(_ZONE, b"")
-        """What identifies the connection."""
+        """The original tuple and the zone, which identify the connection."""
         # A request to delete without a tuple would empty the table.
         least = 28 + 2 * _ADDRESS_BYTES.get(self._family[0], end)
         if min(len(self.original), len(self.reply)) < least or not message.startswith(
@@ -175,12 +169,12 @@ class Entry:
                 attributes.setdefault(_PROTOINFO, _TCP_STATES[_ESTABLISHED])
 
     def supersede(self, earlier: Entry) -> None:
-        """Take over what only an earlier event of the same connection says, because an update is partial."""
+        """Fill in the attributes that this partial update lacks from an earlier event of the same connection."""
         if self.change == 0 and earlier.change >= 0 and earlier.reply == self.reply:
             self._attributes, self.change = earlier._attributes | self._attributes, earlier.change
 
     @property
-    def answered(self) -> bool:
+    def seen_reply(self) -> bool:
         """Whether the connection has had a reply."""
         return bool(self._status & _SEEN_REPLY) and not self.presumes_reply
 
@@ -191,7 +185,7 @@ class Entry:
 
     @property
     def is_lasting(self) -> bool:
-        """Whether traffic can keep the entry in its state. Otherwise, its copy expires together with it."""
+        """Whether packets renew the entry's timeout. If not, its copy expires at the same time as the original."""
         return self._tcp_state in _EXTENDED_BY_TRAFFIC
 
     @property
@@ -220,7 +214,7 @@ class Entry:
         return any(not flags & _LIBERAL for flags in self._tcp_flags)
 
     def is_unused_copy(self, timeouts_s: Timeouts) -> bool:
-        """Return whether this is a copy that no packet has passed since it was written. False if that does not show."""
+        """Return whether this is a copied entry that no packet has matched yet. False if that is unknown."""
         if self._status & _OFFLOADED:
             return False
         if tcp_flags := self._tcp_flags:
@@ -228,7 +222,7 @@ class Entry:
         return self.has_timeout_of_copy(timeouts_s)
 
     def has_timeout_of_copy(self, timeouts_s: Timeouts) -> bool:
-        """Return whether the timeout is longer than these, and no longer than the least that a copy gets."""
+        """Return whether the timeout marks this entry as a copy: above `timeouts_s`, but within a copy's lifetime."""
         return self._longest_s(timeouts_s) < self._timeout_s <= self._lifetime_s and not self._status & _OFFLOADED
 
     def is_reverse_of(self, other: Entry) -> bool:
@@ -246,7 +240,7 @@ class Entry:
         return self._request(GET, 0, number, self._reply_key if by_reply else self.key)
 
     def master_lookup(self, number: int) -> bytes | None:
-        """Encode the request for the connection that has expected this one, such as FTP's; None: there is none."""
+        """Encode the lookup of the master connection, such as FTP's control connection; None if there is none."""
         master, zone = self._attributes.get(_MASTER), self._attributes.get(_ZONE, b"")
         return master and self._request(GET, 0, number, _nested(_ORIGINAL, master[4:]) + zone)
 
@@ -260,25 +254,27 @@ class Entry:
         return exists + self._request(NEW, 0, number, self._reply_key + self._state(_EXPECTED))
 
     def creation(self, number: int, *, related: bool = True) -> bytes:
-        """Encode the request that creates the entry. `related`: with the connection that has expected it, if any."""
+        """Encode the request that creates the entry. `related`: link it to its master connection, if any."""
         master = self._attributes.get(_MASTER, b"") if related else b""
-        return self._request(NEW, CREATE | EXCLUSIVE, number, self.key + self._translation() + self._state(0) + master)
+        return self._request(
+            NEW, CREATE | EXCLUSIVE, number, self.key + self._nat_attributes() + self._state(0) + master
+        )
 
     def replacement(self, number: int) -> bytes:
         """Encode the requests that delete the entries which have one of the two tuples, and then create the entry."""
         return self.deletion(0) + self._request(DELETE, 0, 0, self.key) + self.creation(number)
 
     def unrelated_creation(self, number: int) -> bytes:
-        """Encode the request that creates the entry although the connection that has expected it is missing."""
+        """Encode the request that creates the entry without a link to its master connection."""
         return self.creation(number, related=False)
 
     def exact_replacement(self, number: int) -> bytes:
         """Encode the requests that replace the copy of a handshake with one that presumes no reply."""
-        body = self.key + self._translation() + self._state(0, exact=True) + self._attributes.get(_MASTER, b"")
+        body = self.key + self._nat_attributes() + self._state(0, exact=True) + self._attributes.get(_MASTER, b"")
         return self.deletion(0) + self._request(NEW, CREATE | EXCLUSIVE, number, body)
 
     def shortening(self, number: int, timeouts_s: Timeouts) -> bytes:
-        """Encode the request that gives the local entry its timeout of these, and changes nothing else."""
+        """Encode the request that sets the local entry's timeout from `timeouts_s`, and changes nothing else."""
         return self._request(NEW, 0, number, self.key + _TIMEOUT_HEAD + _NUMBER.pack(self._longest_s(timeouts_s)))
 
     def _longest_s(self, timeouts_s: Timeouts) -> int:
@@ -306,14 +302,14 @@ class Entry:
 
     @property
     def _tcp_flags(self) -> tuple[int, ...]:
-        """Those of both directions; none if the message lacks them."""
+        """The TCP tracking flags of both directions; none if the message lacks them."""
         info = self._attributes.get(_PROTOINFO, b"")
         return (info[36], info[44]) if self._tcp_state is not None and len(info) >= 48 else ()
 
     @property
     def _tcp_state(self) -> int | None:
         info = self._attributes.get(_PROTOINFO, b"")
-        return info[12] if len(info) > 12 and _ATTRIBUTE.unpack_from(info, 4)[1] == _TCP | _NESTED else None
+        return info[12] if len(info) > 12 and ATTRIBUTE.unpack_from(info, 4)[1] == _TCP | _NESTED else None
 
     def _request(self, kind: int, flags: int, number: int, body: bytes) -> bytes:
         return HEADER.pack(_TUPLES_AT + len(body), kind, REQUEST | flags, number, 0) + self._family + body
@@ -327,15 +323,15 @@ class Entry:
         if tcp_state == _SYN_SENT and not exact and _SYNPROXY not in attributes:
             tcp_state, status = _SYN_RECV, status | _SEEN_REPLY
         elif tcp_state is None and self.protocol == socket.IPPROTO_TCP:
-            status |= _SEEN_REPLY  # a partial update of such a copy; the kernel refuses to clear the bit
+            status |= _SEEN_REPLY  # a partial update of such a copy; the bit cannot be cleared
         info = attributes.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
         rest = [attributes[kind] for kind in _UNCHANGED if kind in attributes]
         return b"".join((_STATUS_HEAD, _NUMBER.pack(status), _TIMEOUT_HEAD, _NUMBER.pack(timeout_s), info, *rest))
 
-    def _translation(self) -> bytes:
+    def _nat_attributes(self) -> bytes:
         """Return the reply tuple and the NAT attributes of a new entry.
 
-        The kernel translates only if it changes the reply tuple itself, so that must be the one from before the NAT.
+        Linux applies NAT only if it changes the reply tuple itself, so that must be the one from before the NAT.
         It keeps the translated source port if the address changes: with the original port, the kernel would compare
         the entry with all others of the same source socket.
         """
@@ -353,25 +349,20 @@ class Entry:
                 before[two] = original[one]
         elif protocol in _ICMP:  # the identifier of an echo request is its source port, in both directions
             source_port, before[one] = reply[one], original[one]
-        return b"".join(
-            (
-                before,
-                _nat(_NAT_DESTINATION, reply[first], destination_port),
-                _nat(_NAT_SOURCE, reply[second], source_port),
-            )
-        )
+        dnat = _nat(_NAT_DESTINATION, reply[first], destination_port)
+        return b"".join((before, dnat, _nat(_NAT_SOURCE, reply[second], source_port)))
 
 
 _NAT_HEADS = {
-    (kind, size, ports): _ATTRIBUTE.pack(8 + size + 12 * ports, kind | _NESTED) + _ATTRIBUTE.pack(4 + size, minimum)
+    (kind, size, ports): ATTRIBUTE.pack(8 + size + 12 * ports, kind | _NESTED) + ATTRIBUTE.pack(4 + size, minimum)
     for kind in (_NAT_SOURCE, _NAT_DESTINATION)
     for size, minimum in ((4, 1), (16, 4))
     for ports in (False, True)
 }
-_PORT_HEAD = _ATTRIBUTE.pack(12, 3 | _NESTED) + _ATTRIBUTE.pack(6, 1)
+_PORT_HEAD = ATTRIBUTE.pack(12, 3 | _NESTED) + ATTRIBUTE.pack(6, 1)
 
 
 def _nat(kind: int, address: bytes, port: bytes) -> bytes:
-    """Return the attribute for a translation to exactly this address, and to this port if there is one."""
+    """Return the attribute for NAT to exactly this address, and to this port if there is one."""
     head = _NAT_HEADS[kind, len(address), bool(port)] + address
     return head + _PORT_HEAD + port + b"\0\0" if port else head

@@ -1,4 +1,4 @@
-"""Shorten the copies whose end no owner will report, or they would keep the firewall open for hours ([SYNC-15])."""
+"""Shorten the timeouts of copied entries that no owner updates, which would keep the firewall open ([SYNC-15])."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from vyos_agent.conntrack.entry import Ends
 from vyos_agent.sync_protocol import GroupKey
 
 UNUSED_S = 540
-"""What an unused copy keeps at least. The rest of 10 minutes is for a merge, and for the search."""
+"""The shortened timeout of an unused copy. With a minute for the merge and the scan, it is gone in 10 minutes."""
 DEFINITIONS_MAX = 4
-"""For each group: how many of the classifiers of successive config are kept until the search."""
+"""How many classifiers of earlier configurations are kept for each group until the next scan."""
 
 
 class Expiry:
@@ -54,7 +54,7 @@ class Expiry:
         self._wake.set()
 
     async def run(self, on_shortened: Callable[[], None]) -> None:
-        """Carry out the requests for ever."""
+        """Process the requests until cancelled."""
         context = self._context
         while await self._wake.wait():
             while self._wake.is_set():  # the last entries of a move or a merge are more urgent

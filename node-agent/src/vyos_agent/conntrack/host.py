@@ -1,4 +1,4 @@
-"""What a router needs besides the entries to carry connections, and what a standby lacks of its owner's."""
+"""Compare the forwarding, NAT and conntrack settings of a standby with those of the owner."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ TABLE_MAX, EVENTS = "net.netfilter.nf_conntrack_max", "net.netfilter.nf_conntrac
 
 
 class Host(msgspec.Struct, frozen=True):
-    """The settings of one node, as PONG has them."""
+    """The settings of one node, as sent in a PONG record."""
 
     table_max: int = 0
     forwards: tuple[int, ...] = ()
-    """IP versions."""
+    """The IP versions that the node forwards."""
     translates: bool = False
-    """Whether it has a chain for NAT."""
+    """Whether the node has a NAT chain."""
     snat: dict[str, bool] = {}
-    """For each address of the group in its configuration: whether it translates sources to it."""
+    """For each address of the group: whether the node has an SNAT rule for it."""
 
 
 class Settings:
@@ -35,7 +35,7 @@ class Settings:
 
     def __init__(self, known_nat: nat.Nat | None = None) -> None:
         self._table_max = _sysctl(TABLE_MAX) or 0
-        self._forwards = tuple(v for v, name in FORWARDING.items() if _sysctl(name))
+        self._forwards = tuple(version for version, name in FORWARDING.items() if _sysctl(name))
         self.nat = nat.read(known_nat)
 
     @functools.cached_property
@@ -44,51 +44,55 @@ class Settings:
         return timeouts.of_sysctls()
 
     def of(self, group: GroupSyncConfig) -> Host:
-        """Return those that matter for a group."""
-        snat = {address: self.nat.translates_to(address) for address in group.addresses}
+        """Return the settings that matter for a group."""
+        snat = {address: self.nat.has_snat_to(address) for address in group.addresses}
         return Host(self._table_max, self._forwards, self.nat.enabled, snat)
 
 
 def unsupported(table: Table) -> str:
-    """Return why this kernel cannot take part, and the fix; "" if it can."""
+    """Return why this kernel cannot sync conntrack entries, and the fix; "" if it can."""
     try:
         table.probe()
     except OSError as error:
-        return f"the kernel does not list its connections ({error.strerror}): run modprobe nf_conntrack_netlink"
-    return "" if _sysctl(EVENTS) else f"the kernel reports no changes of connections: set the sysctl {EVENTS} to 1"
+        return f"the conntrack table cannot be read ({error.strerror}): run modprobe nf_conntrack_netlink"
+    return "" if _sysctl(EVENTS) else f"the kernel sends no conntrack events: set the sysctl {EVENTS} to 1"
 
 
-def owner_lacks(mine: Host, group: GroupSyncConfig) -> dict[str, str]:
-    """Return what the owner lacks, by FailoverReason. Its standbys only compare themselves with it."""
-    if missing := [FORWARDING[v] for v in _versions(group.networks) if v not in mine.forwards]:
+def owner_problems(mine: Host, group: GroupSyncConfig) -> dict[str, str]:
+    """Return the problems of the owner's settings, by FailoverReason."""
+    if missing := [FORWARDING[version] for version in _versions(group.networks) if version not in mine.forwards]:
         hint = f"set {' and '.join(missing)} to 1, or list only routed networks in connectionSync.networks"
         return {FailoverReason.OWNER_UNHEALTHY: f"the owner, {group.owner}, does not forward: {hint}"}
     return {}
 
 
 def compare(mine: Host, owners: Host, group: GroupSyncConfig) -> dict[str, str]:
-    """Return what this standby lacks to replace the owner, and the NAT that only the owner lacks, by FailoverReason."""
-    found: dict[str, str] = {}
+    """Compare this standby's settings with the owner's, and return the problems by FailoverReason."""
+    problems: dict[str, str] = {}
     owner, versions = group.owner, _versions((*group.networks, *group.addresses))
-    if missing := [FORWARDING[v] for v in owners.forwards if v in versions and v not in mine.forwards]:
-        found[FailoverReason.NOT_FORWARDING] = f"it does not forward, as {owner} does: set {' and '.join(missing)} to 1"
+    if missing := [
+        FORWARDING[version] for version in owners.forwards if version in versions and version not in mine.forwards
+    ]:
+        problems[FailoverReason.NOT_FORWARDING] = (
+            f"it does not forward, unlike {owner}: set {' and '.join(missing)} to 1"
+        )
     if owners.translates and not mine.translates:
-        found[FailoverReason.NO_NAT] = f"it has no rules for NAT: load the same firewall as on {owner}"
+        problems[FailoverReason.NO_NAT] = f"it has no NAT rules: load the same firewall as on {owner}"
     elif address := _missing_snat(mine, owners):
-        found[FailoverReason.NO_NAT] = f"no rule translates to {address} there: load the same firewall as on {owner}"
+        problems[FailoverReason.NO_NAT] = f"it has no SNAT rule for {address}: load the same firewall as on {owner}"
     if address := _missing_snat(owners, mine):
         hint = "load the same firewall as on its standby"
-        found[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no rule that translates to {address}: {hint}"
+        problems[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no SNAT rule for {address}: {hint}"
     if mine.table_max < owners.table_max:
         hint = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
         hint += "; kube-proxy overwrites it at each start unless its conntrack.maxPerCore is 0"
-        found[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {hint}"
-    return found
+        problems[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {hint}"
+    return problems
 
 
 def _missing_snat(host: Host, other: Host) -> str | None:
-    """Return an address that both have in their configuration, and to which only the other one translates."""
-    return next((address for address, found in host.snat.items() if other.snat.get(address) and not found), None)
+    """Return a shared address for which `other` has an SNAT rule and `host` has none."""
+    return next((address for address, has_rule in host.snat.items() if other.snat.get(address) and not has_rule), None)
 
 
 def _versions(addresses: Iterable[str]) -> list[int]:

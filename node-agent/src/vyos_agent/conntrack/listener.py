@@ -15,7 +15,7 @@ from vyos_agent.conntrack.stream import Hello, Kind, Stream
 from vyos_api.states_and_reasons import SyncError
 
 HANDSHAKES_MAX = 64
-"""Connections that have not authenticated yet. A member opens one for each of its 32 groups.
+"""The most connections that have not authenticated yet. A member opens one for each of its 32 groups.
 
 The pods of a member have its address, too. One more connection therefore ends the oldest, if possible a forwarded one.
 """
@@ -36,10 +36,10 @@ class Listener:
         self._sender = sender
         self._sockets: dict[tuple[int, int], socket.socket] = {}
         self._handshakes: dict[socket.socket, bool] = {}
-        """Oldest first, each with whether it comes straight from a member."""
+        """The pending handshakes, oldest first. The value is whether the SYN came directly from a member."""
 
     def apply_config(self) -> None:
-        """Listen on exactly the ports of the config. Call it again from time to time if there are `problems`."""
+        """Listen on exactly the configured ports. Call it again from time to time if there are `problems`."""
         loop = asyncio.get_running_loop()
         wanted = {(f, c.port) for c in self._context.clusters.values() for f in (socket.AF_INET, socket.AF_INET6)}
         for where in self._sockets.keys() - wanted:
@@ -111,10 +111,8 @@ class Listener:
 def _is_direct(sock: socket.socket) -> bool:
     """Return whether the SYN of an accepted connection was not forwarded. With a SYN cookie, that is not known."""
     try:
-        return (
-            sock.getsockopt(socket.IPPROTO_TCP, _SAVED_SYN, 512)[8 if sock.family == socket.AF_INET else 7]
-            == stream.HOP_LIMIT
-        )
+        ttl_at = 8 if sock.family == socket.AF_INET else 7
+        return sock.getsockopt(socket.IPPROTO_TCP, _SAVED_SYN, 512)[ttl_at] == stream.HOP_LIMIT
     except (OSError, IndexError):
         return False
 

@@ -24,9 +24,9 @@ class Listings:
         """`changed` makes the process report to the daemon."""
         self._changed = changed
         self._active = self._number = 0
-        self._needs_consent = False
-        self._consent = asyncio.Event()
-        """That of the present announcement."""
+        self._must_disarm = False
+        self._disarmed = asyncio.Event()
+        """Set when the daemon has disarmed fast takeover for the current request."""
 
     @property
     def request(self) -> int:
@@ -36,23 +36,23 @@ class Listings:
     @property
     def may_begin(self) -> bool:
         """Whether an announced dump may begin."""
-        return not self._needs_consent or self._consent.is_set()
+        return not self._must_disarm or self._disarmed.is_set()
 
     def apply_config(self, config: SyncConfig) -> None:
         """Apply a new configuration."""
-        self._needs_consent = any(cluster.fast_takeover for cluster in config.clusters)
-        if config.listing == self._number or not self._needs_consent:
-            asyncio.get_running_loop().call_later(FRAME_S, self._consent.set)
+        self._must_disarm = any(cluster.fast_takeover for cluster in config.clusters)
+        if config.listing == self._number or not self._must_disarm:
+            asyncio.get_running_loop().call_later(FRAME_S, self._disarmed.set)
 
     def daemon_left(self) -> None:
         """Stop waiting for the daemon. If it still runs, it disarms until this process has ended."""
-        self._needs_consent = False
+        self._must_disarm = False
 
     @contextlib.contextmanager
     def announced(self) -> Iterator[None]:
         """Ask the daemon to disarm until the end of the block."""
         if not self._active:
-            self._number, self._consent = self._number + 1, asyncio.Event()
+            self._number, self._disarmed = self._number + 1, asyncio.Event()
         self._count(1)
         try:
             yield
@@ -64,10 +64,10 @@ class Listings:
         """Announce a dump, wait until it may begin, and provide the parts of `table.dump`."""
         with self.announced(), contextlib.closing(table.dump()) as parts:
             if not self.may_begin:
-                await self._consent.wait()
+                await self._disarmed.wait()
             yield parts
 
     def _count(self, change: int) -> None:
         self._active += change
-        if self._needs_consent:
+        if self._must_disarm:
             self._changed.set()

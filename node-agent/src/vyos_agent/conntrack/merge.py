@@ -17,14 +17,14 @@ from vyos_agent.conntrack.writer import Writer
 from vyos_agent.sync_protocol import MERGE_S, GroupKey, MergeResult
 
 LATE_MAX = 100_000
-"""For all groups, at about 250 bytes each."""
+"""The most entries that are buffered for merges, in all groups together. Each needs about 250 bytes."""
 SETTLE_S = 0.1
 """How long packets may still reach the loser, until the hosts have followed the winner's announcement."""
 
 
 @dataclasses.dataclass(slots=True)
 class _Late:
-    """What a dump of the loser's table may lack: the last changes, and the entries that went with the addresses."""
+    """Entries that a dump of the loser's table may miss: recent changes, and those deleted with an address."""
 
     messages: list[bytes] = dataclasses.field(default_factory=list)
     complete: bool = True
@@ -35,7 +35,7 @@ class Merges:
 
     def __init__(self, context: Context, writer: Writer) -> None:
         self.results: dict[GroupKey, MergeResult] = {}
-        """Of the last merge in which this node was the loser."""
+        """The result of each group's last merge in which this node was the loser."""
         self._context, self._writer = context, writer
         self._late: dict[GroupKey, _Late] = {}
         self._merged: set[tuple[GroupKey, str]] = set()
@@ -60,10 +60,8 @@ class Merges:
     def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
         """Keep entries or events for a merge that is due, or that the next config may ask for."""
         if self.is_due(key) or self._context.owns(key):
-            late, room = (
-                self._late.setdefault(key, _Late()),
-                LATE_MAX - sum(len(x.messages) for x in self._late.values()),
-            )
+            late = self._late.setdefault(key, _Late())
+            room = LATE_MAX - sum(len(buffer.messages) for buffer in self._late.values())
             # The event of an entry that has expired has no timeout.
             entries = [message for message in map(entry.as_dumped, messages) if any(entry.usable([message]))]
             late.messages += entries[:room]
@@ -131,7 +129,7 @@ class Merges:
         stream.send(Kind.MERGED, Merged(lost))
 
     async def _restore(self, key: GroupKey, messages: list[bytes]) -> None:
-        """Write the entries that went with an uplink's address, if this owner has got the same one again."""
+        """Restore the entries that were deleted with an uplink's address, if the same address has returned."""
         while messages and self._context.owns(key):
             batch, messages = messages[: table.BATCH_MAX], messages[table.BATCH_MAX :]
             entries, _ = self._writer.decode(key, b"".join(batch))  # it skips those of a replaced address

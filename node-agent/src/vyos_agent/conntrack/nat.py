@@ -1,4 +1,4 @@
-"""Read from the kernel whether this node has NAT, and to which addresses it translates sources.
+"""Read from the kernel whether this node has NAT, and which addresses its SNAT rules use.
 
 Every Kubernetes node has chains for NAT, so only the rules show whether the gateway's own firewall is loaded. Rules are
 searched, not decoded, because there may be thousands. The numbers are those of linux/netfilter/nf_tables.h.
@@ -30,7 +30,7 @@ from vyos_agent.netlink.nft_messages import (
 
 _TABLE, _RULE_CHAIN, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE = 1, 2, 3, 4, 7
 _POSTROUTING = pack({1: 4})
-"""How NFTA_CHAIN_HOOK begins for that hook."""
+"""How NFTA_CHAIN_HOOK begins for the postrouting hook."""
 _SNAT = pack({1: "nat"}), pack({1: "SNAT"})
 """The name of nft's expression, and that of iptables' target."""
 _MASQUERADE = pack({1: "masq"}), pack({1: "MASQUERADE"})
@@ -43,19 +43,19 @@ class Nat:
     """The NAT of this node."""
 
     enabled: bool
-    """Whether it has a chain for NAT. Without one, the kernel ignores the translation in an entry."""
+    """Whether the node has a NAT chain. Without one, the kernel ignores the NAT of a conntrack entry."""
     rules: bytes = b""
-    """Its rules for source NAT, encoded. Those of iptables-legacy and those behind a map are missing."""
+    """The encoded SNAT rules, except those of iptables-legacy and those reached through a map."""
     generation: bytes = b""
-    """Of the ruleset that `rules` are from."""
+    """The nftables generation at which `rules` were read."""
 
-    def translates_to(self, address: str) -> bool:
+    def has_snat_to(self, address: str) -> bool:
         """Return whether a rule for source NAT names this address."""
         return ipaddress.ip_address(address).packed in self.rules
 
 
 def read(known: Nat | None = None) -> Nat:
-    """Return the NAT of this node, which is `known` if nothing has changed. A kernel that does not answer has none."""
+    """Read this node's NAT rules, or return `known` if the ruleset is unchanged. Netlink errors mean no rules."""
     with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         current = generation(netlink)
         if known is not None and known.generation == current:  # listing the chains of kube-proxy takes 10 ms or more
@@ -82,7 +82,7 @@ def adds_nat(events: bytes, operands: Collection[bytes]) -> bool:
 
 
 def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
-    """Return those of these packed addresses that kube-proxy has as endpoints, unless it uses iptables-legacy."""
+    """Return the packed `addresses` that are endpoints in kube-proxy's rules. iptables-legacy is not supported."""
     rules, ipvs = b"", ""
     with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         for table, chain in (("nat", b"KUBE-SEP-"), ("kube-proxy", b"endpoint-")):
@@ -95,11 +95,11 @@ def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
 
 def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes]:
     """Yield the rules of a base chain for postrouting and of the chains that it calls, which excludes Services."""
-    family, found = chain[HEADER.size], dict(unpack(chain))
-    waiting = [found[_CHAIN_NAME]] if found.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
+    family, attributes = chain[HEADER.size], dict(unpack(chain))
+    waiting = [attributes[_CHAIN_NAME]] if attributes.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
     known = set(waiting)
     while waiting:
-        wanted = {_TABLE: found[_TABLE], _RULE_CHAIN: waiting.pop()}
+        wanted = {_TABLE: attributes[_TABLE], _RULE_CHAIN: waiting.pop()}
         for rule in netlink.dump(message(GET_RULE, NLM_F_DUMP, wanted, family=family)):
             called = set(_JUMP.findall(rule)) - known
             known |= called

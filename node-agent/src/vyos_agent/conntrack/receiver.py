@@ -25,14 +25,14 @@ from vyos_api.states_and_reasons import FailoverReason, SyncError
 
 PING_S = 0.5
 LAG_MAX_S = 1.0
-"""A copy that is further behind is not in sync."""
+"""The most that a standby may lag behind the owner and still be in sync."""
 RETRY_MS, RETRY_MAX_MS = 10, 1_000
 """The first attempt often fails, because a new owner's sync process learns of the move a moment later."""
-PATIENCE_S, EXPLAIN_AGAIN_S = 2.0, 30.0
+GRACE_S, EXPLAIN_AGAIN_S = 2.0, 30.0
 """After how long the reason for failed attempts is reported, and how long it stays. The owner's sync process may still
 be starting, and each new reason is a write to the status."""
-REFUSED_SHARE = 100
-"""A copy is not in sync if more than one in this many of its entries could not be used, and more than one in all."""
+SKIPPED_SHARE = 100
+"""A standby is out of sync if it skips more than 1 in this many entries. A single skipped entry is tolerated."""
 CAUSES = {
     errno.ENOMEM: "its conntrack table is full",
     errno.EBADMSG: "they cannot be decoded",
@@ -47,7 +47,7 @@ class Receiver:
     def __init__(self, context: Context, writer: Writer, sweeper: Sweeper, merges: Merges, key: GroupKey) -> None:
         self.owner = context.groups[key].owner or ""
         self.pong: Pong | None = None
-        """The owner's latest answer."""
+        """The owner's latest reply to a PING."""
         self.incomplete = False
         """Whether copies may have been lost since the last BEGIN ([SYNC-14])."""
         self._context = context
@@ -62,8 +62,8 @@ class Receiver:
         self._lag_s = 0.0
         self._ping_s: float | None = None
         """When the unanswered PING was sent."""
-        self._refused = self._refused_before = self._error = 0
-        """The entries that were skipped since the last BEGIN and, until END, before it; and why."""
+        self._skipped = self._skipped_before = self._error = 0
+        """The number of entries skipped in the current and in the previous complete copy, and the last errno."""
         self._task = context.spawn(self._run())
 
     @property
@@ -79,11 +79,11 @@ class Receiver:
         if self.pong is not None:
             group = self._context.groups[self._key]
             problems |= host.compare(self._context.settings.of(group), self.pong.host, group)
-        if refused := max(self._refused, self._refused_before):
+        if skipped := max(self._skipped, self._skipped_before):
             why = CAUSES.get(self._error) or os.strerror(self._error)
             hint = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"
             problems[FailoverReason.ENTRIES_REFUSED] = f"it skips conntrack entries ({why}): {hint}"
-            if refused * REFUSED_SHARE > max(REFUSED_SHARE, (self.pong and self.pong.entries) or 0):
+            if skipped * SKIPPED_SHARE > max(SKIPPED_SHARE, (self.pong and self.pong.entries) or 0):
                 problems[FailoverReason.NOT_IN_SYNC] = "it skips too many conntrack entries"
         if asymmetry := self._asymmetry.problem:
             problems[FailoverReason.ASYMMETRIC_PATH] = asymmetry
@@ -96,7 +96,7 @@ class Receiver:
     def apply_config(self) -> None:
         """Apply a new configuration with the same owner."""
         self.incomplete |= self._context.reclassified
-        # SyncConfig can be skipped, so this node may have owned the group since the last ones.
+        # Configurations can be skipped, so this node may have owned the group since the last one.
         if self._key in self._context.redefined or (self._merges.is_due(self._key) and not self._missing):
             self.start_again()
         elif self._stream is not None:
@@ -108,19 +108,19 @@ class Receiver:
             self._stream.close()
 
     def finish(self) -> None:
-        """Take only the last connections of this owner, because the group has moved, and then end."""
+        """Receive the previous owner's last entries after a move, and then close the stream."""
         self._finishing = True
         self._cancel_sweep()
         asyncio.get_running_loop().call_later(stream.LINGER_S if self._stream is not None else 0, self._task.cancel)
 
     async def _run(self) -> None:
-        backoff, attempts, explain_s = Backoff(RETRY_MS, RETRY_MAX_MS), itertools.count(), time.monotonic() + PATIENCE_S
+        backoff, attempts, explain_s = Backoff(RETRY_MS, RETRY_MAX_MS), itertools.count(), time.monotonic() + GRACE_S
         while not self._finishing:
             paths = self._context.groups[self._key].paths
             why = await self._attempt(paths[next(attempts) % len(paths)]) if paths else self._no_path()
             if not self._missing:
                 backoff.worked()
-                explain_s = time.monotonic() + PATIENCE_S
+                explain_s = time.monotonic() + GRACE_S
                 self._set_missing(COPYING)
             elif time.monotonic() >= explain_s:
                 explain_s = time.monotonic() + EXPLAIN_AGAIN_S
@@ -138,9 +138,9 @@ class Receiver:
                 secured = await _connect(path, cluster.port, cluster.id, self._context.credentials[cluster.id].client)
         except ssl.SSLError as error:
             self._context.errors[SyncError.UNAUTHENTICATED] += 1
-            return f"{self.owner} does not prove that it has the heartbeat key ({error.reason}): see the key rotation"
+            return f"TLS authentication with {self.owner} failed ({error.reason}): check that both have the same key"
         except OSError as error:
-            why = os.strerror(error.errno) if error.errno else "no answer"
+            why = os.strerror(error.errno) if error.errno else "timeout"
             hint = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
             return f"it cannot connect to {self.owner} ({why}): {hint}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
@@ -160,13 +160,13 @@ class Receiver:
             self._asymmetry.reset()
             pinging.cancel()
             secured.close()
-        return f"{self.owner} ends the stream: see its log, and its metric vyos_cluster_connection_sync_errors_total"
+        return f"{self.owner} closed the stream: see its log, and its metric vyos_cluster_connection_sync_errors_total"
 
     async def _ping(self, secured: Stream) -> None:
         while True:
             if self._ping_s is None:
                 self._ping_s = time.monotonic()
-                problem, incomplete = self._context.problems.get(self._key, ""), self.incomplete or self._refused > 0
+                problem, incomplete = self._context.problems.get(self._key, ""), self.incomplete or self._skipped > 0
                 secured.send(Kind.PING, Ping(round(self._lag_s * 1000), problem, incomplete))
             await asyncio.sleep(PING_S)
 
@@ -184,14 +184,14 @@ class Receiver:
             elif kind == Kind.BEGIN and not self._finishing:
                 self._cancel_sweep()
                 self._marks, whole = Marks(), True
-                # The last packets that reach a former owner give its copies their short timeouts again.
+                # The last packets that reach a previous owner give its copies their short timeouts again.
                 self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S
-                self._refused_before, self._refused = self._refused, 0
+                self._skipped_before, self._skipped = self._skipped, 0
                 self._set_missing(self._missing and COPYING)
             elif kind == Kind.END and whole and self._marks is not None:
                 self._writer.retain(self._key, self._marks.has)
                 self._sweeper.request(self._key, self._marks)
-                self._refused_before = 0
+                self._skipped_before = 0
                 self._set_missing("")
             elif kind == Kind.LOST:
                 whole = False
@@ -229,7 +229,7 @@ class Receiver:
             # This node may be the next owner. Any other one gets these entries, too, and passes them on.
             errors += self._writer.copy(self._key, [received for received in entries if received.change >= 0])
         self._context.counters[self._key, "refused"] += len(errors)
-        self._refused, self._error = self._refused + len(errors), errors[-1] if errors else self._error
+        self._skipped, self._error = self._skipped + len(errors), errors[-1] if errors else self._error
 
     def _set_missing(self, why: str) -> None:
         if why != self._missing:

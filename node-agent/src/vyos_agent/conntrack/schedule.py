@@ -14,7 +14,7 @@ SAMPLES_MAX = 256
 
 
 class Schedule:
-    """The hourly copy, and the owner's reasons for an earlier one."""
+    """Schedules a complete copy every hour, or earlier if events may have been missed."""
 
     def __init__(self, context: Context) -> None:
         self.check_s = time.monotonic() + CHECK_S

@@ -28,11 +28,11 @@ PAUSE_S = 0.2
 STALL_S = 2.0
 """How long a complete copy waits for one standby. The changes for all others wait, too."""
 UNSENT_MAX, ALL_UNSENT_MAX = 8 << 20, 24 << 20
-"""The bytes that may wait for one standby, and for all. The first is 2 s of 20,000 changes in a second."""
+"""The send buffer limits for one standby and for all. 8 MiB holds 2 s of 20,000 changes per second."""
 QUIET_S = 10.0
 """A standby that sends no PING for this long is gone."""
 PINGS_MAX = 100
-"""In QUIET_S. A standby sends 20."""
+"""The most records that a standby may send within QUIET_S. It normally sends 20."""
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -41,12 +41,12 @@ class _Standby:
     member: str
     stream: Stream
     short_lived: bool
-    """Whether its copies would not last from one hourly copy to the next."""
+    """Whether the standby's entries would expire between two hourly copies, as in release 0.1."""
     incomplete: bool = False
     lag_ms: int = 0
     problem: str = ""
     waits: bool = True
-    """For a complete copy."""
+    """Whether the standby is waiting for a complete copy."""
     released: bool = False
     """Whether this node has ceased to own the group since the stream began."""
 
@@ -59,7 +59,7 @@ class Sender:
     ) -> None:
         """`on_deleted(groups)` is called when another program may have deleted copies that this node has received."""
         self._on_deleted = on_deleted
-        self.tallies: dict[GroupKey, int] = {}
+        self.entry_counts: dict[GroupKey, int] = {}
         """The number of entries of each group that has a stream, by the last complete copy and the events since."""
         self.uncopied = Uncopied(context)
         self._context, self._merges = context, merges
@@ -99,7 +99,7 @@ class Sender:
         others[hello.member] = standby
         self._wake.set()
         try:
-            await self._answer_pings(standby)
+            await self._reply_to_pings(standby)
         finally:
             self._forget(standby)
 
@@ -115,7 +115,7 @@ class Sender:
         return {member: standbys[member].problem if member in standbys else absent for member in others}
 
     async def run(self) -> None:
-        """Send events and complete copies for ever."""
+        """Send events and complete copies until cancelled."""
         loop, events, listings = asyncio.get_running_loop(), self._context.table.events, self._context.listings
         while True:
             if time.monotonic() >= self._schedule.check_s:
@@ -164,11 +164,11 @@ class Sender:
             del self._standbys[standby.key][standby.member]
             if not self._standbys[standby.key]:
                 del self._standbys[standby.key]
-                self.tallies.pop(standby.key, None)
+                self.entry_counts.pop(standby.key, None)
             self._select_events()
 
     def _select_events(self) -> None:
-        """Even an owner without a standby needs the events, because it may be in a partition, and lose."""
+        """Enable conntrack events if needed. An owner without a standby needs them for a merge after a partition."""
         needed = (self._context.owns(key) or self._merges.is_due(key) for key in self._context.groups)
         self._context.table.want_events(wanted=bool(self._standbys) or any(needed))
 
@@ -177,7 +177,7 @@ class Sender:
         standby.stream.close()
         self._forget(standby)
 
-    async def _answer_pings(self, standby: _Standby) -> None:
+    async def _reply_to_pings(self, standby: _Standby) -> None:
         times_s: collections.deque[float] = collections.deque(maxlen=PINGS_MAX)
         while True:
             kind, body = await standby.stream.receive(QUIET_S, body_max=1024)
@@ -187,9 +187,9 @@ class Sender:
             if kind == Kind.PING:
                 ping = decode(body, Ping)
                 standby.lag_ms, standby.problem, standby.incomplete = ping.lag_ms, ping.problem, ping.incomplete
-                tally, group = self.tallies.get(standby.key), self._context.groups.get(standby.key)
+                count, group = self.entry_counts.get(standby.key), self._context.groups.get(standby.key)
                 if group is not None:  # a PING may still be queued when the group is removed
-                    entries = None if tally is None else max(0, tally)
+                    entries = None if count is None else max(0, count)
                     problem = self._context.problems.get(standby.key, "")
                     self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group), problem))
 
@@ -204,7 +204,7 @@ class Sender:
         for standby in standbys:
             standby.waits = False
             self._send(standby, Kind.BEGIN)
-        tallies, begun_s = dict.fromkeys(self._standbys, 0), time.monotonic()
+        entry_counts, begun_s = dict.fromkeys(self._standbys, 0), time.monotonic()
         undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it has passed their place
         async with self._context.listings.dump() as parts:
             while True:
@@ -212,19 +212,19 @@ class Sender:
                 # undone. Those that are older may follow it, too, because the newer ones come after them.
                 events = self._read_all_events()
                 if len(undumped) < UNDUMPED_MAX:
-                    undumped |= {entry.original(each): each for each in events if entry.change(each) > 0}
+                    undumped |= {entry.original(message): message for message in events if entry.change(message) > 0}
                 if (part := next(parts, None)) is not None:
-                    self._send_entries(standbys, self._sort(part, tallies, dumped=True))
+                    self._send_entries(standbys, self._classify(part, entry_counts, dumped=True))
                 if undumped:
-                    for each in (*(part or ()), *(event for event in events if entry.change(event) < 0)):
-                        undumped.pop(entry.original(each), None)
+                    for message in (*(part or ()), *(event for event in events if entry.change(event) < 0)):
+                        undumped.pop(entry.original(message), None)
                 self._send_events(events)
                 if part is None:
                     break
                 await self._drain(standbys)
-        self._sort(list(undumped.values()), tallies, dumped=True)
+        self._classify(list(undumped.values()), entry_counts, dumped=True)
         self.uncopied.forget_before(begun_s)
-        self.tallies |= {key: tally for key, tally in tallies.items() if key in self._standbys}
+        self.entry_counts |= {key: count for key, count in entry_counts.items() if key in self._standbys}
         for standby in standbys:
             self._send(standby, Kind.END)
 
@@ -268,7 +268,7 @@ class Sender:
         if not events:
             return
         self._schedule.observe(events)
-        by_group = self._sort(events + self._context.table.masters(events), self.tallies, dumped=False)
+        by_group = self._classify(events + self._context.table.masters(events), self.entry_counts, dumped=False)
         for key, messages in by_group.items():
             owns, orphans = self._context.owns(key), self._deleted_with_address(messages)
             if orphans or not owns:
@@ -286,26 +286,26 @@ class Sender:
         gone = {address for address in shared if not self._context.topology.is_active(address)}
         return {event for event, address in snat.items() if address in gone}
 
-    def _sort(
-        self, messages: list[bytes], tallies: dict[GroupKey, int], *, dumped: bool
+    def _classify(
+        self, messages: list[bytes], entry_counts: dict[GroupKey, int], *, dumped: bool
     ) -> dict[GroupKey, list[bytes]]:
         """Return the messages by group, and count them. `dumped`: they are entries of a dump, and not events."""
         context, by_group = self._context, collections.defaultdict[GroupKey | None, list[bytes]](list)
         for message in messages:
             by_group[context.classifier.group(entry.ends(message))].append(message)
         for key, of_group in by_group.items():
-            if key in tallies:
-                tallies[key] += len(of_group) if dumped else sum(map(entry.change, of_group))
-            if dumped and key in tallies and context.owns(key):
+            if key in entry_counts:
+                entry_counts[key] += len(of_group) if dumped else sum(map(entry.change, of_group))
+            if dumped and key in entry_counts and context.owns(key):
                 self._schedule.sample(of_group)
             if key not in context.groups or not (dumped or context.owns(key)):
                 self.uncopied.observe(of_group)
         return {key: of_group for key, of_group in by_group.items() if key in context.groups}
 
-    def _send_entries(self, standbys: Iterable[_Standby], found: dict[GroupKey, list[bytes]]) -> None:
+    def _send_entries(self, standbys: Iterable[_Standby], by_group: dict[GroupKey, list[bytes]]) -> None:
         step = BODY_MAX // 1024  # no message is longer than 1 KiB
         for standby in standbys:
-            messages = found.get(standby.key, [])
+            messages = by_group.get(standby.key, [])
             for begin in range(0, len(messages), step):
                 self._send(standby, Kind.ENTRIES, b"".join(messages[begin : begin + step]))
             self._context.counters[standby.key, "sent"] += len(messages)

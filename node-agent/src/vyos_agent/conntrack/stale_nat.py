@@ -23,7 +23,7 @@ REPLY_S = 1.0
 ROUTE_S = 0.1
 """How long the client of an uplink has to add its route after the address."""
 SUSPECTS_MAX = 10_000
-"""How many entries wait for that time together. Bounds their memory."""
+"""The most entries that wait for REPLY_S at the same time. It bounds their memory."""
 
 
 class StaleNat:
@@ -46,13 +46,13 @@ class StaleNat:
         before, self._shared = self._shared, self._context.classifier.shared
         self._removed |= {address for address, key in before.items() if key in groups}
         self._removed -= self._shared.keys()
-        inputs = rules.enabled, [(a, a in g.held, rules.translates_to(a)) for g in groups.values() for a in g.addresses]
+        inputs = rules.enabled, [(a, a in g.held, rules.has_snat_to(a)) for g in groups.values() for a in g.addresses]
         if inputs != self._inputs:
             self._inputs = inputs
             self._wake.set()
 
     async def run(self) -> None:
-        """Search after each change, for ever."""
+        """Search after each change, until cancelled."""
         while await self._wake.wait():
             # A dump blocks, and the last entries of a move are more urgent, unless their address is gone anyway.
             await asyncio.sleep(ROUTE_S if self._removed & self._context.classifier.replaced else MOVE_S)
@@ -79,9 +79,9 @@ class StaleNat:
                 context.table.delete(entry.usable(messages))
 
     async def _delete_removed_snat(self) -> None:
-        """A TCP connection could not go on with another address, so its entry stays in case the edit is undone.
+        """Delete the entries with SNAT to a removed address. TCP entries stay, in case the edit is undone.
 
-        A provider undoes nothing, so all entries with the previous address of an uplink are deleted ([UPLINK-3]).
+        If the provider has replaced the address of an uplink, its TCP entries are deleted, too ([UPLINK-3]).
         """
         removed, self._removed = self._removed, set()
 
@@ -108,12 +108,12 @@ class StaleNat:
     async def _delete_after_wait(self, suspects: list[Entry]) -> None:
         await asyncio.sleep(REPLY_S if suspects else 0)
         current = filter(None, (self._context.table.get(suspect, by_reply=True) for suspect in suspects))
-        self._context.table.delete(filter(self._lacks_nat, current), loud=True)
+        self._context.table.delete(filter(self._lacks_nat, current), notify=True)
 
     def _lacks_nat(self, local: Entry) -> bool:
         context, (source, destination, reply_source, reply_destination) = self._context, local.ends
         classifier, topology = context.classifier, context.topology
-        if local.answered:
+        if local.seen_reply:
             return local.protocol != socket.IPPROTO_TCP and self._leaves_without_snat(
                 source, reply_source, reply_destination
             )
@@ -127,7 +127,7 @@ class StaleNat:
         """Return whether this node owns a group with SNAT on its only network, so that the LAN is also the uplink."""
         rules = self._context.settings.nat
         return any(
-            sum((":" in subnet) == (":" in address) for subnet in group.subnets) == 1 and rules.translates_to(address)
+            sum((":" in subnet) == (":" in address) for subnet in group.subnets) == 1 and rules.has_snat_to(address)
             for group in self._context.config.groups.values()
             for address in (group.held if group.has_routes else ())
         )
@@ -149,7 +149,7 @@ class StaleNat:
         return nat.adds_nat(events, [*self._shared, *uplinks])
 
     def _read_changes(self, sock: socket.socket, matters: Callable[[bytes], bool]) -> None:
-        with contextlib.suppress(OSError):  # the queue has overflowed; `follow` still notices a lasting change
+        with contextlib.suppress(OSError):  # the queue has overflowed; `apply_config` still notices a lasting change
             if matters(sock.recv(RECEIVE_BYTES)):
                 self._wake.set()
 

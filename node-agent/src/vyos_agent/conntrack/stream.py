@@ -35,13 +35,13 @@ MAGIC = b"VYCS"
 PREAMBLE_BYTES = len(MAGIC) + 16
 BODY_MAX = 1 << 18
 PROBLEM_MAX = 240
-"""In characters of up to four bytes. An owner accepts no PING of more than 1 KiB."""
+"""The longest problem text, in characters of up to four bytes. It must fit into a PING of 1 KiB."""
 SILENCE_S = 3.0
 """The time limit for a connection and its handshake, and for each record of an owner."""
 LINGER_S = 2.0
-"""How long a former owner goes on sending: clients created connections there until the last moment of a handover."""
+"""How long a previous owner keeps sending: clients created connections there until the last moment of a handover."""
 SOCKET_BYTES = 1 << 18
-"""Each of the kernel's buffers. They count towards the container's memory, and add to the lag."""
+"""The size of each socket buffer. The buffers count towards the container's memory, and add to the lag."""
 HOP_LIMIT = 255
 """A SYN that arrives with this TTL was not forwarded, so it comes from a member and not from its pods (RFC 5082)."""
 _HEAD = struct.Struct("!BI")
@@ -67,18 +67,18 @@ class Kind(enum.IntEnum):
 
 
 class Hello(msgspec.Struct, frozen=True, rename="camel"):
-    """What a standby asks for. The owner closes the stream unless it is `owner`, with this epoch or a later one."""
+    """A standby's first record. The owner closes the stream unless it is `owner`, with this epoch or a later one."""
 
     group: str
     member: str
     owner: str
     epoch: int
     merge: bool = False
-    """Whether it has owned the group until now, and has entries that the owner may lack."""
+    """Whether the standby has owned the group until now, and has entries that the owner may lack."""
     started: bool = False
-    """Whether it has had no copy since its start, so that its entries may be those of the last owner."""
+    """Whether the standby has had no copy since its start, so that its entries may be those of the last owner."""
     lifetime_s: int = 250
-    """How long its copies last at least. Release 0.1 does not state it."""
+    """The minimum timeout of the standby's copied entries. Release 0.1 does not send this field."""
 
 
 class Merged(msgspec.Struct, frozen=True):
@@ -92,13 +92,13 @@ class Ping(msgspec.Struct, frozen=True, rename="camel"):
 
     lag_ms: int
     problem: str = ""
-    """Why the sender could not carry the connections, for people."""
+    """Why connections would not survive a move to this standby, as a human-readable message."""
     incomplete: bool = False
-    """Whether it may lack entries, and should not wait an hour for the next complete copy."""
+    """Whether the standby may lack entries, and should not wait an hour for the next complete copy."""
 
 
 class Pong(msgspec.Struct, frozen=True, rename="camel"):
-    """The answer to PING. It follows all changes that the owner had read until then."""
+    """The reply to PING. It follows all changes that the owner had read until then."""
 
     entries: int | None
     host: Host
@@ -114,7 +114,7 @@ class Stream:
 
     @classmethod
     async def secure(cls, sock: socket.socket, context: ssl.SSLContext) -> Stream:
-        """Perform the handshake, as the side for which the context is."""
+        """Perform the TLS handshake, as server or client depending on `context`."""
         loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
         protocol = asyncio.StreamReaderProtocol(reader)
         if context.protocol == ssl.PROTOCOL_TLS_SERVER:
@@ -125,7 +125,7 @@ class Stream:
 
     @property
     def unsent_bytes(self) -> int:
-        """How much waits in this process."""
+        """The number of bytes in the write buffer."""
         return 0 if self._writer.is_closing() else self._writer.transport.get_write_buffer_size()
 
     def send(self, kind: Kind, body: bytes | msgspec.Struct = b"") -> None:
@@ -135,7 +135,7 @@ class Stream:
             self._writer.write(_HEAD.pack(kind, len(data)) + data)
 
     async def drain(self) -> None:
-        """Wait until little is unsent."""
+        """Wait until the write buffer has room."""
         await self._writer.drain()
 
     async def receive(self, timeout_s: float, body_max: int = BODY_MAX) -> tuple[int, bytes]:
@@ -152,7 +152,7 @@ class Stream:
             self.close()
 
     def close(self) -> None:
-        """End at once, and drop what is unsent."""
+        """Abort the connection, and discard unsent data."""
         if not self._writer.is_closing():
             self._writer.transport.abort()
 

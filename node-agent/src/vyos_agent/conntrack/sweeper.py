@@ -14,13 +14,13 @@ from vyos_agent.conntrack.stream import LINGER_S
 from vyos_agent.sync_protocol import GroupKey
 
 MARK_BITS = 1 << 24
-"""With 200,000 entries, one in 80 of those to delete is mistaken for a marked one, and stays until the next sweep."""
+"""The size of the Bloom filter. With 200,000 entries, 1 in 80 stale ones survives until the next sweep."""
 GATHER_S = 0.1
-"""The copies of several groups end together, and then share one dump."""
+"""The delay before a sweep, so that groups whose copies end together share one dump."""
 
 
 class Marks:
-    """The connections that an owner has named since the beginning of a complete copy, in 2 MiB for any number."""
+    """A Bloom filter of the entries that the owner has sent since the start of a complete copy."""
 
     def __init__(self) -> None:
         self.valid = True
@@ -39,7 +39,7 @@ class Marks:
 
 
 class Sweeper:
-    """Sweeps for all groups."""
+    """Deletes the stale copied entries of all groups."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -52,7 +52,7 @@ class Sweeper:
         self._wake.set()
 
     async def run(self) -> None:
-        """Carry out the requests for ever."""
+        """Process the requests until cancelled."""
         while await self._wake.wait():
             # The first copy of a new owner may lack the last entries of the previous one, which are still on their way.
             await asyncio.sleep(max(GATHER_S, self._context.moved_s + LINGER_S - time.monotonic()))

@@ -1,4 +1,4 @@
-"""The kernel's table of tracked connections: its events, its dumps, and batches of changes. No call waits for long."""
+"""The kernel's conntrack table: its events, its dumps, and batches of changes. No call waits for long."""
 
 from __future__ import annotations
 
@@ -11,12 +11,14 @@ import socket
 import struct
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
 
+from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, SOL_NETLINK
+
 from vyos_agent.conntrack import entry
-from vyos_agent.conntrack.entry import HEADER, Entry
-from vyos_agent.netlink import socket_filter
+from vyos_agent.conntrack.entry import Entry
+from vyos_agent.netlink import nft_messages, socket_filter
 
 BATCH_MAX = 256
-"""Entries in one datagram. Their refusals must fit into the receive buffer."""
+"""The most entries in one datagram. Their error replies must fit into the receive buffer."""
 EVENT_BYTES = 16 << 20
 """The buffer for events. The kernel doubles it, and then holds about 30,000."""
 EXPIRED_BYTES = 1 << 18
@@ -24,24 +26,23 @@ EXPIRED_BYTES = 1 << 18
 EVENTS_MAX = 2_000
 """Events that are read at a time, so that other work is not delayed."""
 
-_NETLINK_NETFILTER, _SOL_NETLINK, _CAP_ACK, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 12, 270, 10, 32, 33
+_CAP_ACK, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 10, 32, 33
 _EVENT_GROUPS = 0b111
 """New, updated and deleted entries."""
 _DELETIONS = 0b100
-_ERROR, _DONE = 2, 3
-_REFUSAL = struct.Struct("=4xH2xI4xi")
-"""The type and the sequence number of an answer, and its error if it is a refusal."""
+_REPLY = struct.Struct("=4xH2xI4xi")
+"""The type and the sequence number of a reply, and the error code if it has one."""
 _DUMP_BYTES = 1 << 15
 """The most that the kernel puts into one datagram of a dump."""
 
 Step = Callable[[Entry, int], bytes]
 _CREATION_FIRST: Step = functools.partial(Entry.creation)
-"""`Entry.creation` as another object, because another step follows it when it is the first."""
+"""A distinct alias of `Entry.creation` for the first attempt, so that it has its own entry in _NEXT_STEP."""
 _NEXT_STEP: dict[Step, Step] = {
     _CREATION_FIRST: Entry.update,
     Entry.update: Entry.creation,
 }
-"""What to try next if the kernel refuses a request. This process therefore needs no record of the local entries."""
+"""What to try next if the kernel rejects a request. This process therefore needs no record of the local entries."""
 
 
 class EventsLost(Exception):
@@ -51,11 +52,11 @@ class EventsLost(Exception):
 class Table:
     """The table of this network namespace. The constructor and all methods raise OSError.
 
-    With `loud`, this process gets events for a change, as if a packet had made it, and so passes it on.
+    With `notify`, this process gets events for a change, as if a packet had made it, and so passes it on.
     """
 
     def __init__(self) -> None:
-        self._quiet, self._loud = _open(), _open()
+        self._quiet, self._notifying = _open(), _open()
         """The sockets for requests. This process gets no events for the changes that it makes with `_quiet`."""
         self._fills = False
         """Whether the last entries were missing here, as in a first copy. Trying an update first doubles its time."""
@@ -66,8 +67,8 @@ class Table:
         socket_filter.attach(self._expired, socket_filter.program(socket_filter.netlink_event_of(0)))
 
     def probe(self) -> None:
-        """Raise OSError if the kernel cannot be asked for connections."""
-        self._ask(HEADER.pack(20, entry.GET_STATISTICS, entry.REQUEST, 1, 0) + bytes(4))
+        """Raise OSError if the kernel does not support ctnetlink."""
+        self._query(nft_messages.message(entry.GET_STATISTICS, 0, family=0))
 
     def want_events(self, *, wanted: bool) -> None:
         """Set whether the events that packets and timeouts cause are received. Those of other programs always are."""
@@ -76,10 +77,10 @@ class Table:
 
     def read_events(self) -> list[bytes]:
         """Return the oldest events. Raises EventsLost, and then discards the remaining ones."""
-        found: list[bytes] = []
+        events: list[bytes] = []
         try:
             for _ in range(EVENTS_MAX):
-                found.append(self.events.recv(4096))
+                events.append(self.events.recv(4096))
         except BlockingIOError:
             pass
         except OSError as error:
@@ -88,10 +89,10 @@ class Table:
             for _ in _queued(self.events):  # the kernel drops all events until the queue is empty
                 pass
             raise EventsLost from None
-        return found
+        return events
 
     def read_expired(self) -> list[bytes]:
-        """Return the events of entries that the kernel has deleted by itself; of many, only the first."""
+        """Return the events of entries that have expired or were evicted. Events that overflow the buffer are lost."""
         events: list[bytes] = []
         for _ in range(2):  # an overflow is reported once, before the events
             with contextlib.suppress(OSError):
@@ -99,7 +100,7 @@ class Table:
         return events
 
     def write(self, entries: Collection[Entry]) -> list[Entry]:
-        """Create, update or delete the local entries of these. Returns those that need `replace`."""
+        """Apply received entries to the local table. Returns the entries that failed and need `replace`."""
         blocked: list[Entry] = []
         guess = _CREATION_FIRST if self._fills else Entry.update
         first_steps = {-1: Entry.deletion, 0: guess, 1: Entry.creation}
@@ -115,19 +116,19 @@ class Table:
         self._fills ^= 2 * wrong > len(entries)
         return blocked
 
-    def replace(self, entries: Iterable[Entry], *, loud: bool = False) -> list[int]:
+    def replace(self, entries: Iterable[Entry], *, notify: bool = False) -> list[int]:
         """Create entries, and delete those that are in the way. Returns the error number of each rejected one."""
-        rejected = self._change([(received, Entry.replacement) for received in entries], loud=loud)
-        rejected = self._change([(received, Entry.unrelated_creation) for received, _, _ in rejected], loud=loud)
+        rejected = self._change([(received, Entry.replacement) for received in entries], notify=notify)
+        rejected = self._change([(received, Entry.unrelated_creation) for received, _, _ in rejected], notify=notify)
         return [error for _, _, error in rejected]
 
-    def update(self, entries: Iterable[Entry], *, loud: bool = False) -> None:
+    def update(self, entries: Iterable[Entry], *, notify: bool = False) -> None:
         """Update the local entries of these connections, as far as the kernel allows it."""
-        self._change([(received, Entry.update) for received in entries], loud=loud)
+        self._change([(received, Entry.update) for received in entries], notify=notify)
 
-    def delete(self, entries: Iterable[Entry], *, loud: bool = False) -> None:
+    def delete(self, entries: Iterable[Entry], *, notify: bool = False) -> None:
         """Delete the local entries of these connections."""
-        self._change([(local, Entry.deletion) for local in entries], loud=loud)
+        self._change([(local, Entry.deletion) for local in entries], notify=notify)
 
     def replace_exactly(self, handshake: Entry) -> None:
         """Replace the copy of a handshake with one that shows whether a reply passes this node."""
@@ -145,37 +146,37 @@ class Table:
     def get(self, connection: Entry, *, by_reply: bool = False) -> Entry | None:
         """Return the local entry that has the original tuple of a connection, or its reply tuple."""
         try:
-            return Entry(self._ask(connection.lookup(1, by_reply=by_reply)))
+            return Entry(self._query(connection.lookup(1, by_reply=by_reply)))
         except (OSError, entry.Malformed):  # an entry without a timeout is about to be deleted
             return None
 
     def masters(self, events: Iterable[bytes]) -> list[bytes]:
-        """Return the entries of the connections that have expected those of these events.
+        """Return the master entries, such as FTP control connections, of the connections in these events.
 
         A helper that rewrites an address in such a connection shifts its sequence numbers, which causes no event.
         """
-        found = []
+        masters = []
         for event in filter(entry.may_have_master, events):
             with contextlib.suppress(OSError, entry.Malformed):  # it has ended
                 if request := Entry(event).master_lookup(1):
-                    found.append(self._ask(request))
-        return found
+                    masters.append(self._query(request))
+        return masters
 
-    def _ask(self, request: bytes) -> bytes:
+    def _query(self, request: bytes) -> bytes:
         self._quiet.send(request)
-        answer = self._quiet.recv(4096)
-        kind, _, error = _REFUSAL.unpack_from(answer)
-        if kind == _ERROR:
+        reply = self._quiet.recv(4096)
+        kind, _, error = _REPLY.unpack_from(reply)
+        if kind == NLMSG_ERROR:
             raise OSError(-error, os.strerror(-error))
-        return answer
+        return reply
 
-    def _change(self, changes: Sequence[tuple[Entry, Step]], *, loud: bool = False) -> list[tuple[Entry, Step, int]]:
+    def _change(self, changes: Sequence[tuple[Entry, Step]], *, notify: bool = False) -> list[tuple[Entry, Step, int]]:
         """Send requests, and return the rejected ones. The kernel has replied when `send` returns."""
-        sock, rejected = self._loud if loud else self._quiet, []
+        sock, rejected = self._notifying if notify else self._quiet, []
         for begin in range(0, len(changes), BATCH_MAX):
             batch = changes[begin : begin + BATCH_MAX]
             sock.send(b"".join([step(subject, number) for number, (subject, step) in enumerate(batch, 1)]))
-            errors = {number: -error for _, number, error in map(_REFUSAL.unpack_from, _queued(sock)) if number}
+            errors = {number: -error for _, number, error in map(_REPLY.unpack_from, _queued(sock)) if number}
             rejected += [(*batch[number - 1], error) for number, error in errors.items()]
         return rejected
 
@@ -187,24 +188,24 @@ def dump() -> Generator[list[bytes], None, None]:
     """
     with _open() as sock:
         sock.setblocking(True)
-        sock.send(HEADER.pack(20, entry.GET, entry.REQUEST | entry.DUMP, 0, 0) + bytes(4))
+        sock.send(nft_messages.message(entry.GET, NLM_F_DUMP, family=0))
         while True:
             messages = list(entry.split(sock.recv(_DUMP_BYTES)))
-            kind, _, error = _REFUSAL.unpack_from(messages[-1])
-            if kind in (_ERROR, _DONE) and error:
+            kind, _, error = _REPLY.unpack_from(messages[-1])
+            if kind in (NLMSG_ERROR, NLMSG_DONE) and error:
                 raise OSError(-error, os.strerror(-error))
-            yield messages[:-1] if kind == _DONE else messages
-            if kind == _DONE:
+            yield messages[:-1] if kind == NLMSG_DONE else messages
+            if kind == NLMSG_DONE:
                 return
 
 
 def _open(groups: int = 0, receive_bytes: int = 2 << 20) -> socket.socket:
     with contextlib.ExitStack() as failed:
-        sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
+        sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
         failed.callback(sock.close)
         sock.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, receive_bytes)
         sock.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 1 << 20)
-        sock.setsockopt(_SOL_NETLINK, _CAP_ACK, 1)
+        sock.setsockopt(SOL_NETLINK, _CAP_ACK, 1)
         sock.bind((0, groups))
         failed.pop_all()
     return sock

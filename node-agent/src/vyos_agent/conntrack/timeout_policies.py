@@ -1,4 +1,4 @@
-"""Read the firewall's timeout policies for tracked connections."""
+"""Read the firewall's conntrack timeout policies."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ def _policies() -> Iterator[tuple[int, bytes]]:
     """Yield the protocol and the encoded timeouts of each `ct timeout` of nftables, and each policy of nfct."""
     with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         with contextlib.suppress(OSError):  # the kernel may lack either subsystem
-            for answer in netlink.dump(message(_GET_OBJECT, NLM_F_DUMP, {_OBJECT_TYPE: _CT_TIMEOUT}, family=0)):
-                policy = dict(nested(dict(unpack(answer))[_OBJECT_DATA]))
+            for reply in netlink.dump(message(_GET_OBJECT, NLM_F_DUMP, {_OBJECT_TYPE: _CT_TIMEOUT}, family=0)):
+                policy = dict(nested(dict(unpack(reply))[_OBJECT_DATA]))
                 yield policy[_NFT_PROTOCOL][0], policy.get(_NFT_STATES, b"")
         with contextlib.suppress(OSError):
-            for answer in netlink.dump(message(_GET_POLICY, NLM_F_DUMP, family=0)):
-                policy = dict(unpack(answer))
+            for reply in netlink.dump(message(_GET_POLICY, NLM_F_DUMP, family=0)):
+                policy = dict(unpack(reply))
                 yield policy[_POLICY_PROTOCOL][0], policy.get(_POLICY_STATES, b"")

@@ -22,7 +22,7 @@ _SYSCTL_NAMES = {
 
 
 def of_sysctls() -> Timeouts:
-    """Return the defaults. A kernel without conntrack has none."""
+    """Return the default timeouts. A kernel without conntrack has none."""
     timeouts_s: dict[tuple[int, bool], int] = {}
     for protocol, name in _SYSCTL_NAMES.items():
         for path in Path("/proc/sys/net/netfilter").glob(f"nf_conntrack_{name}_timeout*"):

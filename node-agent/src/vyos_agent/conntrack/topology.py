@@ -14,13 +14,13 @@ POD_INTERFACES = (
     *("antrea", "cali", "cbr", "cilium", "cni", "flannel", "kube-", "lxc", "ovn", "tun-", "tunl0", "veth"),
     *("vxlan.cali", "vxlan-v6.cali", "weave", "wg-v6.cali", "wireguard.cali"),
 )
-"""How the names of the interfaces of the common network plugins begin."""
+"""The name prefixes of the interfaces of common CNI plugins."""
 TUNNELS = ("flannel", "tun", "vxlan", "wg", "wireguard", "ppp")
-"""The same for interfaces that lead to other machines, even if a route has no next hop."""
+"""The name prefixes of interfaces that lead to other machines, even if a route has no next hop."""
 
 
 class Topology:
-    """This node's networks under one set of config. All addresses are packed."""
+    """This node's networks for one configuration. All addresses are packed."""
 
     def __init__(self, netlink: NetlinkSocket, config: SyncConfig, classifier: Classifier) -> None:
         self._netlink, self._config, self._classifier = netlink, config, classifier
@@ -62,7 +62,7 @@ class Topology:
 
     @functools.cached_property
     def listed(self) -> set[tuple[GroupKey, int]]:
-        """The groups, and lengths of addresses, for which the user has listed a network that is behind the group."""
+        """The pairs of group and address length for which connectionSync.networks lists a network of its clients."""
         return {
             (key, network.max_prefixlen // 8)
             for key, group in self._config.groups.items()
@@ -79,10 +79,7 @@ class Topology:
             routes = (
                 self.route(ip.packed) for ip in map(ipaddress.ip_address, group.addresses) if not ip.is_link_local
             )
-            for name in {
-                *group.interfaces,
-                *group.uplinks,
-                *(r.interface for r in routes if r.specific and not r.next_hop),
-            }:
+            attached = (route.interface for route in routes if route.specific and not route.next_hop)
+            for name in {*group.interfaces, *group.uplinks, *attached}:
                 groups.setdefault(name, []).append(key)
         return groups

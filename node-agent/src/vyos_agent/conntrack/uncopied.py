@@ -35,31 +35,31 @@ class _Example(NamedTuple):
 @dataclasses.dataclass(slots=True)
 class _Finding:
     examples: dict[bytes, _Example] = dataclasses.field(default_factory=dict)
-    """By the original tuple."""
+    """The affected connections, by their original tuple."""
     message: str = ""
     recount_s: float = 0.0
 
 
 class Uncopied:
-    """Those connections on this node, by the group of their client. Pods and Services do not count."""
+    """Tracks the client connections that are not synced, by group. Pods and Services are ignored."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._findings: dict[Cause, _Finding] = {}
         self._is_endpoint = {b"": False}
-        """For the targets of the examples: whether kube-proxy leads there. Only its rules tell a Service whose pods
+        """Whether each DNAT target is a Service endpoint. Only kube-proxy's rules distinguish a Service whose pods
         have hostNetwork from hairpin NAT, and reading them takes too long to do it for each connection."""
 
     def observe(self, messages: Iterable[bytes]) -> None:
         """Examine events or dumped entries that belong to no group that this node sends."""
         # A verdict needs several route lookups, and a busy pod must not delay the copy.
-        now_s, judge = time.monotonic(), functools.cache(self._judge)
+        now_s, diagnose = time.monotonic(), functools.cache(self._diagnose)
         for message in messages:
             original, ends = entry.original(message), entry.ends(message)
             if entry.change(message) < 0:
                 for finding in self._findings.values():
                     finding.examples.pop(original, None)
-            elif (verdict := judge(ends)) and self._is_evidence(verdict[1], message):
+            elif (verdict := diagnose(ends)) and self._is_evidence(verdict[1], message):
                 key, reason, cause = verdict
                 examples = self._findings.setdefault((key, reason), _Finding()).examples
                 target = ends[2] if ends[2] != ends[1] else b""
@@ -67,7 +67,7 @@ class Uncopied:
                     examples[original] = _Example(cause, target, now_s, message)
 
     def forget_before(self, dump_s: float) -> None:
-        """Forget what a dump that began at this time has not shown."""
+        """Forget the connections that were missing from the dump that began at `dump_s`."""
         self._retain(lambda example: example.seen_s >= dump_s)
 
     def forget_ended(self) -> None:
@@ -101,7 +101,7 @@ class Uncopied:
             self._is_endpoint |= {target: target in endpoints for target in unknown}
         finding.examples = {n: kept for n, kept in finding.examples.items() if not self._is_endpoint.get(kept.target)}
 
-    def _judge(self, ends: Ends) -> tuple[GroupKey, FailoverReason, bytes] | None:
+    def _diagnose(self, ends: Ends) -> tuple[GroupKey, FailoverReason, bytes] | None:
         """Return the group of the client, the reason, and the address that causes it; None if there is no problem."""
         context, classifier = self._context, self._context.classifier
         source, destination, reply_source, reply_destination = ends
@@ -129,11 +129,11 @@ class Uncopied:
         if reason == FailoverReason.ASYMMETRIC_PATH:  # any other entry may be a copy, or a rest of the last move
             return entry.change(message) > 0 and self._context.was_settled(time.monotonic())
         if reason == FailoverReason.UNLISTED_NETWORK:  # a broadcast has an entry, too
-            return any(local.answered for local in entry.usable([message]))
+            return any(local.seen_reply for local in entry.usable([message]))
         return True
 
     def _applies(self, reason: FailoverReason, address: bytes) -> bool:
-        """Return whether an address is a cause under the present config."""
+        """Return whether an address still causes this problem with the current configuration."""
         context, key = self._context, self._context.classifier.shared.get(address)
         match reason:
             case FailoverReason.OWN_ADDRESS:
@@ -183,7 +183,7 @@ class Uncopied:
         )
         if reason == FailoverReason.UNLISTED_NETWORK:
             return f"{amount} not copied, for hosts such as {address}: list all clients in connectionSync.networks"
-        amount += " translated to"
+        amount += " using NAT to"
         if reason == FailoverReason.OWN_ADDRESS:
             subnets = [subnet for subnet in map(ipaddress.ip_network, group.subnets) if address in subnet]
             hints = (f"use `snat to {a}`" for a in group.addresses for s in subnets if ipaddress.ip_address(a) in s)

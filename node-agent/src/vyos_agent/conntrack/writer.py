@@ -14,11 +14,11 @@ from vyos_agent.conntrack.expiry import Expiry
 from vyos_agent.sync_protocol import MERGE_S, GroupKey
 
 DEFERRED_MAX = 20_000
-"""For all groups, at about 1.3 KiB each. Pods get only half, so that a tenant cannot displace the clients."""
+"""The most deferred entries, at about 1.3 KiB each. Pods get only half, so that they cannot displace clients."""
 
 
 class Writer:
-    """Writes for all groups. Each list of errors has an error number for every entry that could not be used."""
+    """Writes the received entries of all groups. Errors are returned as one errno for each skipped entry."""
 
     def __init__(self, context: Context, expiry: Expiry) -> None:
         self._context, self._expiry = context, expiry
@@ -31,7 +31,7 @@ class Writer:
             if self._context.owns(key):
                 # This node must now do the NAT of the previous owner. Where that did none, its own NAT stays.
                 deferred = self._deferred.pop(key).values()
-                self._context.table.replace((copy for copy in deferred if copy.has_nat), loud=True)
+                self._context.table.replace((copy for copy in deferred if copy.has_nat), notify=True)
                 self.merge([copy for copy in deferred if not copy.has_nat])
             elif key not in self._context.groups:
                 del self._deferred[key]
@@ -87,7 +87,7 @@ class Writer:
         self._deferred[key] = {name: copy for name, copy in self._deferred.get(key, {}).items() if exists(name)}
 
     def _write(self, key: GroupKey, entries: list[Entry]) -> list[Entry]:
-        """Write as `Table.write` does. That takes two entries which have one tuple each for the copy ([UPLINK-5])."""
+        """Call `Table.write`, but hold back updates whose local entry has other NAT after a move ([UPLINK-5])."""
         context = self._context
         if not context.groups[key].uplinks or time.monotonic() > context.released_s + MERGE_S:
             return context.table.write(entries)
@@ -132,9 +132,9 @@ class Writer:
                 if self._is_port_free(received):
                     replacing.append(received)
                 else:
-                    lost += received.answered and not (received.is_closed or self._is_unused(received))
-        table.update(updates, loud=True)
-        return lost + len(table.replace(replacing, loud=True))
+                    lost += received.seen_reply and not (received.is_closed or self._is_unused(received))
+        table.update(updates, notify=True)
+        return lost + len(table.replace(replacing, notify=True))
 
     def _merged_state(self, received: Entry, local: Entry) -> list[Entry]:
         """Return the state to write, if any, for a connection that both members have with the same NAT."""
@@ -154,13 +154,13 @@ class Writer:
             return False
         outdated = self._is_unused(local) and not self._is_unused(received)
         # A UDP flow is assured after 2 s, so the entry that a packet has just created here is behind.
-        older = received.is_ahead_of(local) and not (local.answered and local.protocol == socket.IPPROTO_TCP)
+        older = received.is_ahead_of(local) and not (local.seen_reply and local.protocol == socket.IPPROTO_TCP)
         return local.is_closed or outdated or (older and not received.is_closed)
 
     def _is_port_free(self, received: Entry) -> bool:
         rival = self._context.table.get(received, by_reply=True)
         # A reply that arrives before its entry looks like a new connection in the other direction.
-        return rival is None or rival.is_closed or (rival.is_reverse_of(received) and not rival.answered)
+        return rival is None or rival.is_closed or (rival.is_reverse_of(received) and not rival.seen_reply)
 
     def _is_stray(self, received: Entry, known: Entry | None) -> bool:
         """Return whether an entry stems from a packet that reached the sender after it had lost its uplink.
@@ -170,7 +170,7 @@ class Writer:
         has_snat = self._context.classifier.has_shared_snat
         if known is None or known.is_closed or not has_snat(known.ends):
             return False
-        return not (received.answered or has_snat(received.ends))
+        return not (received.seen_reply or has_snat(received.ends))
 
     def _is_unused(self, candidate: Entry) -> bool:
         return candidate.is_unused_copy(self._context.settings.timeouts_s)

@@ -11,9 +11,9 @@ import time
 
 import lightkube
 
-from vyos_agent.kube_sync import settings
 from vyos_agent.kube_sync.api.kube_client import Api
 from vyos_agent.kube_sync.app import KubeSync
+from vyos_agent.kube_sync.settings import Settings, from_environment
 from vyos_api import __version__
 from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
@@ -32,28 +32,28 @@ The API is that of the pod, or of KUBECONFIG.
 
 def main() -> None:
     """Run until SIGTERM or SIGINT. Exits with 2 if the environment is invalid."""
-    env_settings.answer(USAGE, sys.argv[1:])
+    env_settings.handle_arguments(USAGE, sys.argv[1:])
     try:
-        found = settings.from_environment(os.environ)
+        settings = from_environment(os.environ)
         config = lightkube.KubeConfig.from_env().get()
         if config is None:
             raise lightkube.ConfigError("the kubeconfig has no current context")
     except (SettingsError, lightkube.ConfigError) as error:
         print(f"vyos-cluster-kube-sync: {error}", file=sys.stderr)
         sys.exit(2)
-    _log(found)
-    asyncio.run(_run(found, config))
+    _set_up_logging(settings)
+    asyncio.run(_run(settings, config))
 
 
-async def _run(found: settings.Settings, config: lightkube.SingleConfig) -> None:
+async def _run(settings: Settings, config: lightkube.SingleConfig) -> None:
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGTERM, _stop, stop)
     loop.add_signal_handler(signal.SIGINT, _stop, stop)
-    logger.info("kube-sync %s for node %s, namespace %s", __version__, found.node, found.namespace)
-    api = Api(config, found.namespace, found.node)
+    logger.info("kube-sync %s for node %s, namespace %s", __version__, settings.node, settings.namespace)
+    api = Api(config, settings.namespace, settings.node)
     try:
-        await KubeSync(found, api).run(stop)
+        await KubeSync(settings, api).run(stop)
     except* OSError as group:
         sys.exit(f"vyos-cluster-kube-sync: HEALTH_PORT: {group.exceptions[0]}")
     finally:
@@ -67,12 +67,12 @@ def _stop(stop: asyncio.Event) -> None:
     stop.set()
 
 
-def _log(found: settings.Settings) -> None:
+def _set_up_logging(settings: Settings) -> None:
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(
-        JsonFormatter() if found.log_format == "json" else _Text("%(asctime)s %(levelname)s %(message)s")
+        JsonFormatter() if settings.log_format == "json" else _Text("%(asctime)s %(levelname)s %(message)s")
     )
-    logging.basicConfig(level=found.log_level, handlers=[handler])
+    logging.basicConfig(level=settings.log_level, handlers=[handler])
     # httpx logs every request at INFO.
     for name in ("httpx2", "httpcore2", "asyncio"):
         logging.getLogger(name).setLevel(logging.WARNING)

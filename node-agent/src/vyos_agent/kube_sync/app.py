@@ -15,7 +15,7 @@ from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.informer import Informer
 from vyos_agent.kube_sync.api.kube_client import Api, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.configurer import Configurer
-from vyos_agent.kube_sync.http_server import Answer, LoopActivity, Server, probes
+from vyos_agent.kube_sync.http_server import LoopActivity, Response, Server, probes
 from vyos_agent.kube_sync.metrics import CONTENT_TYPE, MetricsPage
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import SharedState, now_ms
@@ -65,7 +65,7 @@ class KubeSync:
         self._metrics = MetricsPage(socket, self.shared, api.counts)
         pages = {b"/metrics": self._page}
         self._health = Server(probes(activity, lambda: self.shared.ready) | pages)
-        self._open = Server(pages)  # separate, so that scrapers on the LAN cannot use up the kubelet's connections
+        self._public = Server(pages)  # separate, so that scrapers on the LAN cannot use up the kubelet's connections
 
     async def run(self, stop: asyncio.Event) -> None:
         """Run until `stop` is set and the daemon's last report is published, or until a loop fails."""
@@ -88,14 +88,14 @@ class KubeSync:
             for task in tasks:
                 task.cancel()
 
-    async def _page(self) -> Answer:
+    async def _page(self) -> Response:
         return 200, await self._metrics.page(), CONTENT_TYPE
 
     async def _serve_metrics(self) -> None:
         address, port = self._settings.metrics_address, self._settings.metrics_port
         while True:
             try:
-                await self._open.serve(port, address)
+                await self._public.serve(port, address)
             except OSError as error:
                 logger.warning("METRICS_ADDRESS: no metrics on %s port %d: %s; trying again", address, port, error)
             await asyncio.sleep(LISTEN_AGAIN_S)
@@ -112,7 +112,7 @@ class KubeSync:
 
     def _read_again(self) -> None:
         """Compare the status with the report again: the API server may have been restored from a backup."""
-        self._clusters.outdate(self.shared.configs or ())
+        self._clusters.invalidate(self.shared.configs or ())
         self.shared.changed.notify()
 
     def _config_maps(self, objects: Mapping[str, WatchedObject]) -> None:
@@ -130,6 +130,6 @@ class KubeSync:
         }
         before = self.shared.configs or {}
         if self.shared.configs is None or (configs, keys) != (before, self.shared.keys):
-            self._clusters.outdate(c for c in {*before, *configs} if before.get(c) != configs.get(c))
+            self._clusters.invalidate(c for c in {*before, *configs} if before.get(c) != configs.get(c))
             self.shared.configs, self.shared.keys = configs, keys
             self.shared.changed.notify()

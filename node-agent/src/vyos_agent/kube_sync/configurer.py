@@ -26,8 +26,8 @@ logger = logging.getLogger(__name__)
 IDLE_MS = 30_000
 ASK_AGAIN_MS = 5_000
 """Delay before checking again whether a cluster without a ConfigMap was deleted."""
-ANSWER_S = 15.0
-"""Time limit for `configure`; the daemon writes its state to disk before it answers."""
+TIMEOUT_S = 15.0
+"""Time limit for `configure`; the daemon writes its state to disk before it replies."""
 
 Claims = Mapping[str, Mapping[str, status_entries.RecordedClaim]]
 """Owners and epochs from the status, by cluster and group."""
@@ -51,7 +51,7 @@ class Configurer:
         self._stays: dict[tuple[str, str], int] = {}
         self._problems: Mapping[str, str] = {}
         self._attempts = Attempts(logger, "cannot configure the daemon")
-        self._refused: tuple[Refusal, ...] = ()
+        self._rejections: tuple[Refusal, ...] = ()
 
     async def run(self) -> None:
         """Configure the daemon until cancelled."""
@@ -76,15 +76,15 @@ class Configurer:
         if shared.configs is None or shared.report is None or not shared.connected:
             return IDLE_MS
         if shared.report.node != self._node:
-            self._show_problems({"": f"the daemon on the socket is node {shared.report.node!r}, not {self._node!r}"})
+            self._log_problems({"": f"the daemon on the socket is node {shared.report.node!r}, not {self._node!r}"})
             return IDLE_MS
         known = self._known(shared.report)
         self._forget_gone(shared.configs, known)
         self._clusters.keep({*shared.configs, *known})
         want = desired.desired(shared.configs, shared.keys, known, self._gone)
-        self._show_problems(want.problems)
+        self._log_problems(want.problems)
         await self._configure(want.entries, shared.report)
-        return await self._ask(want.ask)
+        return await self._check_orphans(want.ask)
 
     def _known(self, current: Report) -> dict[str, desired.Known]:
         known = {c.cluster: desired.Known(c.uid, None) for c in current.clusters if c.uid != names.FILE_UID}
@@ -103,9 +103,9 @@ class Configurer:
             return
         with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
             request = ConfigureRequest(**desired.configure_fields(entries, claims))
-            answer = await session.ask(request, ConfigureAnswer, ANSWER_S)
+            reply = await session.ask(request, ConfigureAnswer, TIMEOUT_S)
         self._instance, self._sent, self._passed_on = current.instance, sent, claims
-        self._show_refused(answer.refused)
+        self._log_rejections(reply.refused)
         if not same:
             text = ", ".join(f"{c} (generation {i.config.generation})" for c, i in sent.items() if i.keys is not None)
             logger.info("configured the daemon: %s", text or "none")
@@ -119,32 +119,32 @@ class Configurer:
             if view is None or view.uid != entry.config.uid:
                 continue
             mine = {g.name for g in entry.config.groups if self._node in g.members}
-            found = status_entries.unknown_claims(self._node, reports.get(cluster), view)
-            claims[cluster] = {group: claim for group, claim in found.items() if group in mine}
+            unknown = status_entries.unknown_claims(self._node, reports.get(cluster), view)
+            claims[cluster] = {group: claim for group, claim in unknown.items() if group in mine}
         return claims
 
-    async def _ask(self, questions: frozenset[tuple[str, str]]) -> int:
-        self._stays = {q: until_ms for q, until_ms in self._stays.items() if q in questions}
-        for question in sorted(questions):
-            if self._stays.get(question, 0) > now_ms():
+    async def _check_orphans(self, orphans: frozenset[tuple[str, str]]) -> int:
+        self._stays = {key: until_ms for key, until_ms in self._stays.items() if key in orphans}
+        for orphan in sorted(orphans):
+            if self._stays.get(orphan, 0) > now_ms():
                 continue
-            match await self._clusters.judge(question[0]):
+            match await self._clusters.check_orphan(orphan[0]):
                 case OrphanVerdict.GONE:
-                    log = ClusterLogger(logger, question[0])
+                    log = ClusterLogger(logger, orphan[0])
                     log.info("deleted, or this node is no longer a member: releasing it")
-                    self._gone.add(question)
+                    self._gone.add(orphan)
                     return 0
                 case OrphanVerdict.STAYS:
-                    self._stays[question] = now_ms() + ASK_AGAIN_MS
+                    self._stays[orphan] = now_ms() + ASK_AGAIN_MS
                 case OrphanVerdict.UNSURE:
                     raise ApiProblem("VyosClusters are not served", 404)
-        return ASK_AGAIN_MS if questions else IDLE_MS
+        return ASK_AGAIN_MS if orphans else IDLE_MS
 
     def _forget_gone(self, configs: Mapping[str, object], known: Mapping[str, desired.Known]) -> None:
         """Forget that clusters were deleted if the daemon has released them, or if they have a ConfigMap again."""
         self._gone &= {(c, k.uid) for c, k in known.items() if getattr(configs.get(c), "uid", None) != k.uid}
 
-    def _show_problems(self, problems: Mapping[str, str]) -> None:
+    def _log_problems(self, problems: Mapping[str, str]) -> None:
         for cluster, problem in problems.items():
             if self._problems.get(cluster) != problem:
                 log = ClusterLogger(logger, cluster) if cluster else logger
@@ -153,9 +153,9 @@ class Configurer:
                 log.log(logging.INFO if waits else logging.WARNING, "%s; running clusters are not affected", problem)
         self._problems = dict(problems)
 
-    def _show_refused(self, refused: tuple[Refusal, ...]) -> None:
-        for refusal in refused:
-            if refusal not in self._refused:
-                log = ClusterLogger(logger, refusal.cluster or "?")
-                log.error("the daemon refused generation %d: %s", refusal.generation, refusal.message)
-        self._refused = refused
+    def _log_rejections(self, rejections: tuple[Refusal, ...]) -> None:
+        for rejection in rejections:
+            if rejection not in self._rejections:
+                log = ClusterLogger(logger, rejection.cluster or "?")
+                log.error("the daemon rejected generation %d: %s", rejection.generation, rejection.message)
+        self._rejections = rejections

@@ -71,7 +71,7 @@ class Known:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Desired:
-    """The result: what to send, and what is missing."""
+    """The clusters to send to the daemon, and the problems with their ConfigMaps."""
 
     entries: tuple[ClusterRequest, ...]
     ask: frozenset[tuple[str, str]]
@@ -89,8 +89,8 @@ def config_of(labels: Mapping[str, str], data: Mapping[str, str], node: str) -> 
         return config
     if config.node != node:
         return f"{names.CONFIG_KEY}: is for node {config.node!r}, and this is {node!r}"
-    if config.cluster != labels.get(names.LABEL_CLUSTER):
-        return f"{names.CONFIG_KEY}: is of cluster {config.cluster!r}, the label says otherwise"
+    if config.cluster != (label := labels.get(names.LABEL_CLUSTER)):
+        return f"{names.CONFIG_KEY}: belongs to cluster {config.cluster!r}, but is labeled {label!r}"
     return config
 
 
@@ -99,10 +99,10 @@ def keys_of(config: Config, data: Mapping[str, str], private_key: bytes) -> Keys
     if names.SEALED_KEYS_KEY not in data:
         return "the operator has not added the heartbeat keys to its ConfigMap yet"
     try:
-        found = sealed_keys.unseal(data[names.SEALED_KEYS_KEY], config.uid, config.node, private_key)
+        decrypted = sealed_keys.unseal(data[names.SEALED_KEYS_KEY], config.uid, config.node, private_key)
     except sealed_keys.SealedKeysError as error:
         return f"{names.SEALED_KEYS_KEY}: {error}"
-    return _read(names.SEALED_KEYS_KEY, found, Keys)
+    return _read(names.SEALED_KEYS_KEY, decrypted, Keys)
 
 
 def desired(

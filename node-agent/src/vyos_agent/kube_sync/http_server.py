@@ -22,9 +22,9 @@ REQUEST_BYTES_MAX = 8192
 REQUEST_S = 3.0
 CONNECTIONS_MAX = 16
 
-Answer = tuple[int, bytes, str]
+Response = tuple[int, bytes, str]
 """Status, body and content type."""
-Page = Callable[[], Awaitable[Answer]]
+Page = Callable[[], Awaitable[Response]]
 MarkActive = Callable[[], None]
 """Records that a loop is active."""
 
@@ -55,18 +55,18 @@ class LoopActivity:
 def probes(activity: LoopActivity, ready: Callable[[], bool]) -> dict[bytes, Page]:
     """Return the pages for the kubelet's probes."""
 
-    async def healthz() -> Answer:
+    async def healthz() -> Response:
         late = activity.late()
         return _text(503, f"stuck: {', '.join(late)}") if late else _text(200, "ok")
 
-    async def readyz() -> Answer:
+    async def readyz() -> Response:
         return _text(200, "ok") if ready() else _text(503, "not ready")
 
     return {b"/healthz": healthz, b"/readyz": readyz}
 
 
 class Server:
-    """Answers GET requests for a fixed set of paths."""
+    """Serves GET requests for a fixed set of paths."""
 
     def __init__(self, pages: Mapping[bytes, Page]) -> None:
         self._pages = pages
@@ -74,11 +74,11 @@ class Server:
 
     async def serve(self, port: int, address: str = "127.0.0.1") -> None:
         """Serve until cancelled. Raises OSError if it cannot listen."""
-        server = await asyncio.start_server(self._answer, address, port, limit=REQUEST_BYTES_MAX)
+        server = await asyncio.start_server(self._handle, address, port, limit=REQUEST_BYTES_MAX)
         async with server:
             await server.serve_forever()
 
-    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._open += 1
         try:
             if self._open <= CONNECTIONS_MAX:
@@ -91,7 +91,7 @@ class Server:
             writer.close()
 
     async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer one request. Raises h11.RemoteProtocolError for anything else."""
+        """Serve one request. Raises h11.RemoteProtocolError for anything else."""
         connection = h11.Connection(h11.SERVER, max_incomplete_event_size=REQUEST_BYTES_MAX)
         while (event := connection.next_event()) is h11.NEED_DATA:
             connection.receive_data(await reader.read(REQUEST_BYTES_MAX))
@@ -105,10 +105,10 @@ class Server:
             writer.write(connection.send(part) or b"")
         await writer.drain()
 
-    async def _page(self, request: h11.Request) -> Answer:
+    async def _page(self, request: h11.Request) -> Response:
         page = self._pages.get(request.target) if request.method == b"GET" else None
         return await page() if page else _text(404, "not found")
 
 
-def _text(status: int, text: str) -> Answer:
+def _text(status: int, text: str) -> Response:
     return status, f"{text}\n".encode(), "text/plain"

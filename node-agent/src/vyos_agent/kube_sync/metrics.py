@@ -1,4 +1,4 @@
-"""Build the /metrics page from the daemon's `metrics` answer and this process's own counters.
+"""Build the /metrics page from the daemon's `metrics` reply and this process's own counters.
 
 Each scrape asks the daemon, so that deleted clusters have no time series. docs/metrics.md lists all metrics.
 """
@@ -53,7 +53,7 @@ class Series:
             family.add_metric(labels, value)
         return family
 
-    def spread(self, histograms: Iterable[Histogram]) -> Metric:
+    def histogram(self, histograms: Iterable[Histogram]) -> Metric:
         """Return the metric with these histograms. Prometheus needs cumulative buckets, and the daemon's are not."""
         family = HistogramMetricFamily(self.name, self.text, labels=self.labels)
         for labels, bounds_ms, counts, sum_ms in histograms:
@@ -63,12 +63,12 @@ class Series:
 
 
 _GROUP = ("cluster", "group")
-UP = Series("vyos_cluster_agent_up", "Whether the heartbeat daemon answers.")
+UP = Series("vyos_cluster_agent_up", "Whether the heartbeat daemon responds.")
 INFO = Series("vyos_cluster_agent_info", "Always 1. The label has the daemon's version.", ("version",))
-REFUSED = Series("vyos_cluster_agent_refused_configurations", "Number of configurations that the daemon refused.")
+REJECTED = Series("vyos_cluster_agent_refused_configurations", "Number of configurations that the daemon rejected.")
 LOCKED = Series("vyos_cluster_agent_memory_locked", "Whether the daemon's memory is locked.")
 REAL_TIME = Series("vyos_cluster_agent_real_time", "Whether the daemon runs with real-time scheduling.")
-WEAK = Series("vyos_cluster_agent_problem", "1 for each reason for which the daemon is less reliable.", ("reason",))
+PROBLEM = Series("vyos_cluster_agent_problem", "1 for each reason for which the daemon is less reliable.", ("reason",))
 LAG = Series("vyos_cluster_agent_loop_lag_seconds", "Longest delay of the daemon's event loop in the last minute.")
 LATE = Series("vyos_cluster_agent_loop_late_total", "How often the daemon's event loop was at least 20 ms late.")
 COLLECT = Series("vyos_cluster_agent_collection_max_seconds", "The daemon's longest garbage collection.")
@@ -85,7 +85,7 @@ PEER = Series(
 INTERFACE = Series("vyos_cluster_interface_up", "Whether an interface exists and is up.", ("cluster", "interface"))
 MONITOR = Series(
     "vyos_cluster_monitor_reachable",
-    "Whether a monitor answers; no series until this is known.",
+    "Whether a monitor replies; no series until this is known.",
     ("cluster", "monitor"),
 )
 CHECK = Series(
@@ -93,10 +93,10 @@ CHECK = Series(
     "Whether a health check passes on this member; no series until this is known.",
     (*_GROUP, "check"),
 )
-REFUSED_OBJECTS = Series(
+REJECTED_OBJECTS = Series(
     "vyos_cluster_routing_refused", "Routes and rules of the group that this member cannot add.", _GROUP
 )
-IN_SYNC = Series("vyos_cluster_connection_sync_in_sync", "Whether this standby has the owner's connections.", _GROUP)
+IN_SYNC = Series("vyos_cluster_connection_sync_in_sync", "Whether this standby has the conntrack entries.", _GROUP)
 UPLINK_ADDRESSES = Series("vyos_cluster_uplink_addresses", "Addresses from the provider; 0 on a standby.", _GROUP)
 GATEWAY_PROBLEM = Series(
     "vyos_cluster_gateway_problem",
@@ -108,7 +108,7 @@ SYNC_PROBLEM = Series(
     "1 for each reason for which connections would not survive a failover.",
     (*_GROUP, "reason"),
 )
-ENTRIES = Series("vyos_cluster_connection_sync_entries", "Connections of the group on its owner.", _GROUP)
+ENTRIES = Series("vyos_cluster_connection_sync_entries", "Conntrack entries of the group on its owner.", _GROUP)
 SYNC_LAG = Series(
     "vyos_cluster_connection_sync_lag_seconds", "How far this standby, or the slowest one, is behind.", _GROUP
 )
@@ -132,7 +132,7 @@ NEEDED = Series(
 MOVES = Series("vyos_cluster_transitions_total", "Changes of this member's state.", (*_GROUP, "state", "reason"))
 DROPS = Series(
     "vyos_cluster_frames_dropped_total",
-    "Refused frames. Every reason has a series, even if it is 0.",
+    "Dropped frames. Every reason has a series, even if it is 0.",
     ("cluster", "reason"),
 )
 UNSENT = Series("vyos_cluster_send_errors_total", "Datagrams that could not be sent.", ("cluster", "path", "error"))
@@ -170,17 +170,17 @@ class MetricsPage:
     async def page(self) -> bytes:
         """Ask the daemon and render the page, one request at a time, because the daemon limits its connections."""
         async with self._asking:
-            found = [*await self._daemon(), *self._own()]
-        return exposition.generate_latest(_Found(found))
+            families = [*await self._daemon(), *self._own()]
+        return exposition.generate_latest(_Snapshot(families))
 
     async def _daemon(self) -> list[Metric]:
         try:
             with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
-                answer = await session.ask(protocol.MetricsRequest(), protocol.MetricsAnswer, ASK_S)
+                reply = await session.ask(protocol.MetricsRequest(), protocol.MetricsAnswer, ASK_S)
         except control_client.ControlError as error:
             logger.debug("no metrics from the daemon: %s", error)
             return [UP.of([((), 0)])]
-        return [UP.of([((), 1)]), *_families(answer.metrics)]
+        return [UP.of([((), 1)]), *_families(reply.metrics)]
 
     def _own(self) -> Iterator[Metric]:
         counts = self._counts
@@ -191,23 +191,25 @@ class MetricsPage:
             yield SUCCESS.of([((), counts.success_s)])
 
 
-class _Found(Collector):
-    def __init__(self, found: Iterable[Metric]) -> None:
-        self._found = found
+class _Snapshot(Collector):
+    def __init__(self, families: Iterable[Metric]) -> None:
+        self._families = families
 
     def collect(self) -> Iterable[Metric]:
-        return self._found
+        return self._families
 
 
-def _families(found: protocol.Metrics) -> list[Metric]:
-    process, clusters = found.process, found.clusters
+def _families(metrics: protocol.Metrics) -> list[Metric]:
+    process, clusters = metrics.process, metrics.clusters
     groups = [((c.cluster, g.name), g) for c in clusters for g in c.groups]
     return [
-        INFO.of([((found.agent_version,), 1)]),
-        REFUSED.of([((), found.refused)]),
+        INFO.of([((metrics.agent_version,), 1)]),
+        REJECTED.of([((), metrics.refused)]),
         LOCKED.of([((), process.memory_locked)]),
         REAL_TIME.of([((), process.real_time)]),
-        WEAK.of(((reason,), 1) for reason in sorted({each.state for each in status_entries.weaknesses(found)})),
+        PROBLEM.of(
+            ((reason,), 1) for reason in sorted({problem.state for problem in status_entries.daemon_problems(metrics)})
+        ),
         LAG.of([((), process.loop_lag_ms / 1000)]),
         LATE.of([((), process.loop_late)]),
         COLLECT.of([((), process.collect_ms / 1000)]),
@@ -236,22 +238,22 @@ def _families(found: protocol.Metrics) -> list[Metric]:
             for path, errors in c.send_errors.items()
             for error, n in errors.items()
         ),
-        GAPS.spread(
+        GAPS.histogram(
             ((c.cluster, peer), c.gaps.bounds_ms, gaps.counts, gaps.sum_ms)
             for c in clusters
             for peer, gaps in c.gaps.peers.items()
         ),
         ARMING.of(((c.cluster, c.fast_takeover.state), 1) for c in clusters if c.fast_takeover),
         FALSE_TAKEOVERS.of(((c.cluster,), c.fast_takeover.false_takeovers) for c in clusters if c.fast_takeover),
-        SILENCES.spread(((c.cluster,), s.bounds_ms, s.counts, s.sum_ms) for c in clusters if (s := c.silences)),
-        REFUSED_OBJECTS.of(
+        SILENCES.histogram(((c.cluster,), s.bounds_ms, s.counts, s.sum_ms) for c in clusters if (s := c.silences)),
+        REJECTED_OBJECTS.of(
             ((c.cluster, g.name), sum((d.kind, d.group) == (DeviationKind.ROUTING, g.name) for d in c.deviations))
             for c in clusters
             for g in c.groups
             if OBJECTS_CHECK in g.checks
         ),
         UPLINK_ADDRESSES.of(
-            ((c.cluster, g.name), len(g.uplinks)) for c in found.clusters for g in c.groups if g.uplinks is not None
+            ((c.cluster, g.name), len(g.uplinks)) for c in metrics.clusters for g in c.groups if g.uplinks is not None
         ),
         GATEWAY_PROBLEM.of(
             {
@@ -261,13 +263,13 @@ def _families(found: protocol.Metrics) -> list[Metric]:
                 if d.kind == DeviationKind.GATEWAY
             }.items()
         ),
-        *_connection_sync(found),
+        *_connection_sync(metrics),
     ]
 
 
-def _connection_sync(found: protocol.Metrics) -> list[Metric]:
-    groups = [((c.cluster, g.name), g, g.connections) for c in found.clusters for g in c.groups if g.connections]
-    problems = [(c.cluster, d) for c in found.clusters for d in c.deviations if d.kind == DeviationKind.CONNECTIONS]
+def _connection_sync(metrics: protocol.Metrics) -> list[Metric]:
+    groups = [((c.cluster, g.name), g, g.connections) for c in metrics.clusters for g in c.groups if g.connections]
+    problems = [(c.cluster, d) for c in metrics.clusters for d in c.deviations if d.kind == DeviationKind.CONNECTIONS]
     return [
         IN_SYNC.of((key, g.in_sync) for key, g, _ in groups if g.in_sync is not None),
         SYNC_PROBLEM.of(((cluster, d.group, d.state), 1) for cluster, d in problems),
@@ -278,5 +280,5 @@ def _connection_sync(found: protocol.Metrics) -> list[Metric]:
             for key, _, counts in groups
             for result in ("sent", "received", "refused")
         ),
-        SYNC_ERRORS.of(((reason,), n) for reason, n in found.sync_errors.items()),
+        SYNC_ERRORS.of(((reason,), n) for reason, n in metrics.sync_errors.items()),
     ]

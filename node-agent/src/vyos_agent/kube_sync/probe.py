@@ -1,4 +1,4 @@
-"""Check whether a heartbeat daemon answers, for the kubelet's exec probe. Exits with 0, or with 1 and the reason.
+"""Check whether a heartbeat daemon responds, for the kubelet's exec probe. Exits with 0, or with 1 and the reason.
 
 Each probe is a new process, so it imports neither json nor asyncio.
 """
@@ -11,7 +11,7 @@ import sys
 from vyos_agent import control_client
 
 TIMEOUT_S = 4.0
-QUESTION = b'{"op":"report"}\n'
+REQUEST = b'{"op":"report"}\n'
 
 
 def main() -> None:
@@ -20,9 +20,9 @@ def main() -> None:
         sys.exit("usage: python3 -m vyos_agent.kube_sync.probe CONTROL_SOCKET")
     with contextlib.closing(control_client.Session(sys.argv[1], TIMEOUT_S)) as session:
         try:
-            session.exchange(QUESTION)
+            session.exchange(REQUEST)
         except control_client.ControlError as error:
-            sys.exit(f"the daemon does not answer: {error}")
+            sys.exit(f"the daemon does not respond: {error}")
 
 
 if __name__ == "__main__":

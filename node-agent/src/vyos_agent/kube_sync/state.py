@@ -82,8 +82,7 @@ class Signal:
         waiting = asyncio.get_running_loop().create_future()
         self._waiting.add(waiting)
         try:
-            # This does not use wait_for, which in Python 3.11 loses a cancellation that arrives together with the
-            # result.
+            # In Python 3.11, wait_for loses a cancellation that arrives together with the result.
             async with asyncio.timeout(timeout_ms / 1000):
                 await waiting
         except TimeoutError:
@@ -102,19 +101,19 @@ class SharedState:
     keys: Mapping[str, Keys | str] = dataclasses.field(default_factory=dict)
     """The heartbeat keys of the clusters in `configs`, or why they cannot be read."""
     report: Report | None = None
-    """The daemon's latest report; kept while the daemon does not answer."""
+    """The daemon's latest report; kept while the daemon does not respond."""
     connected: bool = False
-    """Whether the daemon answers."""
+    """Whether the daemon responds."""
 
     @property
     def ready(self) -> bool:
         """Whether the objects were listed, and the daemon has processed all configurations and stopped Listening.
 
-        It must also have the connections, or a rollout would restart the owner before its standby has a copy.
+        It must also have the conntrack entries, or a rollout would restart the owner before its standby has a copy.
         """
         if self.configs is None or not self.connected or self.report is None:
             return False
         readable = {c for c, config in self.configs.items() if isinstance(config, Config)}
-        answered = {c.cluster for c in self.report.clusters} | {r.cluster for r in self.report.refused}
+        processed = {c.cluster for c in self.report.clusters} | {r.cluster for r in self.report.refused}
         listening = any(g.state == State.LISTENING for c in self.report.clusters for g in c.groups)
-        return readable <= answered and not listening and not any(c.catching_up for c in self.report.clusters)
+        return readable <= processed and not listening and not any(c.catching_up for c in self.report.clusters)

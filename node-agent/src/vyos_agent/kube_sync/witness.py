@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 
 POLL_MS = 30_000
 GRACE_S = 10.0
-"""Additional time for an answer of the daemon, which may hang."""
+"""Additional time for a reply from the daemon, which may hang."""
 RELEASED_MS = 1_000
 """The duration of a Lease without a holder, as in the leader election of Kubernetes' Go client."""
 ANSWER_MS = 2_500
@@ -45,14 +45,14 @@ class SeenLease:
     def next(self, lease: Lease, at_ms: int) -> SeenLease:
         """Return the state after another version was seen. Only a renewal restarts the time.
 
-        The watch may show an older version than the answer to a write.
+        The watch may show an older version than the response to a write.
         """
         if lease.uid == self.lease.uid and not is_newer(lease.version, self.lease.version):
             return self
         same = (lease.uid, lease.holder, lease.renewed) == (self.lease.uid, self.lease.holder, self.lease.renewed)
         return SeenLease(lease, self.since_ms if same else at_ms)
 
-    def refuses(self, question: WitnessQuestion, node: str, at_ms: int) -> str:
+    def denial_reason(self, question: WitnessQuestion, node: str, at_ms: int) -> str:
         """Return why this node must not become the holder now, or "" if it may ([QUORUM-9], [QUORUM-12])."""
         lease = self.lease
         if lease.owner != question.uid:
@@ -67,7 +67,7 @@ class SeenLease:
 
 
 class WitnessClient:
-    """Carries the daemon's questions to the API server."""
+    """Acquires, renews and releases the witness Leases when the daemon requests it."""
 
     def __init__(
         self,
@@ -87,9 +87,9 @@ class WitnessClient:
         self._seen: dict[str, SeenLease] = {}
         """The Leases by name."""
         self._logged: dict[str, str] = {}
-        """The last answer that was logged, by cluster."""
+        """The last result that was logged, by cluster."""
         self._changed = Signal()
-        self._attempts = Attempts(logger, "cannot receive the daemon's questions to the witness")
+        self._attempts = Attempts(logger, "cannot receive the daemon's vote requests")
 
     async def run(self) -> None:
         """Wait until a cluster needs the witness, and then answer questions until cancelled."""
@@ -109,7 +109,7 @@ class WitnessClient:
     def update_leases(self, objects: Mapping[str, WatchedObject]) -> None:
         """Replace the known Leases with the complete set from the watch."""
         at_ms = now_ms()
-        leases = [found for found in objects.values() if isinstance(found, Lease)]
+        leases = [watched for watched in objects.values() if isinstance(watched, Lease)]
         self._seen = {
             lease.name: before.next(lease, at_ms) if (before := self._seen.get(lease.name)) else SeenLease(lease, at_ms)
             for lease in leases
@@ -126,9 +126,9 @@ class WitnessClient:
                     while True:
                         mark_active()
                         request = WitnessRequest(replies, timeout_ms=POLL_MS)
-                        found = await session.ask(request, WitnessQuestions, POLL_MS / 1000 + GRACE_S)
+                        pending = await session.ask(request, WitnessQuestions, POLL_MS / 1000 + GRACE_S)
                         self._attempts.worked()
-                        replies = tuple(await asyncio.gather(*map(self.answer, found.questions)))
+                        replies = tuple(await asyncio.gather(*map(self.answer, pending.questions)))
             except control_client.ControlError as error:
                 await asyncio.sleep(self._attempts.failed(error) / 1000)
 
@@ -136,31 +136,31 @@ class WitnessClient:
         """Answer one question. A write without a reply does not count as a grant, even if it succeeded."""
         try:
             async with asyncio.timeout(ANSWER_MS / 1000):
-                answer, why = await self._ask(question)
+                vote, why = await self._ask(question)
         except TimeoutError:
-            answer, why = WitnessAnswer.UNKNOWN, "the API server did not answer in time"
+            vote, why = WitnessAnswer.UNKNOWN, "the request to the API server timed out"
         except ApiProblem as problem:
-            answer, why = WitnessAnswer.UNKNOWN, str(problem)
-        text = f"{answer} ({why})" if why else str(answer)
+            vote, why = WitnessAnswer.UNKNOWN, str(problem)
+        text = f"{vote} ({why})" if why else str(vote)
         level = logging.DEBUG if text == self._logged.get(question.cluster) else logging.INFO
         self._logged[question.cluster] = text
         ClusterLogger(logger, question.cluster).log(level, "vote of the Kubernetes API: %s", text)
-        return WitnessReply(question.request, answer)
+        return WitnessReply(question.request, vote)
 
     async def _ask(self, question: WitnessQuestion) -> tuple[WitnessAnswer, str]:
-        """Return the answer and its reason."""
+        """Try to acquire or release the Lease. Returns the result and its reason."""
         while True:
             version, seen = self._changed.version, self._seen.get(names.witness_lease(question.cluster))
             if seen is None:
                 return WitnessAnswer.UNKNOWN, "no Lease is known yet"
-            returns = not question.grant_ms
-            if returns and seen.lease.holder != self._node:
+            releases = not question.grant_ms
+            if releases and seen.lease.holder != self._node:
                 return WitnessAnswer.REFUSED, "this node does not hold the Lease"
-            why = "" if returns else seen.refuses(question, self._node, now_ms())
+            why = "" if releases else seen.denial_reason(question, self._node, now_ms())
             if why:
                 return WitnessAnswer.REFUSED, why
             try:
-                if returns:
+                if releases:
                     written = await self._api.hold_lease(seen.lease, "", RELEASED_MS)
                 else:
                     written = await self._api.hold_lease(seen.lease, self._node, question.grant_ms)
@@ -171,4 +171,4 @@ class WitnessClient:
                 continue
             # The watch may have shown a newer version in the meantime.
             self._seen[written.name] = self._seen.get(written.name, seen).next(written, now_ms())
-            return WitnessAnswer.GRANTED, "given back" if returns else ""
+            return WitnessAnswer.GRANTED, "given back" if releases else ""

@@ -1,7 +1,7 @@
 """A blocking netlink socket. pyroute2 encodes and decodes the messages.
 
 pyroute2's own sockets are unsuitable: each runs its own asyncio loop, and a batch does not report which of its requests
-were refused.
+were rejected.
 """
 
 from __future__ import annotations
@@ -20,12 +20,14 @@ from pyroute2.netlink import nlmsg, nlmsgerr
 RECEIVE_BYTES = 1 << 16
 """The kernel puts at most 32 KiB into one datagram of a dump (netlink_dump in af_netlink.c)."""
 BATCH_MAX = 64
-"""Requests in one datagram. Their refusals must fit into the default receive buffer."""
+"""The most requests in one datagram. Their error replies must fit into the default receive buffer."""
 SEQUENCE_MAX = 1 << 31
 DUMP_TRIES = 3
 """How often to request a dump that the kernel reports as inconsistent."""
 HEADER = struct.Struct("=IHHII")
 """struct nlmsghdr: length, type, flags, sequence number, port ID."""
+ATTRIBUTE = struct.Struct("=HH")
+"""struct nlattr: length, type."""
 
 
 class NetlinkMessage(NamedTuple):
@@ -37,7 +39,7 @@ class NetlinkMessage(NamedTuple):
     port: int
     """The port ID of the socket that caused the message."""
     data: bytes
-    """The whole message with zeros as sequence number and port ID, so that equal answers have equal data."""
+    """The whole message with zeros as sequence number and port ID, so that equal replies have equal data."""
 
 
 def split(datagram: bytes) -> Iterator[NetlinkMessage]:
@@ -50,6 +52,11 @@ def split(datagram: bytes) -> Iterator[NetlinkMessage]:
         data = datagram[offset : offset + 8] + bytes(8) + datagram[offset + HEADER.size : offset + length]
         yield NetlinkMessage(kind, flags, sequence, port, data)
         offset += length + (-length % 4)
+
+
+def attribute(kind: int, value: bytes) -> bytes:
+    """Encode one netlink attribute, with its padding."""
+    return ATTRIBUTE.pack(len(value) + 4, kind) + value + bytes(-len(value) % 4)
 
 
 def encode(
@@ -80,13 +87,12 @@ def _free(message: Any) -> None:
     Otherwise, a thousand addresses leave 15 MiB to the garbage collector, whose full collections are rare here.
     """
     message.chain, message.parent = [], None
-    for attribute in message.get("attrs", ()):
-        _free(attribute.cell[1])
+    for slot in message.get("attrs", ()):
+        _free(slot.cell[1])
 
 
 BARRIER = encode(nlmsg(), netlink.NLMSG_NOOP, netlink.NLM_F_ACK, {})
-"""Ends each batch. The kernel answers in order, and reports each refusal, so no refusal follows the acknowledgement of
-this message."""
+"""The last request of each batch. The kernel replies in order, so its acknowledgement follows all errors."""
 
 
 class NetlinkSocket:
@@ -110,47 +116,47 @@ class NetlinkSocket:
         self._sock.close()
 
     def change(self, requests: Sequence[bytes]) -> list[OSError | None]:
-        """Send requests together. Returns the kernel's refusal or None for each. Raises OSError if the socket fails."""
-        refusals: list[OSError | None] = []
+        """Send requests together. Returns the kernel's error or None for each. Raises OSError if the socket fails."""
+        errors: list[OSError | None] = []
         for begin in range(0, len(requests), BATCH_MAX):
-            refusals += self._change(requests[begin : begin + BATCH_MAX])
-        return refusals
+            errors += self._change(requests[begin : begin + BATCH_MAX])
+        return errors
 
     def get(self, request: bytes) -> bytes:
-        """Return the single answer, encoded. Raises OSError."""
-        answer = next(self._answers(self._send([request])))
-        _check(answer)
-        return answer.data
+        """Return the single reply, encoded. Raises OSError."""
+        reply = next(self._replies(self._send([request])))
+        _check(reply)
+        return reply.data
 
     def dump(self, request: bytes) -> list[bytes]:
-        """Return all answers to a request with NLM_F_DUMP, encoded. Raises OSError."""
-        found: list[bytes] = []
+        """Return all replies to a request with NLM_F_DUMP, encoded. Raises OSError."""
+        replies: list[bytes] = []
         for _ in range(DUMP_TRIES):
-            found, consistent = self._dump(request)
+            replies, consistent = self._dump(request)
             if consistent:
                 break
-        return found
+        return replies
 
     def _change(self, requests: Sequence[bytes]) -> list[OSError | None]:
-        refusals: list[OSError | None] = [None] * len(requests)
+        errors: list[OSError | None] = [None] * len(requests)
         first = self._send(requests, [BARRIER])  # nftables ignores what follows a transaction in the same datagram
-        for answer in self._answers(first, len(requests) + 1):
-            place = answer.sequence - first
+        for reply in self._replies(first, len(requests) + 1):
+            place = reply.sequence - first
             if place == len(requests):
                 break
-            refusals[place] = _refusal(answer)
-        return refusals
+            errors[place] = _error(reply)
+        return errors
 
     def _dump(self, request: bytes) -> tuple[list[bytes], bool]:
-        found: list[bytes] = []
+        replies: list[bytes] = []
         consistent = True
-        for answer in self._answers(self._send([request])):
-            consistent = consistent and not answer.flags & netlink.NLM_F_DUMP_INTR
-            if answer.kind in (netlink.NLMSG_DONE, netlink.NLMSG_ERROR):
-                _check(answer)
+        for reply in self._replies(self._send([request])):
+            consistent = consistent and not reply.flags & netlink.NLM_F_DUMP_INTR
+            if reply.kind in (netlink.NLMSG_DONE, netlink.NLMSG_ERROR):
+                _check(reply)
                 break
-            found.append(answer.data)
-        return found, consistent
+            replies.append(reply.data)
+        return replies, consistent
 
     def _send(self, *datagrams: Sequence[bytes]) -> int:
         """Send datagrams of requests, with consecutive sequence numbers. Returns the first."""
@@ -162,8 +168,8 @@ class NetlinkSocket:
             self._sock.send(b"".join(numbered))
         return first
 
-    def _answers(self, first: int, count: int = 1) -> Iterator[NetlinkMessage]:
-        """Receive answers to the requests with these sequence numbers. Late answers to earlier requests are dropped."""
+    def _replies(self, first: int, count: int = 1) -> Iterator[NetlinkMessage]:
+        """Receive replies to the requests with these sequence numbers. Late replies to earlier requests are dropped."""
         while True:
             for message in split(self._receive()):
                 if first <= message.sequence < first + count:
@@ -173,7 +179,7 @@ class NetlinkSocket:
         try:
             return self._sock.recv(RECEIVE_BYTES)
         except OSError:
-            # After ENOBUFS, the kernel silently drops all further answers until the receive queue is empty.
+            # After ENOBUFS, the kernel silently drops all further replies until the receive queue is empty.
             with contextlib.suppress(BlockingIOError):
                 while True:
                     self._sock.recv(RECEIVE_BYTES, socket.MSG_DONTWAIT)
@@ -185,16 +191,15 @@ def _numbered(request: bytes, sequence: int) -> bytes:
     return request[:8] + sequence.to_bytes(4, sys.byteorder) + request[12:]
 
 
-def _refusal(answer: NetlinkMessage) -> OSError | None:
-    """Return the error in an answer, with the kernel's own explanation if there is one."""
-    if answer.kind not in (netlink.NLMSG_ERROR, netlink.NLMSG_DONE):
+def _error(reply: NetlinkMessage) -> OSError | None:
+    """Return the error in a reply, with the kernel's own explanation if there is one."""
+    if reply.kind not in (netlink.NLMSG_ERROR, netlink.NLMSG_DONE):
         return None
-    with decoded(nlmsgerr(), answer.data) as message:
+    with decoded(nlmsgerr(), reply.data) as message:
         number, text = -message["error"], message.get_attr("NLMSGERR_ATTR_MSG")
     return OSError(number, text or os.strerror(number)) if number else None
 
 
-def _check(answer: NetlinkMessage) -> None:
-    refusal = _refusal(answer)
-    if refusal is not None:
-        raise refusal
+def _check(reply: NetlinkMessage) -> None:
+    if error := _error(reply):
+        raise error

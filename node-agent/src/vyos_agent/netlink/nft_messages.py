@@ -8,7 +8,7 @@ from typing import Any
 
 from pyroute2.netlink import NLA_F_NESTED, NLM_F_REQUEST
 
-from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket
+from vyos_agent.netlink.netlink_socket import ATTRIBUTE, HEADER, NetlinkSocket, attribute
 
 NFTABLES = 10
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, GET_CHAIN = (NFTABLES << 8 | kind for kind in range(5))
@@ -18,8 +18,7 @@ EVENT_GROUP = 1 << 6
 """The bit of NFNLGRP_NFTABLES."""
 _INET = 1
 _FAMILY = struct.Struct("!BxH")
-"""struct nfgenmsg: the family, and in the limits of a transaction the subsystem."""
-_ATTRIBUTE = struct.Struct("=HH")
+"""struct nfgenmsg: the family, and the subsystem in the messages that begin and end a transaction."""
 
 
 def message(kind: int, flags: int, attributes: object = b"", *, family: int = _INET, subsystem: int = 0) -> bytes:
@@ -40,22 +39,22 @@ def pack(value: Any) -> bytes:
     if isinstance(value, str | bytes):
         return value.encode() + b"\0" if isinstance(value, str) else value
     packed = b""
-    for kind, each in value.items() if isinstance(value, dict) else ((1, each) for each in value):
-        data, flag = pack(each), NLA_F_NESTED * isinstance(each, dict | list)
-        packed += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(data), kind | flag) + data + bytes(-len(data) % 4)
+    for kind, member in value.items() if isinstance(value, dict) else ((1, member) for member in value):
+        data, flag = pack(member), NLA_F_NESTED * isinstance(member, dict | list)
+        packed += attribute(kind | flag, data)
     return packed
 
 
-def unpack(answer: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and the value of each attribute of a message. `head_bytes`: between its header and them."""
-    return nested(answer, HEADER.size + head_bytes)
+def unpack(reply: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and value of each attribute of a message. `head_bytes`: the size of its family header."""
+    return nested(reply, HEADER.size + head_bytes)
 
 
 def nested(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
     """Yield the type and the value of each attribute in the value of another one, from the offset `at`."""
     while at < len(data):
-        length, kind = _ATTRIBUTE.unpack_from(data, at)
-        yield kind & ~NLA_F_NESTED, data[at + _ATTRIBUTE.size : at + length]
+        length, kind = ATTRIBUTE.unpack_from(data, at)
+        yield kind & ~NLA_F_NESTED, data[at + ATTRIBUTE.size : at + length]
         at += length + -length % 4
 
 

@@ -30,19 +30,19 @@ Instruction = tuple[int, int]
 
 def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instruction]] = ()) -> bytes:
     """Return a program that accepts packets that pass all checks and, if there are alternatives, one of them."""
-    text = _block(checks) if checks else b""
+    bytecode = _block(checks) if checks else b""
     if not alternatives:
-        return text + _TAKE + _DROP
+        return bytecode + _ACCEPT + _DROP
     if checks:  # jumps are short, so each block has a drop instruction nearby
-        text += _one(JA, operand=1) + _DROP
+        bytecode += _instruction(JA, operand=1) + _DROP
     for alternative in alternatives:
-        text += _block(alternative) + _TAKE
-    return text + _DROP
+        bytecode += _block(alternative) + _ACCEPT
+    return bytecode + _DROP
 
 
 def all_except(*alternatives: Sequence[Instruction]) -> bytes:
     """Return a program that drops packets that pass all checks of one alternative, and accepts all others."""
-    return b"".join(_block(checks) + _DROP for checks in alternatives) + _TAKE
+    return b"".join(_block(checks) + _DROP for checks in alternatives) + _ACCEPT
 
 
 def netlink_event_of(port: int) -> list[Instruction]:
@@ -52,24 +52,24 @@ def netlink_event_of(port: int) -> list[Instruction]:
 
 def _block(checks: Sequence[Instruction]) -> bytes:
     """Assemble checks; the first one that fails jumps to the second instruction after the block."""
-    text = b""
+    bytecode = b""
     for i, (code, operand) in enumerate(checks):
         yes, no = ((len(checks) - i) * side for side in CHECKS.get(code, (0, 0)))
-        text += _one(code, yes, no, operand)
-    return text
+        bytecode += _instruction(code, yes, no, operand)
+    return bytecode
 
 
-def _one(code: int, yes: int = 0, no: int = 0, operand: int = 0) -> bytes:
+def _instruction(code: int, yes: int = 0, no: int = 0, operand: int = 0) -> bytes:
     return struct.pack("=HBBI", code & 0xFFFF, yes, no, operand)
 
 
-_TAKE, _DROP = _one(RET, operand=TAKE_ALL), _one(RET)
+_ACCEPT, _DROP = _instruction(RET, operand=TAKE_ALL), _instruction(RET)
 NOTHING = _DROP
 """The program for a socket that only sends."""
 
 
-def attach(sock: socket.socket, text: bytes) -> None:
+def attach(sock: socket.socket, bytecode: bytes) -> None:
     """Attach a program to a socket. Raises OSError."""
-    buffer = ctypes.create_string_buffer(text, len(text))
-    fprog = struct.pack("@HP", len(text) // 8, ctypes.addressof(buffer))
+    buffer = ctypes.create_string_buffer(bytecode, len(bytecode))
+    fprog = struct.pack("@HP", len(bytecode) // 8, ctypes.addressof(buffer))
     sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, fprog)

@@ -19,7 +19,7 @@ NODE = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9.]{0,251}[A-Za-z0-9])?")
 def parse(argv: Sequence[str] | None) -> argparse.Namespace:
     """Return the options. Exits with a message if they are invalid."""
     parser = _parser()
-    with env_settings.readable():
+    with env_settings.quiet_broken_pipe():
         options = parser.parse_args(argv)
     if options.config is None and options.control is None:
         parser.error("nothing to serve: give --config FILE, or --control SOCKET for configuration by kube-sync")

@@ -39,19 +39,19 @@ class Clusters:
 
     def view(self, cluster: str, age_ms_max: int) -> status_entries.NodeView | None:
         """Return a cluster unless it was read longer ago than `age_ms_max`."""
-        found = self._views.get(cluster)
-        return found[0] if found is not None and now_ms() - found[1] <= age_ms_max else None
+        cached = self._views.get(cluster)
+        return cached[0] if cached is not None and now_ms() - cached[1] <= age_ms_max else None
 
     def last(self, cluster: str) -> status_entries.NodeView | None:
         """Return a cluster as last read, regardless of its age."""
-        found = self._views.get(cluster)
-        return found[0] if found is not None else None
+        cached = self._views.get(cluster)
+        return cached[0] if cached is not None else None
 
     def keep(self, clusters: Collection[str]) -> None:
-        """Forget all other clusters."""
-        self._views = {name: found for name, found in self._views.items() if name in clusters}
+        """Remove all clusters from the cache except these."""
+        self._views = {name: cached for name, cached in self._views.items() if name in clusters}
 
-    def outdate(self, clusters: Iterable[str]) -> None:
+    def invalidate(self, clusters: Iterable[str]) -> None:
         """Require these clusters to be read again before the next write."""
         for cluster in clusters:
             if cluster in self._views:
@@ -60,7 +60,7 @@ class Clusters:
     async def read(self, cluster: str) -> status_entries.NodeView | None:
         """Read a cluster from the API; None if it does not exist. Raises ApiProblem."""
         try:
-            return self._keep(cluster, await self._api.cluster(cluster))
+            return self._store(cluster, await self._api.cluster(cluster))
         except (NoSuchCluster, NoSuchType):
             self._views.pop(cluster, None)
             return None
@@ -75,18 +75,18 @@ class Clusters:
             return None
         try:
             document = entry.document(cluster, last.version)
-            return self._keep(cluster, await self._api.apply_status(cluster, entry.manager, document))
+            return self._store(cluster, await self._api.apply_status(cluster, entry.manager, document))
         except (NoSuchCluster, NoSuchType):
             self._views.pop(cluster, None)
             return None
 
-    async def judge(self, cluster: str) -> OrphanVerdict:
+    async def check_orphan(self, cluster: str) -> OrphanVerdict:
         """Check whether a cluster exists and has this node as a member. Raises ApiProblem.
 
         Its UID does not matter: a restored backup has another one.
         """
         try:
-            view = self._keep(cluster, await self._api.cluster(cluster))
+            view = self._store(cluster, await self._api.cluster(cluster))
         except NoSuchCluster:
             self._no_type_since_ms = None
             return OrphanVerdict.GONE
@@ -98,8 +98,8 @@ class Clusters:
         stays = not view.deleting and self._node in view.members
         return OrphanVerdict.STAYS if stays else OrphanVerdict.GONE
 
-    def _keep(self, cluster: str, found: Mapping[str, Any]) -> status_entries.NodeView:
-        view = status_entries.view(found, self._node)
+    def _store(self, cluster: str, resource: Mapping[str, Any]) -> status_entries.NodeView:
+        view = status_entries.view(resource, self._node)
         before = self._views.get(cluster)
         self._views[cluster] = (view, now_ms())
         if before is None or before[0] != view:

@@ -68,9 +68,9 @@ class Informer:
         time_s = self._relist_s * random.uniform(0.8, 1.0)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(time_s):
-                async for event, found in self._api.watch(self._kind, version, int(time_s) + 1):
+                async for event, watched in self._api.watch(self._kind, version, int(time_s) + 1):
                     if event == "DELETED":
-                        objects.pop(found.name, None)
+                        objects.pop(watched.name, None)
                     else:
-                        objects[found.name] = found
+                        objects[watched.name] = watched
                     self._publish(objects)

@@ -57,7 +57,7 @@ class WatchedKind(enum.Enum):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class WatchedObject:
-    """What is needed of a ConfigMap. A `Lease` has no `data`."""
+    """The fields of a ConfigMap or a Lease that kube-sync uses. A Lease has no `data`."""
 
     name: str
     labels: Mapping[str, str]
@@ -93,14 +93,14 @@ class Counts:
     """Results of this process's requests, for /metrics."""
 
     errors: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
-    """Failed requests by HTTP status, or "none" if there was no answer."""
+    """Failed requests by HTTP status, or "none" if there was no response."""
     writes: int = 0
     success_s: float = 0.0
     """Time of the last successful request in seconds since 1970, 0 if there was none."""
 
 
 class ApiProblem(Exception):
-    """A request failed. `status` is the HTTP status, or None if there was no answer."""
+    """A request failed. `status` is the HTTP status, or None if there was no response."""
 
     def __init__(self, message: str, status: int | None) -> None:
         super().__init__(message)
@@ -116,10 +116,10 @@ class NoSuchType(Exception):
 
 
 class _Transport(httpx2.AsyncHTTPTransport):
-    """Adds what the client library lacks.
+    """An HTTP transport that works around two problems of lightkube.
 
-    It repeats a watch without a delay, and raises a KeyError for an error response without a Content-Type, which load
-    balancers send.
+    lightkube repeats a watch without a delay, and raises a KeyError for an error response without a Content-Type, which
+    load balancers send.
     """
 
     def __init__(self, **options: Any) -> None:
@@ -174,7 +174,7 @@ class Api:
         with self._problems():
             resource, labels = self._watched[kind]
             listing = self._client.list(resource, labels=labels)
-            objects = [_object(found) async for found in listing]
+            objects = [_object(listed) async for listed in listing]
             return listing.resourceVersion, {o.name: o for o in objects}
 
     async def watch(self, kind: WatchedKind, version: str, timeout_s: int) -> AsyncIterator[tuple[str, WatchedObject]]:
@@ -185,8 +185,8 @@ class Api:
                 resource, labels=labels, resource_version=version, server_timeout=timeout_s
             )
             async with contextlib.aclosing(watching) as events:
-                async for event, found in events:
-                    yield event, _object(found)
+                async for event, changed in events:
+                    yield event, _object(changed)
 
     async def cluster(self, name: str) -> Mapping[str, Any]:
         """Return a VyosCluster. Raises NoSuchCluster or NoSuchType."""
@@ -200,7 +200,7 @@ class Api:
         """Apply a change to a VyosCluster's status, and return the VyosCluster. Raises NoSuchCluster or NoSuchType."""
         with self._problems():
             try:
-                found: Mapping[str, Any] = await self._client.patch(
+                patched: Mapping[str, Any] = await self._client.patch(
                     VyosCluster.Status,
                     name,
                     dict(document),
@@ -209,7 +209,7 @@ class Api:
                     force=True,
                 )
                 self.counts.writes += 1
-                return found
+                return patched
             except httpx2.HTTPStatusError as error:
                 raise _absence(error, name) or error from None
 
@@ -227,11 +227,11 @@ class Api:
             spec |= {"acquireTime": renewed, "leaseTransitions": lease.transitions + 1}
         change = {"metadata": {"uid": lease.uid, "resourceVersion": lease.version}, "spec": spec}
         with self._problems():
-            found = await self._client.patch(
+            patched = await self._client.patch(
                 coordination_v1.Lease, lease.name, change, patch_type=PatchType.MERGE, field_manager=names.LEASE_MANAGER
             )
             self.counts.writes += 1
-            return _lease(found)
+            return _lease(patched)
 
     async def renew_agent_lease(self, node: str) -> None:
         """Renew the Lease of a node's agent. The status is 404 if the operator has not created it."""
@@ -270,18 +270,14 @@ class Api:
         return ApiProblem(message, status)
 
 
-def _object(found: Any) -> WatchedObject:
-    if isinstance(found, coordination_v1.Lease):
-        return _lease(found)
-    return WatchedObject(
-        name=found.metadata.name,
-        labels=found.metadata.labels or {},
-        data=found.data or {},
-    )
+def _object(resource: Any) -> WatchedObject:
+    if isinstance(resource, coordination_v1.Lease):
+        return _lease(resource)
+    return WatchedObject(name=resource.metadata.name, labels=resource.metadata.labels or {}, data=resource.data or {})
 
 
-def _lease(found: Any) -> Lease:
-    meta, spec = found.metadata, found.spec
+def _lease(resource: Any) -> Lease:
+    meta, spec = resource.metadata, resource.spec
     generation = (meta.annotations or {}).get(names.ANNOTATION_GENERATION, "")
     return Lease(
         name=meta.name,
@@ -289,7 +285,7 @@ def _lease(found: Any) -> Lease:
         data={},
         uid=meta.uid,
         version=meta.resourceVersion,
-        owner=next((each.uid for each in meta.ownerReferences or () if each.kind == names.KIND), ""),
+        owner=next((owner.uid for owner in meta.ownerReferences or () if owner.kind == names.KIND), ""),
         generation=int(generation) if generation.isdecimal() else 0,
         holder=(spec and spec.holderIdentity) or "",
         duration_ms=1000 * ((spec and spec.leaseDurationSeconds) or 0),
@@ -299,7 +295,7 @@ def _lease(found: Any) -> Lease:
 
 
 def _absence(error: httpx2.HTTPStatusError, name: str) -> Exception | None:
-    """Interpret a 404: the answer is a Status object if the object is missing, and plain text if the type is."""
+    """Interpret a 404: the response is a Status object if the object is missing, and plain text if the type is."""
     if isinstance(error, lightkube.ApiError):
         return NoSuchCluster(name) if error.status.code == 404 else None
     return NoSuchType(name) if error.response.status_code == 404 else None

@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 
 POLL_MS = 30_000
 GRACE_S = 10.0
-"""Additional time for an answer. After that, the daemon is assumed to hang, or to have been replaced."""
+"""Additional time for a reply. After that, the daemon is assumed to hang, or to have been replaced."""
 
 
 class ReportListener:
@@ -47,10 +47,10 @@ class ReportListener:
             request = ReportRequest(after, timeout_ms=POLL_MS)
             newest = (await session.ask(request, ReportAnswer, POLL_MS / 1000 + GRACE_S)).report
             self._attempts.worked()
-            self._heard(newest)
+            self._store(newest)
             after = newest.revision
 
-    def _heard(self, newest: Report) -> None:
+    def _store(self, newest: Report) -> None:
         shared = self._shared
         if not shared.connected:
             logger.info("connected to the daemon on %s (version %s)", newest.node, newest.agent_version)

@@ -1,10 +1,10 @@
 """Convert the daemon's report to status entries.
 
 Each node writes its own entry in status.nodes. A group's entry is written by its owner only, with a field manager that
-all agents share. An epoch that is not ahead of another owner's would be refused, so it is not sent. Instead, the daemon
-receives that owner's claim and decides whether to exceed it (docs/protocol.md [EPOCH-4]).
+all agents share. An epoch that is not ahead of another owner's would be rejected, so it is not sent. Instead, the
+daemon receives that owner's claim and decides whether to exceed it (docs/protocol.md [EPOCH-4]).
 
-The API server refuses a whole entry if one field exceeds its limit, so every text and list is cut here.
+The API server rejects a whole entry if one field exceeds its limit, so every text and list is cut here.
 """
 
 from __future__ import annotations
@@ -102,11 +102,11 @@ def view(cluster: Mapping[str, Any], node: str) -> NodeView:
 
 
 def entries(
-    node: str, public_key: str, whole: Report, cluster: ClusterReport, shown: NodeView
+    node: str, public_key: str, report: Report, cluster: ClusterReport, shown: NodeView
 ) -> tuple[StatusEntry, ...]:
     """Return the entries that this node writes: one for each group that it owns, and its own."""
     groups = (_group_entry(node, g, shown.groups.get(g.name)) for g in cluster.groups)
-    return (*(g for g in groups if g is not None), _node_entry(node, public_key, whole, cluster, shown))
+    return (*(g for g in groups if g is not None), _node_entry(node, public_key, report, cluster, shown))
 
 
 def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> dict[str, RecordedClaim]:
@@ -124,8 +124,8 @@ def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> 
     return claims
 
 
-def weaknesses(daemon: Report | Metrics) -> tuple[Deviation, ...]:
-    """Return what weakens a daemon, including that it is older than this process: Helm upgrades no static pod."""
+def daemon_problems(daemon: Report | Metrics) -> tuple[Deviation, ...]:
+    """Return the daemon's own problems. Adds one if it is older than kube-sync, as a static pod can be."""
     theirs, mine = (tuple(map(int, re.findall(r"\d+", text)[:3])) for text in (daemon.agent_version, __version__))
     if theirs >= mine:
         return daemon.weaknesses
@@ -142,15 +142,15 @@ def _owns(node: str, group: GroupReport) -> bool:
     return group.owner == node and group.epoch is not None and group.state in OWNING
 
 
-def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None) -> StatusEntry | None:
+def _group_entry(node: str, group: GroupReport, stored: Mapping[str, Any] | None) -> StatusEntry | None:
     if not _owns(node, group) or group.epoch is None:
         return None
     epoch = group.epoch
-    if shown is not None:
-        behind = shown["epoch"] > epoch or (shown["epoch"] == epoch and shown["owner"] != node)
+    if stored is not None:
+        behind = stored["epoch"] > epoch or (stored["epoch"] == epoch and stored["owner"] != node)
         if behind:
             return None
-    epoch = min(epoch, (shown["epoch"] if shown is not None else 0) + EPOCH_STEP_MAX)
+    epoch = min(epoch, (stored["epoch"] if stored is not None else 0) + EPOCH_STEP_MAX)
     value: dict[str, Any] = {"name": group.name, "owner": node, "epoch": epoch, "since": timestamp(group.since_ms)}
     if group.reason is not None:
         value["reason"] = group.reason[: limits.REASON_TEXT]
@@ -164,27 +164,27 @@ def _group_entry(node: str, group: GroupReport, shown: Mapping[str, Any] | None)
 
 
 def _resources(texts: Sequence[str]) -> list[str]:
-    """An address that moves to another interface is listed twice, and a unit's type makes its name longer."""
+    """Truncate a list of addresses or units to the status limits. It can be longer than the list in the spec."""
     return [text[: limits.SERVICE_TEXT] for text in texts[: limits.SERVICES]]
 
 
-def _node_entry(node: str, public_key: str, whole: Report, cluster: ClusterReport, shown: NodeView) -> StatusEntry:
-    refused = [_refusal(r) for r in whole.refused if r.cluster == cluster.cluster]
+def _node_entry(node: str, public_key: str, report: Report, cluster: ClusterReport, shown: NodeView) -> StatusEntry:
+    rejections = [_rejection(r) for r in report.refused if r.cluster == cluster.cluster]
     value: dict[str, Any] = {
         "name": node,
-        "agentVersion": whole.agent_version[: limits.VERSION_TEXT],
+        "agentVersion": report.agent_version[: limits.VERSION_TEXT],
         "publicKey": public_key,
     }
-    if not cluster.generation and not refused:  # the operator does not count this as a report
+    if not cluster.generation and not rejections:  # the operator does not count this as a report
         return StatusEntry(names.node_manager(node), "nodes", value)
-    weak = (each for each in weaknesses(whole) if each.name in ("", cluster.cluster))
+    problems = (problem for problem in daemon_problems(report) if problem.name in ("", cluster.cluster))
     value |= {
         "renewsLease": True,
         "groups": _memberships(cluster.groups),
         "peers": cluster.peers.text,
         "monitors": cluster.monitors.text,
         "interfaces": cluster.interfaces.text,
-        "deviations": _deviations((*refused, *weak, *cluster.deviations), len(shown.members)),
+        "deviations": _deviations((*rejections, *problems, *cluster.deviations), len(shown.members)),
     }
     if cluster.checks is not None:
         value["checks"] = cluster.checks.text
@@ -217,7 +217,7 @@ def _quorum(votes: Votes) -> dict[str, int | str]:
 
 
 def _memberships(groups: Sequence[GroupReport]) -> list[dict[str, str | bool]]:
-    """The report also has removed groups until they are released. If there are too many, these are left out first."""
+    """Return the member's state in each group. If there are too many, those being released are omitted first."""
     if len(groups) > limits.GROUPS:
         groups = sorted(groups, key=lambda group: group.state == State.YIELDING)
     return [_membership(group) for group in groups[: limits.GROUPS]]
@@ -236,7 +236,7 @@ def _membership(group: GroupReport) -> dict[str, str | bool]:
 
 def _deviations(deviations: Iterable[Deviation], members: int) -> list[dict[str, str]]:
     """Return the first deviations, as many as fit into this member's share of the status."""
-    values = [_deviation(each) for each in itertools.islice(deviations, limits.DEVIATIONS)]
+    values = [_deviation(deviation) for deviation in itertools.islice(deviations, limits.DEVIATIONS)]
     sizes = itertools.accumulate(len(msgspec.json.encode(value)) for value in values)
     share_bytes = limits.DEVIATION_BYTES // max(members, 1)
     return [value for value, size in zip(values, sizes, strict=True) if size <= share_bytes]
@@ -255,6 +255,6 @@ def _deviation(deviation: Deviation) -> dict[str, str]:
     return {field: text for field, text in value.items() if text or field in ("kind", "state")}
 
 
-def _refusal(refusal: Refusal) -> Deviation:
-    message = f"generation {refusal.generation}: {refusal.message}"
+def _rejection(rejection: Refusal) -> Deviation:
+    message = f"generation {rejection.generation}: {rejection.message}"
     return Deviation(DeviationKind.CONFIGURATION, "", "Refused", message=message)

@@ -31,10 +31,9 @@ FRESH_MS = 1_000
 """Age up to which a cluster need not be read again before a write."""
 SETTLE_MS = 100
 """Delay that combines the changes of a takeover, which follow within milliseconds, into one write."""
-REFUSED_MAX_MS = 15_000
-"""Longest delay before a refused entry is sent again. The first delays are short, as a starting API server refuses
-entries briefly."""
-REFUSALS = frozenset({400, 403, CONFLICT, 413, 422})
+REJECTED_MAX_MS = 15_000
+"""The longest delay before a rejected entry is sent again."""
+REJECTIONS = frozenset({400, 403, CONFLICT, 413, 422})
 """HTTP statuses that concern the entry and not the server. 403 is the admission policy, 422 the schema's rules."""
 
 Key = tuple[str, str]
@@ -47,12 +46,12 @@ class _Written:
 
     wanted: Mapping[str, Any]
     shown: Mapping[str, Any] | None
-    """The API's answer to it, which may lack fields that its schema does not know."""
+    """The entry as the API server stored it, without the fields that its schema does not know."""
 
 
 @dataclasses.dataclass(slots=True)
-class _Refused:
-    """An entry that the API server refused."""
+class _Rejected:
+    """An entry that the API server rejected."""
 
     wanted: Mapping[str, Any]
     backoff: Backoff
@@ -60,7 +59,7 @@ class _Refused:
 
 
 class Publisher:
-    """Publishes the status, and remembers what was written and what was refused."""
+    """Publishes the status, and remembers what was written and what was rejected."""
 
     def __init__(
         self,
@@ -78,15 +77,15 @@ class Publisher:
         self._review_ms = int(review_s * 1000 * random.uniform(0.8, 1.0))
         self._mark_active = mark_active
         self._written: dict[Key, _Written] = {}
-        self._refused: dict[Key, _Refused] = {}
-        self._attempts = Attempts(logger, "cannot write the status until the API server answers")
+        self._rejected: dict[Key, _Rejected] = {}
+        self._attempts = Attempts(logger, "cannot write the status until the API server responds")
         self._done = -1
         self._progress = Signal()
 
     def can_publish(self) -> bool:
-        """Return whether the API server answers, and accepts this node's own entries."""
+        """Return whether the API server responds, and accepts this node's own entries."""
         own = names.node_manager(self._node)
-        return not self._attempts.failing and all(manager != own for _, manager in self._refused)
+        return not self._attempts.failing and all(manager != own for _, manager in self._rejected)
 
     async def caught_up(self, version: int) -> None:
         """Return when the status includes everything known at `version`."""
@@ -123,8 +122,7 @@ class Publisher:
         return max(soonest_ms, 0)
 
     def _unserved(self, current: Report) -> list[ClusterReport]:
-        """Return reports for the clusters that the daemon does not serve: it has refused them, or their keys are still
-        missing, because the operator does not know this agent's public key yet."""
+        """Return empty reports for the clusters that the daemon has rejected, or whose keys are still missing."""
         served = {(c.cluster, c.uid) for c in current.clusters}
         unserved = {r.cluster for r in current.refused} | {
             c for c, keys in self._shared.keys.items() if not isinstance(keys, Keys)
@@ -145,13 +143,13 @@ class Publisher:
             entries = status_entries.entries(self._node, self._public_key, current, cluster, view)
             different = [entry for entry in entries if self._differs(name, entry, view)]
             if not different:
-                self._refused.pop((name, names.node_manager(self._node)), None)
+                self._rejected.pop((name, names.node_manager(self._node)), None)
                 return self._review_ms
         soonest_ms = self._review_ms
         for entry in different:
-            refused = self._refused.get((name, entry.manager))
-            if refused is not None and refused.wanted == entry.value and refused.until_ms > now_ms():
-                soonest_ms = min(soonest_ms, refused.until_ms - now_ms())
+            rejected = self._rejected.get((name, entry.manager))
+            if rejected is not None and rejected.wanted == entry.value and rejected.until_ms > now_ms():
+                soonest_ms = min(soonest_ms, rejected.until_ms - now_ms())
             else:
                 soonest_ms = min(soonest_ms, await self._write(name, entry))
         return soonest_ms
@@ -169,28 +167,28 @@ class Publisher:
         try:
             view = await self._clusters.apply(cluster, entry)
         except ApiProblem as problem:
-            if problem.status is None or problem.status not in REFUSALS:
+            if problem.status is None or problem.status not in REJECTIONS:
                 raise
-            return self._refuse(key, entry, problem)
-        self._refused.pop(key, None)
+            return self._record_rejection(key, entry, problem)
+        self._rejected.pop(key, None)
         if view is not None:
             self._written[key] = _Written(entry.value, entry.shown(view))
         return 0  # run again at once: an epoch that is far ahead is raised in steps
 
-    def _refuse(self, key: Key, entry: status_entries.StatusEntry, problem: ApiProblem) -> int:
-        """Remember the refusal, and read the cluster again, as a higher epoch in it must be sent to the daemon."""
-        self._clusters.outdate([key[0]])
-        before = self._refused.get(key)
+    def _record_rejection(self, key: Key, entry: status_entries.StatusEntry, problem: ApiProblem) -> int:
+        """Remember the rejection, and read the cluster again, as a higher epoch in it must be sent to the daemon."""
+        self._clusters.invalidate([key[0]])
+        before = self._rejected.get(key)
         if before is None or before.wanted != entry.value:
             level = logging.DEBUG if problem.status == CONFLICT else logging.WARNING  # another member wrote meanwhile
-            ClusterLogger(logger, key[0]).log(level, "the status entry of %s was refused: %s", key[1], problem)
-            before = _Refused(entry.value, retry_delays(REFUSED_MAX_MS), 0)
-            self._refused[key] = before
+            ClusterLogger(logger, key[0]).log(level, "the status entry of %s was rejected: %s", key[1], problem)
+            before = _Rejected(entry.value, retry_delays(REJECTED_MAX_MS), 0)
+            self._rejected[key] = before
         wait_ms = before.backoff.failed()
         before.until_ms = now_ms() + wait_ms
         return wait_ms
 
     def _forget(self, present: set[str]) -> None:
         """Forget clusters that the daemon no longer serves: a new one may have the same name."""
-        self._written = {k: v for k, v in self._written.items() if k[0] in present}
-        self._refused = {k: v for k, v in self._refused.items() if k[0] in present}
+        self._written = {key: write for key, write in self._written.items() if key[0] in present}
+        self._rejected = {key: write for key, write in self._rejected.items() if key[0] in present}
