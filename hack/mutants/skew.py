@@ -141,7 +141,7 @@ SKEW = (
         "removed-group-ends-too-soon",
         "a removed group stays Yielding while another member has it in its configuration",
         "_may_be_claimed",
-        "not states <= {State.NONE, State.YIELDING}",
+        "not reported <= {State.NONE, State.YIELDING}",
         "False",
         _A + "test_late_member_does_not_claim_a_renamed_group_by_its_former_name",
     ),

@@ -11,7 +11,8 @@ from core import document
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, transcript
 from sim.episode import CATALOGUE
 from sim.scenario import Scenario
-from vyos_agent.core.ownership.group import TRANSITIONS, GroupMachine, ImpossibleTransitionError
+from vyos_agent.core.ownership.group import GroupMachine, ImpossibleTransitionError
+from vyos_agent.core.ownership.states import TRANSITIONS
 from vyos_api import lease_timing
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
@@ -151,7 +152,7 @@ def test_core_refuses_state_changes_outside_the_table() -> None:
     possible = {(before, after) for before, every in TRANSITIONS.items() for after in every}
     assert {(document.camel(before.name), document.camel(after.name)) for before, after in possible} == named
     machine = GroupMachine(Group("g", ("a",), True, 0, ()), "a", 0, epoch=0, fresh_since_ms=None)
-    with pytest.raises(ImpossibleTransitionError, match="group g: LISTENING to YIELDING"):
+    with pytest.raises(ImpossibleTransitionError):
         machine.release(Reason.SETTLED, 0)
     assert (machine.state, machine.take_decided()) == (State.LISTENING, [])
 

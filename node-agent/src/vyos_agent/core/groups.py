@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Container, Mapping, ValuesView
+from collections.abc import Container, Iterator, Mapping, ValuesView
 
 import msgspec
 
 from vyos_agent.core import frame_builder, wire
-from vyos_agent.core.effects import Acquired, Decided, Offer
+from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Serve
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, view
@@ -22,6 +22,8 @@ from vyos_agent.core.ownership.summary import Summary
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
 
+REMOVED_EPOCHS_MAX = 256
+"""How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
 FORMER_ADDRESSES_MAX = 4_096
 """How many addresses of earlier configurations are remembered while a member lacks the current one. The limit only
 bounds the memory if that member never gets it."""
@@ -44,7 +46,7 @@ class Outcome:
 class Groups:
     """The state machines of all groups, by name."""
 
-    def __init__(self, health: LocalHealth) -> None:
+    def __init__(self, health: LocalHealth, epochs: Mapping[str, int]) -> None:
         self.entries: dict[str, wire.GroupEntry] = {}
         """The entry of each group in this node's frame."""
         self.awaits_ack = False
@@ -53,6 +55,8 @@ class Groups:
         self._health = health
         self._machines: dict[str, GroupMachine] = {}
         self._snapshots: dict[str, GroupSnapshot] = {}
+        self._epochs = dict(epochs)
+        self._serve, self._prepare = Serve({}), Prepare({})
         self._served: set[str] = set()
         self._former: dict[str, Group] = {}
         """The last group that had each address before the current configuration, until all members have that one. A
@@ -67,16 +71,7 @@ class Groups:
         """Return a group by its name."""
         return self._machines.get(name)
 
-    def configure(
-        self,
-        config: Config,
-        epochs: Mapping[str, int],
-        held: Container[Address],
-        now: int,
-        *,
-        running: bool,
-        numbered: bool,
-    ) -> None:
+    def configure(self, config: Config, held: Container[Address], now: int, *, running: bool, numbered: bool) -> None:
         """Apply a new configuration. A group that it no longer names is released at once.
 
         `held`: the addresses that the kernel may hold. `running`: false for the first configuration. `numbered`: its
@@ -114,7 +109,7 @@ class Groups:
             if known is not None:
                 known.reconfigure(group, now, running=running)
             else:
-                epoch, fresh_ms = epochs.get(group.name, 0), now if running else None
+                epoch, fresh_ms = self._epochs.get(group.name, 0), now if running else None
                 known = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
                 known.pending_config.addresses = dict.fromkeys(moved_in, now)
                 self._machines[group.name] = known
@@ -271,13 +266,20 @@ class Groups:
         """Return each group with its last snapshot. A node that has ended makes none for a new group."""
         return [(self._machines[name], snap) for name, snap in self._snapshots.items()]
 
-    def epochs(self) -> dict[str, int]:
-        """Return the highest known epoch of each group. Groups at epoch 0 are left out."""
-        return {name: m.epoch for name, m in self._machines.items() if m.epoch}
+    def changed_epochs(self) -> Iterator[Persist]:
+        """Yield a request to store the highest known epoch of each group, if one of them has changed."""
+        epochs = {name: m.epoch for name, m in self._machines.items() if m.epoch}
+        if not epochs.items() <= self._epochs.items():
+            removed = [(name, epoch) for name, epoch in self._epochs.items() if name not in epochs]
+            self._epochs = dict(removed[-REMOVED_EPOCHS_MAX:]) | epochs
+            yield Persist(dict(self._epochs))
 
-    def offers(self) -> dict[str, Offer]:
-        """Return the planned moves for which this member must prepare, by group."""
-        return {name: m.offer for name, m in self._machines.items() if m.offer is not None}
+    def changed_requests(self) -> Iterator[Serve | Prepare]:
+        """Yield the wanted host services and the moves to prepare for, if they have changed since the last call."""
+        previous = self._serve, self._prepare
+        self._serve = Serve(self.serving())
+        self._prepare = Prepare({name: m.offer for name, m in self._machines.items() if m.offer is not None})
+        yield from (request for request in (self._serve, self._prepare) if request not in previous)
 
     def serving(self) -> dict[str, tuple[str, ...]]:
         """Return the host services that must run, by group. Groups without any are left out once theirs have stopped.

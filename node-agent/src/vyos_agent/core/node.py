@@ -12,49 +12,22 @@ import collections
 from collections.abc import Mapping
 from typing import assert_never
 
-from vyos_agent.core import frame_builder, guardian_plan, wire
+from vyos_agent.core import events, frame_builder, guardian_plan, wire
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
-from vyos_agent.core.effects import Announce, AskLan, Effect, Hold, Offer, Persist, Prepare, Send, Serve, Stopped
+from vyos_agent.core.effects import Announce, AskLan, Effect, Hold, Send, Serve, Stopped
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.reachability import Contact
 from vyos_agent.core.election.snapshot import NodeSnapshot
-from vyos_agent.core.events import (
-    Checked,
-    Configured,
-    Datagram,
-    EchoesChanged,
-    EchoesMissed,
-    EchoesStopped,
-    Event,
-    Examined,
-    Forced,
-    Held,
-    Hinted,
-    InSync,
-    LanAnswered,
-    LinkChanged,
-    Listing,
-    Monitored,
-    Notification,
-    Occupied,
-    Refused,
-    Sent,
-    Served,
-    Stopping,
-    Unprepared,
-    WitnessAnswered,
-    Woke,
-)
 from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeover
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
-from vyos_agent.core.membership.early_frames import Answers
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.path_change import Staging
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
+from vyos_agent.core.membership.send_schedule import SendSchedule
 from vyos_agent.core.model import (
     NEVER_MS,
     NOBODY,
@@ -76,11 +49,6 @@ from vyos_api.states_and_reasons import Reason, State
 SEQUENCE_MAX = wire.LOW_32 - 256
 """The number of frames after which a node restarts with a new incarnation (16 months at 100 frames a second). Peer
 lists contain only the low half of a sequence, so a replay from before an overflow would count as fresh."""
-FORMER_MAX = 256
-"""How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
-RETRY_MS, RETRY_MAX_MS = 10, 200
-"""The first and the longest delay before a refused frame is followed by another one ([SEND-8]). The longest fits twice
-into what remains of a lifetime when it is renewed ([LEASE-4])."""
 
 
 class Node:
@@ -94,36 +62,39 @@ class Node:
         """Increases when the report changes."""
         self.drops: collections.Counter[Drop] = collections.Counter()
         self._me = MemberId(wire_id(config.me))
-        self._peers = Peers(self._me, incarnation)
-        self._address_plan = AddressPlan()
-        self._stall_guard = StallGuard()
-        self._contact = Contact(now)
-        self._graceful_leave = GracefulLeave()
-        self._quorum = QuorumRule(self._me, incarnation, now)
-        self._staging = Staging()
-        self._ending: Ending | None = None
-        self._started_ms = now
-        self._listened = False
+
+        # What this node knows about itself and its peers.
         self._health = LocalHealth()
-        self._serving: dict[str, tuple[str, ...]] = {}
-        self._offers: dict[str, Offer] = {}
-        self._epochs = dict(epochs)
-        self._next_frame_ms = self._last_frame_ms = now
-        self._refused_since_ms = now
-        self._answers = Answers(now)
+        self._peers = Peers(self._me, incarnation)
+        self._contact = Contact(now)
+
+        # What it decides, and when.
+        self._groups = Groups(self._health, epochs)
+        self._quorum = QuorumRule(self._me, incarnation, now)
+        self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
         self._decide_ms = now
         self._rest_until_ms = now
         """Until then, this node only repeats its frame and its renewal, unless an event or a frame changes anything."""
-        self._groups = Groups(self._health)
-        self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
+
+        # What it sends and holds.
+        self._schedule = SendSchedule(now)
+        self._staging = Staging()
+        self._address_plan = AddressPlan()
+
+        # Its lifecycle.
         self._first = True
+        self._listening_since_ms: int | None = now
+        """When this node started; None once it has heard all members, or the initial dead interval is over."""
+        self._stall_guard = StallGuard()
+        self._graceful_leave = GracefulLeave()
+        self._ending: Ending | None = None
         self._configure(config, now)
 
     # -- public interface
 
-    def step(self, event: Event, now: int) -> tuple[Effect, ...]:
+    def step(self, event: events.Event, now: int) -> tuple[Effect, ...]:
         """Process one event, and return the effects to carry out in order."""
-        if isinstance(event, Sent):
+        if isinstance(event, events.Sent):
             return self._sent(event.accepted, now)
         lateness = self._lateness(event, now)
         late = lateness is not None
@@ -145,7 +116,7 @@ class Node:
         decided = changed or confirmed or self._groups.awaits_ack or now >= self._decide_ms
         news = self._decide(now, out) if decided else False
         news |= self._update_fast_takeover(now)
-        asks = isinstance(event, EchoesMissed) and self._fast_takeover.doubt(now, first=event.first)
+        asks = isinstance(event, events.EchoesMissed) and self._fast_takeover.doubt(now, first=event.first)
         self._send_if_due(now, out, news=news or confirmed or asks, asks=asks)
         self._act(now, out, decided=decided)
         if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
@@ -170,7 +141,7 @@ class Node:
     @property
     def run_by_ms(self) -> int:
         """When the guardian must release the addresses if this process has not run until then ([GUARD-5])."""
-        by_ms, lease_end_ms = self._last_frame_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
+        by_ms, lease_end_ms = self._schedule.last_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
 
     @property
@@ -232,66 +203,66 @@ class Node:
 
     # -- events
 
-    def _take_in(self, event: Notification, now: int) -> bool:
+    def _take_in(self, event: events.Notification, now: int) -> bool:
         """Process one event. Returns whether a decision may depend on it; for frames, see `Peers.changed`."""
         match event:
-            case Woke():
+            case events.Woke():
                 if event.released:
                     self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
                 for datagram in event.frames:
                     self._receive(datagram)
                 return False
-            case EchoesMissed():
+            case events.EchoesMissed():
                 self._rest_until_ms = now
                 return False
-            case EchoesStopped():
+            case events.EchoesStopped():
                 if self._stall_guard.awake and self._contact.accepted:
                     self._fast_takeover.judge_silence(now)
-            case EchoesChanged(state):
+            case events.EchoesChanged(state):
                 self._fast_takeover.echoes = state
-            case Listing(active):
+            case events.Listing(active):
                 self._fast_takeover.listing = active
-            case Held():
+            case events.Held():
                 self._record_held(event, now)
-            case LinkChanged(interface, up, carries, mac):
+            case events.LinkChanged(interface, up, carries, mac):
                 if self._health.record_mac(interface, mac):
                     self._groups.announce_on(interface, now, self.config.announce_count)
                 self._health.record_link(interface, up=up, carries=carries)
                 self._record_carrier(now)
-            case Occupied(addresses):
+            case events.Occupied(addresses):
                 self._health.occupied = addresses
-            case LanAnswered(asked, taken):
+            case events.LanAnswered(asked, taken):
                 for each in self._groups.all:
                     each.lan_answered(asked, taken)
                     each.addresses_answered(self._address_plan.held or frozenset())
-            case Monitored(reachable):
+            case events.Monitored(reachable):
                 self._health.monitors = dict(reachable)
-            case Checked(results):
+            case events.Checked(results):
                 self._health.checks.report(results)
-            case Unprepared(groups):
+            case events.Unprepared(groups):
                 self._health.unprepared = groups
-            case Refused(groups):
+            case events.Refused(groups):
                 self._health.checks.refused = groups
-            case InSync(groups):
+            case events.InSync(groups):
                 self._health.in_sync = groups
-            case Examined(gateways):
+            case events.Examined(gateways):
                 self._health.gateways = gateways
-            case Served(group, state, message):
+            case events.Served(group, state, message):
                 machine = self._groups.get(group)
                 if machine is not None:
                     machine.served(state, message, now)
-            case Forced(command, group):
+            case events.Forced(command, group):
                 for machine in self._groups.all:
                     if group in (None, machine.group.name):
                         machine.force(command, now, self.config.keepalive_ms)
-            case Configured(config):
+            case events.Configured(config):
                 self._configure(config, now)
                 self._record_carrier(now)
-            case Hinted(hints):
+            case events.Hinted(hints):
                 self._groups.hint(hints, self.config.me, now)
-            case WitnessAnswered():
+            case events.WitnessAnswered():
                 self._quorum.witness.answered(event, now)
-            case Stopping():
+            case events.Stopping():
                 self._graceful_leave.begin(now)
                 self._groups.stop(now, at_once=False)
             case _:
@@ -299,7 +270,7 @@ class Node:
         self.revision += 1
         return True
 
-    def _receive(self, datagram: Datagram) -> None:
+    def _receive(self, datagram: events.Datagram) -> None:
         frame = wire.unseal(datagram.data, self.config.cluster_id, self.config.keyring)
         if isinstance(frame, Drop):
             self.drops[frame] += 1
@@ -319,20 +290,17 @@ class Node:
                 peer.sources[here] = datagram.source
                 self.revision += 1
             if frame.answer_please or before != after:
-                self._answers.ask(datagram.at_ms)
+                self._schedule.request_reply(datagram.at_ms)
             if frame.sequence > newest and self._joins_peer(frame, datagram.at_ms):
-                self._next_frame_ms = min(self._next_frame_ms, datagram.at_ms)
+                self._schedule.send_by(datagram.at_ms)
         else:
             self.drops[drop] += 1
             if drop in (Drop.UNPROVED, Drop.OWN_NAME):
-                self._answers.ask(datagram.at_ms)
+                self._schedule.request_reply(datagram.at_ms)
             if drop is Drop.NEVER_SENT:
                 self._ending = Ending.ROLLED_BACK
-        duplicate = self._peers.duplicate
-        if duplicate is not None and (duplicate.settled, duplicate.incarnation) > (
-            self._listened,
-            self._peers.incarnation,
-        ):
+        duplicate, settled = self._peers.duplicate, self._listening_since_ms is None
+        if duplicate is not None and (duplicate.settled, duplicate.incarnation) > (settled, self._peers.incarnation):
             self._ending = Ending.TWIN
 
     def _joins_peer(self, frame: wire.Frame, at_ms: int) -> bool:
@@ -341,9 +309,9 @@ class Node:
             return False
         half_ms = self.config.keepalive_ms // 2
         # A frame that followed this node's is not followed. Otherwise, the round trip would become the interval.
-        return at_ms - self._last_frame_ms > half_ms and all(entry.age_ms > half_ms for entry in frame.peers)
+        return at_ms - self._schedule.last_ms > half_ms and all(entry.age_ms > half_ms for entry in frame.peers)
 
-    def _record_held(self, held: Held, now: int) -> None:
+    def _record_held(self, held: events.Held, now: int) -> None:
         before, first = self._address_plan.held or frozenset(), self._address_plan.held is None
         self._address_plan.answer(held)
         addresses = {address.scoped for address in held.addresses}
@@ -351,7 +319,7 @@ class Node:
             machine.first_use.held(addresses)
             machine.addresses_answered(held.addresses | held.failed.keys())
             if first:
-                machine.found(held.left_ms, now, quiet=self.config.quiet)
+                machine.record_leftovers(held.left_ms, now, quiet=self.config.quiet)
             for address in held.failed.keys() & machine.relocated.keys():
                 machine.release_relocated(address)
             if not held.failed.keys().isdisjoint(machine.wanted):
@@ -377,22 +345,22 @@ class Node:
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
         numbered = config.generation > before.generation
         held = self._address_plan.maybe_held or ()
-        self._groups.configure(config, self._epochs, held, now, running=self._listened, numbered=numbered)
+        self._groups.configure(config, held, now, running=self._listening_since_ms is None, numbered=numbered)
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
         # The guardian and the fence count from the last frame. With new limits, it may be too old already ([SKEW-13]).
         # Edited kernel objects follow the next frame, too.
         if _lease_settings(config) != _lease_settings(before) or _objects(config) != _objects(before):
-            self._next_frame_ms = now
+            self._schedule.next_ms = now
 
     # -- judgement of this node and its peers
 
-    def _lateness(self, event: Notification, now: int) -> Reason | None:
+    def _lateness(self, event: events.Notification, now: int) -> Reason | None:
         """Return why this node missed a deadline by too much, or let its lease end; None: it did neither."""
-        slept_ms = event.slept_ms if isinstance(event, Woke) else 0
+        slept_ms = event.slept_ms if isinstance(event, events.Woke) else 0
         if self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms):
             return Reason.SLEPT
-        released = isinstance(event, Woke) and event.released
+        released = isinstance(event, events.Woke) and event.released
         if not (released or self._address_plan.lapsed(self._groups.all, now + slept_ms)):
             return None
         return Reason.SLEPT if self._contact.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
@@ -410,10 +378,10 @@ class Node:
         self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
         self.revision += self._peers.revised
         self._peers.revised = False
-        if not self._listened:
-            over = now - self._started_ms >= self.config.init_dead_ms
-            self._listened = over or self._peers.all_members_believed()
-            changed |= self._listened
+        if self._listening_since_ms is not None:
+            timed_out = now - self._listening_since_ms >= self.config.init_dead_ms
+            if timed_out or self._peers.all_members_believed():
+                self._listening_since_ms, changed = None, True
         contact_changed = self._contact.update(self.config, self._health, self._peers, now)
         self.revision += contact_changed
         if self._stall_guard.isolated(now, self.config.dead_ms):
@@ -432,11 +400,11 @@ class Node:
         self.revision += (fast.state, fast.pinged) != shown
         return fast.consent is not consent
 
-    def _count_votes(self, event: Notification, now: int) -> bool:
+    def _count_votes(self, event: events.Notification, now: int) -> bool:
         """Count the votes for this node's claims. Returns whether one of them has just reached a quorum."""
-        slept = isinstance(event, Woke) and (event.slept_ms > 0 or event.released)
+        slept = isinstance(event, events.Woke) and (event.slept_ms > 0 or event.released)
         if self._quorum.update(self._peers, self.config, now, slept=slept, machines=self._groups.all):
-            self._answers.ask(now)
+            self._schedule.request_reply(now)
         self.revision += self._quorum.revised(self._peers, now)
         return self._quorum.in_force and self._recount(now)
 
@@ -455,15 +423,15 @@ class Node:
 
     def _rest_end_ms(self) -> int:
         """Return when something other than the next frame is due at rest."""
-        end_ms = min(self._rest_until_ms, self._answers.due_ms, self._peers.judge_ms)
+        end_ms = min(self._rest_until_ms, self._schedule.reply_ms, self._peers.judge_ms)
         return min(end_ms, self._address_plan.lease.top_up_ms) if self._groups.summary.renews else end_ms
 
     def _rest(self, now: int, end_ms: int) -> tuple[Effect, ...]:
         """Send the next frame if it is due. The received frames have only repeated earlier ones."""
-        if now < self.deadline <= self._next_frame_ms and self.deadline <= end_ms:
+        if now < self.deadline <= self._schedule.next_ms and self.deadline <= end_ms:
             return ()
         self._peers.judge(now, awake=True, ahead_ms=self.config.keepalive_ms)
-        out = (self._frame(now),) if now >= self._next_frame_ms else ()
+        out = (self._frame(now),) if now >= self._schedule.next_ms else ()
         self.deadline = self._next_deadline(now)
         return out
 
@@ -479,7 +447,7 @@ class Node:
             me=self._me,
             config=self.config,
             names=self._names,
-            listened=self._listened and roused,
+            listened=self._listening_since_ms is None and roused,
             roused=roused,
             awake=self._stall_guard.awake,
             isolated=self._stall_guard.isolated(now, self.config.dead_ms),
@@ -516,25 +484,21 @@ class Node:
             self._quorum.record_loss(self._peers)
         self.revision += outcome.moved
         if outcome.soon:
-            self._answers.ask(now)
+            self._schedule.request_reply(now)
         asked = self._groups.ask_lan(now)
         out.extend([AskLan(asked)] if asked else [])
         self._decide_ms = self._groups.deadline_ms()
         self._decide_ms = min([self._decide_ms, *self._contact.due_ms(self.config.init_dead_ms, now)])
-        epochs = self._groups.epochs()
-        if not epochs.items() <= self._epochs.items():
-            former = {name: epoch for name, epoch in self._epochs.items() if name not in epochs}
-            self._epochs = dict([*former.items()][-FORMER_MAX:]) | epochs
-            out.append(Persist(dict(self._epochs)))
+        out += self._groups.changed_epochs()
         return outcome.news
 
     # -- effects
 
     def _send_if_due(self, now: int, out: list[Effect], *, news: bool, asks: bool = False) -> None:
         """Send a frame if there is `news`, or if one is due. `asks`: it must request an answer."""
-        answer = self._answers.take(now)
+        answer = self._schedule.take_reply(now)
         self._staging.proving = False
-        if not (news or answer or now >= self._next_frame_ms):
+        if not (news or answer or now >= self._schedule.next_ms):
             if now < self._staging.due_ms or self._graceful_leave.begun:
                 return
             self._staging.proving = True
@@ -568,13 +532,13 @@ class Node:
         self._peers.sent.sent(newest, now, self.config.dead_ms)
         if self._staging.proving:
             return Send(send.datagrams, proof=True)
-        self._last_frame_ms = now
+        self._schedule.last_ms = now
         gap_ms = self.config.keepalive_ms
         if self._fast_takeover.unsettled:
             gap_ms = min(CLAIM_GAP_MS, gap_ms)
         elif self._groups.summary.fast_frames:
             gap_ms = min(RESEND_MS, gap_ms)
-        self._next_frame_ms = now + gap_ms
+        self._schedule.next_ms = now + gap_ms
         return send
 
     def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
@@ -585,7 +549,7 @@ class Node:
         lease, refused = self._address_plan.lease, not accepted and bool(self._peers.living())
         if accepted != self._contact.accepted:
             self._contact.accepted, self._decide_ms, self._rest_until_ms = accepted, now + 1, now
-            self._refused_since_ms = now
+            self._schedule.failing_since_ms = now
         if refused:
             return self._refused(now)
         if accepted:
@@ -605,10 +569,10 @@ class Node:
         """Send another frame soon ([SEND-8]). Remove quiet addresses before a peer takes over ([LEASE-13])."""
         lease = self._address_plan.lease
         if now < lease.end_ms and self._groups.summary.renews:
-            gap_ms = min(max(RETRY_MS, now - self._refused_since_ms), RETRY_MAX_MS)
-            self._next_frame_ms = min(self._next_frame_ms, now + gap_ms, lease.end_ms)
+            self._schedule.retry(now)
+            self._schedule.send_by(lease.end_ms)
         elif now < lease.limit_ms:
-            self._next_frame_ms = min(self._next_frame_ms, lease.limit_ms)
+            self._schedule.send_by(lease.limit_ms)
         self.deadline = self._next_deadline(now)
         return self._address_plan.withdrawal() if now >= lease.limit_ms else ()
 
@@ -628,14 +592,8 @@ class Node:
         elif 0 < lease.top_up_ms <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
             out += self._address_plan.renewal(self._groups, self.config, now)
         out += self._announcement(now)
-        serving = self._groups.serving() if decided else self._serving
-        if serving != self._serving:
-            self._serving = serving
-            out.append(Serve(serving))
-        offers = self._groups.offers() if decided else self._offers
-        if offers != self._offers:
-            self._offers = offers
-            out.append(Prepare(offers))
+        if decided:
+            out += self._groups.changed_requests()
         if self._graceful_leave.begun:
             self._leave(now, out)
 
@@ -659,8 +617,8 @@ class Node:
 
     def _next_deadline(self, now: int) -> int:
         if now < (end_ms := self._rest_end_ms()):
-            return min(end_ms, self._next_frame_ms)
-        due = [self._next_frame_ms, self._answers.due_ms, *self._timeouts_ms()]
+            return min(end_ms, self._schedule.next_ms)
+        due = [self._schedule.next_ms, self._schedule.reply_ms, *self._timeouts_ms()]
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)
         if self._address_plan.lease.end_ms and self._groups.summary.renews:
@@ -675,7 +633,7 @@ class Node:
         due += self._graceful_leave.due_ms()
         due += self._fast_takeover.due_ms()
         due += self._quorum.due_ms(self.config)
-        return due if self._listened else [*due, self._started_ms + self.config.init_dead_ms]
+        return due if self._listening_since_ms is None else [*due, self._listening_since_ms + self.config.init_dead_ms]
 
     def _link_of(self, interface: LinkName) -> int:
         return self.config.interfaces.index(interface) if interface in self.config.interfaces else -1

@@ -15,6 +15,7 @@ from vyos_agent.core.membership.sent_log import VOTE_DRIFT
 from vyos_agent.core.model import NEVER_MS, NOBODY, Config, GroupId, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.handover import RESEND_MS
+from vyos_agent.core.ownership.states import Giving
 from vyos_agent.core.quorum.authority import GIVEN_MS
 from vyos_agent.core.quorum.ballot import RELEASED
 from vyos_agent.core.quorum.electorate import Electorate, electorate
@@ -150,9 +151,9 @@ class QuorumRule:
 
     def _until_ms(self, machine: GroupMachine, peers: Peers, now: int) -> int:
         """Return until when this member may hold a group's addresses."""
-        authority, move = machine.authority, machine.move
-        if move is not None and move.go_ms is not None:
-            return min(authority.until_ms, move.go_ms + GIVEN_MS)
+        authority, current = machine.authority, machine.current
+        if isinstance(current, Giving) and current.move.go_ms is not None:
+            return min(authority.until_ms, current.move.go_ms + GIVEN_MS)
         votes_ms = authority.votes_ms
         if self._me in votes_ms or (self._free and not machine.ballot.binds(now)):
             votes_ms[self._me] = NEVER_MS

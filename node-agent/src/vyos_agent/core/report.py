@@ -12,7 +12,7 @@ from vyos_agent.core.fast_takeover import FalseTakeover
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, wire_id
-from vyos_agent.core.ownership import handover
+from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.agent.control_protocol import CandidateReport, HandoverReport
@@ -154,10 +154,10 @@ def _waits_for(machine: GroupMachine, snap: GroupSnapshot) -> str:
 
 
 def _handover(machine: GroupMachine, snap: GroupSnapshot) -> HandoverReport | None:
-    move, taken = machine.move, machine.taken
-    if move is not None:
+    if isinstance(machine.current, states.Moving):
+        move = machine.current.move
         return HandoverReport(_name(move.target, snap.node.names), move.reason, given=move.go_ms is not None)
-    if taken is not None and machine.reason is not None:
+    if machine.accepted is not None and machine.reason is not None:
         return HandoverReport(machine.me, machine.reason, given=True)
     asker = handover.asker(snap)
     if asker is None or machine.state in OWNING:

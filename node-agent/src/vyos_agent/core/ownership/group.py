@@ -1,19 +1,6 @@
-"""One group on this node: its state, the data that each state owns, and every change of state.
+"""The state machine of one group on this node: its data, and every transition.
 
-    Listening -> Standby             all members were heard, or the initial dead interval is over; no address is left
-    Listening -> Owner               addresses of a previous incarnation are alive, and all peers acknowledge this one
-    Standby   -> Owner               no living owner and it is this candidate's turn; or the target of a handover
-    Standby   -> Listening           this process was late
-    Owner     -> Asking              there is a reason to move the group, and a target
-    Asking    -> Giving, Owner       the target is ready; or it refused, did not answer, or the reason is gone
-    Giving    -> Yielding, Owner     the target owns the group; or it did not take it
-    Owner, Asking, Giving -> Suspended    this process was late; back to Owner when the peers acknowledge it again
-    Owner, Asking, Giving, Suspended -> Yielding    a stronger claim, a lost link, a refused address, or no target
-    Yielding  -> Standby             the kernel no longer holds any of the group's addresses
-
-`GroupMachine._enter` is the only place that changes the state: it refuses a change that `TRANSITIONS` does not list,
-resets what the former state owned, and records the change. `guards` decides when a change is due. The table with all
-conditions is in docs/protocol.md, section 8.
+`states` defines the states, and `guards` decides when a transition is due. Only `_enter` changes the state.
 """
 
 from __future__ import annotations
@@ -29,7 +16,7 @@ from vyos_agent.core.effects import Decided, Offer
 from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import NEVER_MS, MemberId, group_id
-from vyos_agent.core.ownership import handover
+from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
 from vyos_agent.core.ownership.forwarding import Forwarding
@@ -49,36 +36,9 @@ from vyos_api.states_and_reasons import OWNING, Force, Reason, Serving, State
 LINK_LOSS_WAIT_MS = 10
 """How long an owner that lost a link waits for frames of other members: a rebooting switch disconnects them, too."""
 
-TRANSITIONS: Mapping[State, frozenset[State]] = {
-    State.NONE: frozenset({State.LISTENING}),
-    State.LISTENING: frozenset({State.NONE, State.STANDBY, State.OWNER}),
-    State.STANDBY: frozenset({State.NONE, State.LISTENING, State.OWNER}),
-    State.OWNER: frozenset({State.ASKING, State.SUSPENDED, State.YIELDING}),
-    State.ASKING: frozenset({State.OWNER, State.GIVING, State.SUSPENDED, State.YIELDING}),
-    State.GIVING: frozenset({State.OWNER, State.SUSPENDED, State.YIELDING}),
-    State.SUSPENDED: frozenset({State.OWNER, State.YIELDING}),
-    State.YIELDING: frozenset({State.NONE, State.STANDBY}),
-}
-"""Every change of state that is possible (docs/protocol.md [STATE-1])."""
-
 
 class ImpossibleTransitionError(RuntimeError):
     """The core tried to change a group's state in a way that `TRANSITIONS` does not list: a programming error."""
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class AcceptedHandover:
-    """A handover that this member accepted.
-
-    Until the previous owner has released the group, address lifetimes are short and frames are frequent.
-    """
-
-    giver: MemberId
-    until_ms: int
-    add_by_ms: int
-    """When the kernel must hold the addresses. After that this member releases the group, and the giver keeps it."""
-    hard_wait_until_ms: int
-    """Until when even a hard reason to move the group again waits for the giver to release it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -90,7 +50,7 @@ class LinkLoss:
 
 
 class GroupMachine:
-    """The state machine of one group. Other modules read its attributes and call its methods; they assign nothing."""
+    """The state machine of one group. `current` is its state, with the data of that state."""
 
     def __init__(self, group: Group, me: str, now: int, *, epoch: int, fresh_since_ms: int | None) -> None:
         self.group = group
@@ -100,36 +60,18 @@ class GroupMachine:
         """This member's place in the order of preference; -1: it is not a member of the group."""
         self.epoch = epoch
         """The highest epoch known; of an owner, the epoch of its claim."""
-        self.state = State.LISTENING if self.rank >= 0 else State.NONE
+        self.current: states.StateData = states.Listening() if self.rank >= 0 else states.NotMember()
+        self.state = self.current.state
         self.since_ms = now
         """When this member began or ceased to own the group, or last changed its state while it did not own it."""
         self.reason: Reason | None = None
         """Why the state changed at `since_ms`."""
 
-        # Owned by one state, or by all states that are a claim. `_enter` resets them.
-        self.adoption: lease.Adoption | None = None
-        """Listening: addresses that a previous incarnation of this node left in the kernel."""
-        self.unowned_ms: int | None = None
-        """Standby: since when this member could claim the group, which has no owner."""
-        self.move: handover.PlannedMove | None = None
-        """Asking, Giving: the planned move."""
-        self._gave_before_sleep = False
-        """Suspended: this owner sent GO before the stall, so the target may have claimed the next epoch."""
-        self.withdrawn = False
-        """Suspended: the addresses must be removed."""
-        self.taken: AcceptedHandover | None = None
-        """Owning: the handover by which this member got the group, until its giver has released it."""
-        self._prepare_by_ms: int | None = None
-        """Owning: until when the addresses wait, because this member took the group over before it was prepared."""
-        self._acquiring = False
-        """Owning: the group was claimed, or an address was added, and `take_acquired` has not reported that yet."""
+        # Used while this member owns the group. They outlive a claim, so `_enter` resets them only in part.
         self.move_policy = MovePolicy()
-        """Owning: the reasons to move the group."""
         self.status_claims = StatusClaims()
         self.defence = AddressDefence()
-        """Owning: the announcements against competing claims."""
         self.authority = Authority()
-        """Owning: until when a quorum supports the claim."""
 
         # Independent of the state.
         self.owner_tracker = OwnerTracker()
@@ -166,15 +108,25 @@ class GroupMachine:
     @property
     def wanted(self) -> tuple[Address, ...]:
         """The addresses that this node must hold now."""
-        if self.adoption is not None:
-            return tuple(v for v in self.group.addresses if v in self.adoption.addresses)
+        if isinstance(self.current, states.Listening) and self.current.adoption is not None:
+            return tuple(v for v in self.group.addresses if v in self.current.adoption.addresses)
         serves = self.state in OWNING and not (self.preparing or self.withdrawn)
         return (*self._configured, *self.relocated) if serves else tuple(self.relocated)
 
     @property
+    def accepted(self) -> handover.AcceptedHandover | None:
+        """The unfinished handover by which this member became the owner, if there is one."""
+        return self.current.ownership.accepted if isinstance(self.current, states.Owning) else None
+
+    @property
+    def withdrawn(self) -> bool:
+        """Whether this member is a suspended owner that must remove its addresses."""
+        return isinstance(self.current, states.Suspended) and self.current.withdrawn
+
+    @property
     def preparing(self) -> bool:
         """Whether this owner adds no addresses yet, because it is not prepared for the group."""
-        return self._prepare_by_ms is not None
+        return isinstance(self.current, states.Owning) and self.current.ownership.prepare_by_ms is not None
 
     @property
     def _waits(self) -> bool:
@@ -222,12 +174,12 @@ class GroupMachine:
     @property
     def short_lease(self) -> bool:
         """Whether addresses get the shortest lifetime, because another member may hold them too during a handover."""
-        return self.state is State.GIVING or (self.taken is not None and self.state in OWNING)
+        return self.state is State.GIVING or self.accepted is not None
 
     @property
     def fast_frames(self) -> bool:
         """Whether frames must be frequent, because a handover is under way or a new claim needs votes."""
-        return self.taken is not None or self.signal.kind is not Handover.NONE or self.authority.pending
+        return self.accepted is not None or self.signal.kind is not Handover.NONE or self.authority.pending
 
     @property
     def busy(self) -> bool:
@@ -239,10 +191,18 @@ class GroupMachine:
     @property
     def awaits_ack(self) -> bool:
         """Whether an acknowledgement alone can change a decision."""
-        waits = self.unowned_ms is not None or self.link_loss is not None or bool(self.relocated)
-        stated = self.state is State.OWNER and (self.status_claims.pending, self.defence.ack_floor) != (None, None)
-        waits |= self.lacks_quorum or self.copy.in_doubt or (self.rank < 0 and self.state is State.YIELDING)
-        return self.fast_frames or waits or stated or self.adoption is not None or self.state is State.SUSPENDED
+        match self.current:
+            case states.Listening(adoption):
+                waits = adoption is not None
+            case states.Standby(vacant_since_ms):
+                waits = vacant_since_ms is not None
+            case states.Owner():
+                waits = self.status_claims.pending is not None or self.defence.ack_floor is not None
+            case states.Yielding():
+                waits = self.rank < 0
+            case _:
+                waits = self.state is State.SUSPENDED
+        return waits or self.fast_frames or self.wants_answer or self.lacks_quorum or bool(self.relocated)
 
     @property
     def wants_answer(self) -> bool:
@@ -259,7 +219,7 @@ class GroupMachine:
         The target of a handover must beat its giver, and with a quorum rule, the votes decide.
         """
         withheld = self.first_use.withheld
-        if not withheld or self.state not in OWNING or self.taken is not None or snap.node.voting:
+        if not withheld or self.state not in OWNING or self.accepted is not None or snap.node.voting:
             return False
         return withheld.issuperset(v.scoped for v in self.group.addresses)
 
@@ -289,47 +249,46 @@ class GroupMachine:
 
     def deadline_ms(self, snap: GroupSnapshot) -> int:
         """When the next decision is due if no event comes before."""
-        due = [*self.pending_config.due_ms(snap.node.config.init_dead_ms), self.backoff.until_ms]
-        due += self.backoff.retry_ms, self.backoff.reclaim_ms
-        optional = (snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms)
-        due += [ms for ms in (*optional, self._prepare_by_ms) if ms is not None]
-        if self.unowned_ms is not None:
-            place = self.owner_tracker.place(snap, since=self.candidate_since)
-            due.append(self.unowned_ms + wait_ms(place, snap.node.config.keepalive_ms))
-        due += self.ballot.due_ms()
-        due += self.forwarding.due_ms()
-        if self.state in OWNING:
-            due.append(self.authority.due_ms())
-        if self.state is State.OWNER:
-            due += [*self.move_policy.due_ms(), *self.status_claims.due_ms(snap), self.first_use.due_ms()]
-        if self.move is not None:
-            due += self.move.due_ms()
-        if self.taken is not None:
-            due += self.taken.until_ms, self.taken.add_by_ms, self.taken.hard_wait_until_ms
-        due += self.defence.due_ms()
+        config = snap.node.config
+        due = [snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms]
+        due += self.backoff.until_ms, self.backoff.retry_ms, self.backoff.reclaim_ms
+        due += *self.ballot.due_ms(), *self.forwarding.due_ms(), *self.defence.due_ms()
+        due += self.pending_config.due_ms(config.init_dead_ms)
+        due += [ms for moved in self.relocated.values() for ms in moved.due_ms(config)]
         if self.link_loss is not None:
             due.append(self.link_loss.at_ms + LINK_LOSS_WAIT_MS)
-        if self.adoption is not None:
-            due += self.adoption.due_ms, self.adoption.end_ms
-        due += [ms for r in self.relocated.values() for ms in r.due_ms(snap.node.config)]
-        return min((d for d in due if d > snap.now), default=NEVER_MS)
+        if isinstance(self.current, states.Owning):
+            due += self.authority.due_ms(), self.current.ownership.prepare_by_ms
+        if accepted := self.accepted:
+            due += accepted.until_ms, accepted.add_by_ms, accepted.hard_wait_until_ms
+        match self.current:
+            case states.Listening(adoption) if adoption is not None:
+                due += adoption.due_ms, adoption.end_ms
+            case states.Standby(vacant_since_ms) if vacant_since_ms is not None:
+                place = self.owner_tracker.place(snap, since=self.candidate_since)
+                due.append(vacant_since_ms + wait_ms(place, config.keepalive_ms))
+            case states.Owner():
+                due += *self.move_policy.due_ms(), *self.status_claims.due_ms(snap), self.first_use.due_ms()
+            case states.Asking(move=move) | states.Giving(move=move):
+                due += move.due_ms()
+        return min((ms for ms in due if ms is not None and ms > snap.now), default=NEVER_MS)
 
     # -- changes of state
 
     def listened(self, now: int) -> None:
         """Stand by: this member knows who owns the group, and holds none of its addresses."""
-        self._enter(State.STANDBY, Reason.LISTENED if self.rank >= 0 else Reason.REMOVED, now)
+        self._enter(states.Standby(), Reason.LISTENED if self.rank >= 0 else Reason.REMOVED, now)
 
-    def adopt(self, snap: GroupSnapshot) -> None:
+    def adopt(self, adoption: lease.Adoption, snap: GroupSnapshot) -> None:
         """Continue as the owner that a previous incarnation was."""
         self.epoch = max(self.epoch, 1)
         self._ask_for_votes(snap)
-        if self.adoption is not None and self.adoption.owned:
+        if adoption.owned:
             self.authority.vote(snap.node.me)
         # The previous incarnation may have withheld an address. Only the kernel shows which ones it held ([ELECT-18]).
         self._probe_missing(snap)
         self.announcements.burst(snap.now, snap.node.config.announce_count)
-        self._enter(State.OWNER, Reason.ADOPTED, snap.now)
+        self._enter(states.Owner(states.Ownership()), Reason.ADOPTED, snap.now)
 
     def _probe_missing(self, snap: GroupSnapshot) -> None:
         """Add the addresses that the kernel lacks only if no other host has them."""
@@ -344,77 +303,75 @@ class GroupMachine:
         self.first_use.begin(snap.now, first=last is None)
         self.copy.claimed(first=last is None)
         peer = snap.name(last.owner) if last is not None else None
-        self._enter(State.OWNER, self.owner_tracker.reason(snap), snap.now, peer)
-        self._prepare_by_ms = None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS
+        ownership = states.Ownership(prepare_by_ms=None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS)
+        self._enter(states.Owner(ownership), self.owner_tracker.reason(snap), snap.now, peer)
 
     def take(self, snap: GroupSnapshot, giver: Standing) -> None:
         """Claim the group, which its owner gives to this member."""
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=False)
         self.copy.claimed(first=False)
-        patience_ms = handover.patience_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
-        reason = handover.taker_reason(giver)
-        self._enter(State.OWNER, reason, snap.now, snap.name(giver.peer.id))
-        self.taken = AcceptedHandover(
-            giver.peer.id,
-            until_ms=snap.now + 2 * patience_ms,
-            add_by_ms=snap.now + patience_ms,
-            hard_wait_until_ms=snap.now + handover.PATIENCE_MIN_MS,
-        )
+        ownership = states.Ownership(accepted=handover.accept(snap, giver))
+        self._enter(states.Owner(ownership), handover.taker_reason(giver), snap.now, snap.name(giver.peer.id))
 
-    def ask(self, snap: GroupSnapshot, reason: Reason, target: MemberId) -> None:
+    def ask(self, owner: states.Owner, snap: GroupSnapshot, reason: Reason, target: MemberId) -> None:
         """Begin a planned move."""
-        self._enter(State.ASKING, reason, snap.now, snap.name(target), move=handover.begin(snap, reason, target))
+        move = handover.begin(snap, reason, target)
+        self._enter(states.Asking(owner.ownership, move), reason, snap.now, snap.name(target))
 
-    def give(self, snap: GroupSnapshot, move: handover.PlannedMove) -> None:
+    def give(self, asking: states.Asking, snap: GroupSnapshot) -> None:
         """Prepare to give the group to a target that is ready: stop announcements and services, shorten lifetimes."""
-        move.given_ms = snap.now
+        asking.move.given_ms = snap.now
         self.announcements.cancel()
-        self._enter(State.GIVING, Reason.READY, snap.now, snap.name(move.target), move=move)
+        self._enter(states.Giving(asking.ownership, asking.move), Reason.READY, snap.now, snap.name(asking.move.target))
 
-    def keep(self, snap: GroupSnapshot, move: handover.PlannedMove, reason: Reason) -> None:
+    def keep(self, moving: states.Moving, snap: GroupSnapshot, reason: Reason) -> None:
         """End a move without changing the owner."""
+        move = moving.move
         needed = self.move_policy.still(move, self.group, self.me, snap)
         self.move_policy.ended(move, snap.now, needed=needed)
         if move.go_ms is not None:
             self._ask_for_votes(snap)
         if move.given_ms is not None:
             self.announcements.burst(snap.now, snap.node.config.announce_count)
-        self._enter(State.OWNER, reason, snap.now, snap.name(move.target))
+        self._enter(states.Owner(moving.ownership), reason, snap.now, snap.name(move.target))
 
     def release(self, reason: Reason, now: int, peer: str | None = None) -> None:
         """Release the group. This member reports Standby only when the kernel holds none of the addresses."""
-        if self.taken is not None and reason in (Reason.ADD_FAILED, Reason.NO_QUORUM):
-            self.declined = self.taken.giver  # its frames still say GO, and another attempt would fail too ([HAND-16])
-        self._enter(State.YIELDING, reason, now, peer)
+        if self.accepted is not None and reason in (Reason.ADD_FAILED, Reason.NO_QUORUM):
+            self.declined = self.accepted.giver  # it still sends GO, and another attempt would fail too ([HAND-16])
+        self._enter(states.Yielding(), reason, now, peer)
         self.announcements.cancel()
         if reason is not Reason.REMOVED:
             self.relocated.clear()
 
     def released(self, now: int) -> None:
         """Stand by: the kernel no longer holds any of the group's addresses."""
-        self._enter(State.STANDBY, self.reason or Reason.PEER_RELEASED, now)
+        self._enter(states.Standby(), self.reason or Reason.PEER_RELEASED, now)
 
     def sleep(self, now: int, reason: Reason, *, withdraw: bool = False) -> None:
         """Handle the lateness of this node: an owner is suspended, and a standby listens first."""
         self.announcements.cancel()
         self.relocated.clear()
-        if self.state in OWNING and self.state is not State.SUSPENDED:
-            gave = self.move is not None and self.move.go_ms is not None
-            self._enter(State.SUSPENDED, reason, now, gave_before_sleep=gave)
-        elif self.state is State.STANDBY:
-            self._enter(State.LISTENING, reason, now)
-        self.withdrawn |= withdraw
+        match self.current:
+            case states.Standby():
+                self._enter(states.Listening(), reason, now)
+            case states.Owner(ownership) | states.Asking(ownership):
+                self._enter(states.Suspended(ownership, sent_go=False), reason, now)
+            case states.Giving(ownership, move):
+                self._enter(states.Suspended(ownership, sent_go=move.go_ms is not None), reason, now)
+        if isinstance(self.current, states.Suspended):
+            self.current.withdrawn |= withdraw
 
-    def resume(self, snap: GroupSnapshot) -> None:
+    def resume(self, suspended: states.Suspended, snap: GroupSnapshot) -> None:
         """Own the group again after a suspension, with an epoch above any claim that its GO allowed."""
         if snap.node.mute:  # a firewall may hide the frames of a new owner, but rarely its ARP replies
             self._probe_missing(snap)
-        if self._gave_before_sleep:
+        if suspended.sent_go:
             self.raise_epoch(self.epoch + 1)
             self._ask_for_votes(snap)
         self.announcements.burst(snap.now, snap.node.config.announce_count)
-        self._enter(State.OWNER, Reason.RESUMED, snap.now)
+        self._enter(states.Owner(suspended.ownership), Reason.RESUMED, snap.now)
 
     def record_decision(self, reason: Reason) -> None:
         """Record a decision that changes no state."""
@@ -425,20 +382,12 @@ class GroupMachine:
         decided, self._decided = self._decided, []
         return decided
 
-    def _enter(
-        self,
-        state: State,
-        reason: Reason,
-        now: int,
-        peer: str | None = None,
-        *,
-        move: handover.PlannedMove | None = None,
-        gave_before_sleep: bool = False,
-    ) -> None:
-        """Change the state, with the data that the new state owns, and record it."""
-        if self.rank < 0 and state is State.STANDBY:
-            state = State.NONE
-        if state not in TRANSITIONS[self.state]:
+    def _enter(self, new: states.StateData, reason: Reason, now: int, peer: str | None = None) -> None:
+        """Change the state, and record the transition. Raises an error if `TRANSITIONS` does not list it."""
+        if self.rank < 0 and isinstance(new, states.Standby):
+            new = states.NotMember()
+        state = new.state
+        if state not in states.TRANSITIONS[self.state]:
             raise ImpossibleTransitionError(f"group {self.group.name}: {self.state.name} to {state.name} ({reason})")
         self._decided.append(Decided(self.group.name, self.state, state, self.epoch, reason, peer))
         if not (self.state in OWNING and state in OWNING):
@@ -446,14 +395,9 @@ class GroupMachine:
             self.move_policy.restart()
             self.status_claims.restart()
             self.defence.restart()
-            self.taken = self._prepare_by_ms = None
-            self._acquiring = state in OWNING
         if state not in OWNING:
             self.authority.end()
-        self.state = state
-        self.adoption = self.unowned_ms = None
-        self.move = move
-        self._gave_before_sleep, self.withdrawn = gave_before_sleep, False
+        self.current, self.state = new, state
 
     # -- epochs
 
@@ -508,22 +452,19 @@ class GroupMachine:
 
     def addresses_added(self, now: int, announce_count: int) -> None:
         """Record that the kernel has added an address of this owner, for the first time or again."""
-        self._acquiring = True
+        if isinstance(self.current, states.Owning):
+            self.current.ownership.acquiring = True
         self.announcements.burst(now, announce_count)
 
     def take_acquired(self, snap: GroupSnapshot) -> bool:
         """Whether the kernel now has the addresses that were missing. True only once for each addition."""
-        if not self._acquiring or self.state not in (State.OWNER, State.ASKING) or not self.here(snap):
+        current = self.current
+        if not (isinstance(current, (states.Owner, states.Asking)) and current.ownership.acquiring and self.here(snap)):
             return False
         if self.group.addresses and not self.announced:
             return False  # all of them wait for other members, or for another host
-        self._acquiring = False
+        current.ownership.acquiring = False
         return True
-
-    def end_preparation(self, snap: GroupSnapshot) -> None:
-        """Let the addresses be added if this owner is prepared now, or has had enough time ([HAND-21])."""
-        if self._prepare_by_ms is not None and (snap.prepared or snap.now >= self._prepare_by_ms):
-            self._prepare_by_ms = None
 
     def set_offer(self, snap: GroupSnapshot, asker: Standing | None) -> None:
         """Record the owner whose request this standby accepts, if there is one and it requires a preparation."""
@@ -573,51 +514,17 @@ class GroupMachine:
         if mine and self.state is State.OWNER:
             self.first_use.answered(mine - {v.scoped for v in taken})
 
-    def await_turn(self, now: int) -> int:
-        """Wait to claim the group, which has no owner. Returns when the wait began."""
-        if self.unowned_ms is None:
-            self.unowned_ms = now
-        return self.unowned_ms
-
-    def await_quorum(self, *, lacks: bool) -> None:
-        """Record whether only a quorum is missing for a claim."""
-        self.lacks_quorum = lacks
-
     def end_votes(self) -> None:
         """Forget all votes, because the members no longer vote."""
         self.authority.end()
         self.ballot = Ballot(self.id)
         self.lacks_quorum = False
 
-    def stop_waiting(self) -> None:
-        """Stop waiting to claim the group. The next wait starts from the beginning."""
-        self.unowned_ms = None
-
-    def abandon_adoption(self) -> None:
-        """Let the addresses of a previous incarnation be removed."""
-        self.adoption = None
-
-    def forget_declined(self) -> None:
-        """Accept handovers from every member again."""
-        self.declined = None
-
-    def forget_giver(self) -> None:
-        """End the handover by which this member got the group."""
-        self.taken = None
-
-    def end_force_active(self) -> None:
-        """Stop asking the owner for the group."""
-        self.force_active_until_ms = None
-
-    def set_signal(self, signal: handover.HandoverSignal) -> None:
-        """Set what this member's frame says about a handover."""
-        self.signal = signal
-
-    def found(self, left_ms: Mapping[Address, int], now: int, *, quiet: bool) -> None:
+    def record_leftovers(self, left_ms: Mapping[Address, int], now: int, *, quiet: bool) -> None:
         """Record what a previous incarnation left in the kernel. Called once, before any decision."""
-        found = lease.left_behind(self.group.addresses, left_ms, quiet=quiet)
-        if found and self.state is State.LISTENING:
-            self.adoption = lease.Adoption(found, now)
+        leftovers = lease.left_behind(self.group.addresses, left_ms, quiet=quiet)
+        if leftovers and isinstance(self.current, states.Listening):
+            self.current.adoption = lease.Adoption(leftovers, now)
 
     def failed(self, now: int) -> None:
         """Release the group because the kernel refused an address, and back off for a growing time."""
@@ -635,8 +542,9 @@ class GroupMachine:
 
     def stop(self, now: int, reason: Reason, *, at_once: bool) -> None:
         """Give up the group, because this member leaves or is no longer configured. `at_once`: without a handover."""
-        self.move_policy.go(reason)
-        self.adoption = None
+        self.move_policy.going = reason
+        if isinstance(self.current, states.Listening):
+            self.current.adoption = None
         if self.state in OWNING and (at_once or self.state is State.SUSPENDED):
             self.release(reason, now)
 
@@ -648,7 +556,7 @@ class GroupMachine:
     def force(self, command: Force, now: int, keepalive_ms: int) -> None:
         """Carry out a user's command: ask the owner for the group, or give it away if this member owns it."""
         if command is Force.STANDBY:
-            self.move_policy.force(wanted=self.state in OWNING)
+            self.move_policy.forced = self.state in OWNING
         elif self.state not in OWNING:
             self.backoff.reset()
             self.force_active_until_ms = now + handover.patience_ms(keepalive_ms, keepalive_ms)
@@ -664,13 +572,13 @@ class GroupMachine:
         if self.rank < 0:
             self.stop(now, Reason.REMOVED, at_once=False)
             if self.state in (State.LISTENING, State.STANDBY):
-                self._enter(State.NONE, Reason.REMOVED, now)
+                self._enter(states.NotMember(), Reason.REMOVED, now)
             return
-        self.move_policy.go(None)
+        self.move_policy.going = None
         if returns or self.state is State.NONE:
             self.pending_config.since_ms = now
         if self.state is State.NONE:
-            self._enter(State.LISTENING, Reason.LISTENED, now)
+            self._enter(states.Listening(), Reason.LISTENED, now)
 
     def relocate(self, moved: Mapping[Address, Relocated], *, own: Collection[str]) -> None:
         """Keep addresses that a new configuration moves to other groups, until those groups' owners have them.

@@ -10,7 +10,7 @@ from vyos_agent.core.addresses import lease
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import Cause, MemberId, member_ids
-from vyos_agent.core.ownership import handover
+from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address
@@ -26,8 +26,8 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     m.pending_config.ripen(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
     m.learn_added(snap)
     m.track_links(snap)
-    m.end_preparation(snap)
-    _forget_giver(m, snap)
+    if isinstance(m.current, states.Owning):
+        _end_waits(m.current.ownership, snap)
     steps = 0
     while steps < STEPS_MAX and _has_moved(m, snap):
         steps += 1
@@ -37,7 +37,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     m.learn_holders(snap)
     m.owner_tracker.update(snap, m.claim(snap) if m.state in OWNING else None)
     _vote(m, snap)
-    m.set_signal(_signal(m, snap))
+    m.signal = _signal(m, snap)
     accepts = m.state is State.STANDBY and m.signal.kind in (Handover.PREPARING, Handover.READY)
     m.set_offer(snap, handover.asker(snap) if accepts else None)
     _serve(m, snap)
@@ -46,16 +46,30 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _has_moved(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
     before = m.state
-    _GUARDS[before](m, snap)
+    match m.current:
+        case states.Listening():
+            _listening(m, m.current, snap)
+        case states.Standby():
+            _standby(m, m.current, snap)
+        case states.Owner():
+            _owner(m, m.current, snap)
+        case states.Asking():
+            _asking(m, m.current, snap)
+        case states.Giving():
+            _giving(m, m.current, snap)
+        case states.Suspended():
+            _suspended(m, m.current, snap)
+        case states.Yielding():
+            _yielding(m, snap)
     return m.state is not before
 
 
 # -- one guard for each state
 
 
-def _listening(m: GroupMachine, snap: GroupSnapshot) -> None:
-    if m.adoption is not None:
-        _adopt_or_leave(m, m.adoption, snap)
+def _listening(m: GroupMachine, listening: states.Listening, snap: GroupSnapshot) -> None:
+    if listening.adoption is not None:
+        _adopt_or_leave(m, listening, listening.adoption, snap)
         return
     ready = snap.node.listened and m.pending_config.since_ms is None
     swept = _is_swept(m, snap, excluding=snap.node.relocated)
@@ -65,7 +79,9 @@ def _listening(m: GroupMachine, snap: GroupSnapshot) -> None:
         m.listened(snap.now)
 
 
-def _adopt_or_leave(m: GroupMachine, found: lease.Adoption, snap: GroupSnapshot) -> None:
+def _adopt_or_leave(
+    m: GroupMachine, listening: states.Listening, adoption: lease.Adoption, snap: GroupSnapshot
+) -> None:
     """Adopt the addresses of a previous incarnation, or let them be removed ([ADOPT-1] to [ADOPT-3]).
 
     Peers that have not acknowledged this incarnation may be about to take over, so they must do that first.
@@ -74,18 +90,18 @@ def _adopt_or_leave(m: GroupMachine, found: lease.Adoption, snap: GroupSnapshot)
     rival = ranking.strongest(snap.view.claims)
     # This member's epoch may be the one that it has just learned from that rival.
     beaten = rival is not None and rival.epoch >= m.epoch and not rival.empty_handed
-    if beaten or not m.able(snap) or snap.now >= found.end_ms:
-        m.abandon_adoption()
-    elif node.awake and node.acknowledged and (node.heard or snap.now >= found.due_ms):
-        m.adopt(snap)
-    elif snap.now >= found.due_ms:
-        m.abandon_adoption()
+    if beaten or not m.able(snap) or snap.now >= adoption.end_ms:
+        listening.adoption = None
+    elif node.awake and node.acknowledged and (node.heard or snap.now >= adoption.due_ms):
+        m.adopt(adoption, snap)
+    elif snap.now >= adoption.due_ms:
+        listening.adoption = None
 
 
-def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
+def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> None:
     giver = handover.asker(snap)
     if giver is None or giver.peer.id != m.declined:
-        m.forget_declined()
+        m.declined = None
     if giver is not None and _may_take(m, giver, snap):
         m.take(snap, giver)
         return
@@ -97,27 +113,28 @@ def _standby(m: GroupMachine, snap: GroupSnapshot) -> None:
     # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
     open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
     open_to_claims &= snap.node.may_claim
-    m.await_quorum(lacks=False)
+    m.lacks_quorum = False
     if not (open_to_claims and snap.node.awake and m.able(snap)) or damped:
-        m.stop_waiting()
+        standby.vacant_since_ms = None
         return
-    since_ms = m.await_turn(snap.now)
+    if standby.vacant_since_ms is None:
+        standby.vacant_since_ms = snap.now
     place = m.owner_tracker.place(snap, since=m.candidate_since)
     # All candidates notice the vacancy at once. Each waits until the claim of a better one could have arrived.
-    if snap.now - since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
+    if snap.now - standby.vacant_since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
         return
     # A claim that cannot get a quorum would only raise the epoch, and take votes from one that can.
     if m.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
         m.take_over(snap)
     else:
-        m.await_quorum(lacks=True)
+        m.lacks_quorum = True
 
 
-def _owner(m: GroupMachine, snap: GroupSnapshot) -> None:
+def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
         return
     # The giver waits only for a limited time. A release lets it take the group back while it has the addresses.
-    if m.taken is not None and snap.now >= m.taken.add_by_ms and not m.here(snap):
+    if m.accepted is not None and snap.now >= m.accepted.add_by_ms and not m.here(snap):
         if m.authority.open:
             m.failed(snap.now)
         else:
@@ -125,13 +142,13 @@ def _owner(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     proposal = None if _is_unsettled(m, snap) else m.move_policy.choose(m.group, m.me, snap)
     if proposal is not None and proposal.target is not None:
-        m.ask(snap, proposal.reason, proposal.target)
+        m.ask(owner, snap, proposal.reason, proposal.target)
         return
     if proposal is not None and proposal.reason in handover.ALWAYS_RELEASED:
         m.release(proposal.reason, snap.now)
         return
     if proposal is not None:
-        m.move_policy.force(wanted=False)
+        m.move_policy.forced = False
         m.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
     _keep_epoch_ahead(m, snap)
     m.defence.defend(snap, m.announcements)
@@ -151,9 +168,8 @@ def _keep_epoch_ahead(m: GroupMachine, snap: GroupSnapshot) -> None:
         m.record_decision(Reason.EPOCH_RAISED)
 
 
-def _asking(m: GroupMachine, snap: GroupSnapshot) -> None:
-    move = m.move
-    assert move is not None
+def _asking(m: GroupMachine, asking: states.Asking, snap: GroupSnapshot) -> None:
+    move = asking.move
     if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
         return
     target = snap.view.direct(move.target)
@@ -166,14 +182,13 @@ def _asking(m: GroupMachine, snap: GroupSnapshot) -> None:
     over = late or not m.move_policy.still(move, m.group, m.me, snap)
     # Nothing has changed before READY, so cancelling costs nothing.
     if over or answer is Handover.REFUSE or _must_not_give(m, target, snap):
-        m.keep(snap, move, Reason.CANCELLED)
+        m.keep(asking, snap, Reason.CANCELLED)
     elif answer is Handover.READY:
-        m.give(snap, move)
+        m.give(asking, snap)
 
 
-def _giving(m: GroupMachine, snap: GroupSnapshot) -> None:
-    move = m.move
-    assert move is not None
+def _giving(m: GroupMachine, giving: states.Giving, snap: GroupSnapshot) -> None:
+    move = giving.move
     claims = move.track_claim(m.epoch, snap)
     target = snap.view.direct(move.target)
     if _has_no_quorum(m, snap) or _is_beaten(m, snap, excluding=move.target):
@@ -185,21 +200,22 @@ def _giving(m: GroupMachine, snap: GroupSnapshot) -> None:
     elif claims:
         return  # the target's kernel does not hold the addresses yet
     elif move.go_ms is None:
-        _before_go(m, move, target, snap)
+        _before_go(m, giving, target, snap)
     elif move.not_taken(target, snap):
         # GO allowed the target the next epoch. Skipping it defeats a claim that is still on its way ([HAND-10]).
         m.raise_epoch(max(m.epoch + 1, snap.view.epoch))
-        m.keep(snap, move, Reason.TAKEN_BACK)
+        m.keep(giving, snap, Reason.TAKEN_BACK)
 
 
-def _before_go(m: GroupMachine, move: handover.PlannedMove, target: Standing | None, snap: GroupSnapshot) -> None:
+def _before_go(m: GroupMachine, giving: states.Giving, target: Standing | None, snap: GroupSnapshot) -> None:
     """Wait until services have stopped and the kernel has shortened the lifetimes. The move can still be cancelled."""
+    move = giving.move
     assert move.given_ms is not None
     stuck = m.services.cannot_stop()
     refused = move.answer(target, snap.node.me) is Handover.REFUSE
     # Services that do not stop would run twice. A hard move goes on, because its target waits before it starts them.
     if _must_not_give(m, target, snap) or refused or (stuck and not move.hard):
-        m.keep(snap, move, Reason.CANCELLED)
+        m.keep(giving, snap, Reason.CANCELLED)
     elif snap.now >= move.given_ms + handover.GO_DELAY_MS and (stuck or m.services.stopped(m.group.units)):
         move.go(snap)
 
@@ -239,33 +255,17 @@ def _may_be_claimed(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether another member may still have this removed group in its configuration."""
     node = snap.node
     absent = any(member in node.names for member in (node.dead | node.left).intersection(member_ids(m.group)))
-    states = {s.entry.state for s in snap.view.standings.values() if s.peer.names(m.id)}
-    return absent or snap.now < m.since_ms + node.config.dead_ms or not states <= {State.NONE, State.YIELDING}
+    reported = {s.entry.state for s in snap.view.standings.values() if s.peer.names(m.id)}
+    return absent or snap.now < m.since_ms + node.config.dead_ms or not reported <= {State.NONE, State.YIELDING}
 
 
-def _none(m: GroupMachine, snap: GroupSnapshot) -> None:
-    """Do nothing: this node is not a member of the group, and only passes on who owns it."""
-
-
-def _suspended(m: GroupMachine, snap: GroupSnapshot) -> None:
+def _suspended(m: GroupMachine, suspended: states.Suspended, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap):
         return
     # Another member may have taken over during the stall. Only frames that were sent since then can rule that out.
     node = snap.node
     if not _is_beaten(m, snap) and node.roused and node.may_resume and (snap.linked or not node.isolated):
-        m.resume(snap)
-
-
-_GUARDS = {
-    State.NONE: _none,
-    State.LISTENING: _listening,
-    State.STANDBY: _standby,
-    State.OWNER: _owner,
-    State.ASKING: _asking,
-    State.GIVING: _giving,
-    State.SUSPENDED: _suspended,
-    State.YIELDING: _yielding,
-}
+        m.resume(suspended, snap)
 
 
 # -- shared by several states
@@ -284,7 +284,7 @@ def _is_unsettled(m: GroupMachine, snap: GroupSnapshot) -> bool:
     only for a short time, because this member may be about to stop.
     """
     if m.move_policy.hard(m.group, m.me, snap) is not None:
-        return m.taken is not None and snap.now < m.taken.hard_wait_until_ms
+        return m.accepted is not None and snap.now < m.accepted.hard_wait_until_ms
     return bool(snap.view.claims) or snap.view.releasing_until_ms is not None
 
 
@@ -352,14 +352,13 @@ def _is_willing(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     return m.able(snap) if giver.entry.hard else m.candidate(snap)
 
 
-def _forget_giver(m: GroupMachine, snap: GroupSnapshot) -> None:
-    """End a handover for its target: the giver has released the group, is gone, or took too long."""
-    taken = m.taken
-    if taken is None:
-        return
-    holds_on = any(c.owner == taken.giver for c in snap.view.claims)
-    if m.state not in OWNING or not holds_on or snap.now >= taken.until_ms:
-        m.forget_giver()
+def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:
+    """End a new owner's waits when they succeed or time out: for its preparation ([HAND-21]), and for the giver."""
+    if ownership.prepare_by_ms is not None and (snap.prepared or snap.now >= ownership.prepare_by_ms):
+        ownership.prepare_by_ms = None
+    accepted = ownership.accepted
+    if accepted and (snap.now >= accepted.until_ms or all(claim.owner != accepted.giver for claim in snap.view.claims)):
+        ownership.accepted = None
 
 
 def _vote(m: GroupMachine, snap: GroupSnapshot) -> None:
@@ -367,26 +366,27 @@ def _vote(m: GroupMachine, snap: GroupSnapshot) -> None:
     if not snap.node.voting:
         return
     # After GO, the target may need this member's vote for its quorum.
-    gives = m.move is not None and m.move.go_ms is not None
-    if m.state in OWNING and not gives:
+    if isinstance(m.current, states.Giving) and m.current.move.go_ms is not None:
+        m.ballot.cast(snap, heir=m.current.move.target)
+    elif m.state in OWNING:
         m.ballot.keep(snap)
     else:
-        m.ballot.cast(snap, heir=m.move.target if m.move is not None and gives else None)
+        m.ballot.cast(snap, heir=None)
 
 
 def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
     """Return what this member's frame says about a handover."""
-    if m.move is not None:
-        return m.move.signal
+    if isinstance(m.current, states.Moving):
+        return m.current.move.signal
     asker = handover.asker(snap)
     if m.state in OWNING:
-        m.end_force_active()
+        m.force_active_until_ms = None
         # The giver removes its addresses when it hears READY, so the kernel must hold them here first ([HAND-7]).
         if asker is None or asker.entry.handover is not Handover.GO or not m.here(snap):
             return handover.refusal_of_unknown(snap)
         return handover.HandoverSignal(Handover.READY, asker.peer.id)
     if asker is not None:
-        m.end_force_active()
+        m.force_active_until_ms = None
         if m.state is not State.STANDBY or not snap.node.awake:
             return handover.HandoverSignal(Handover.REFUSE, asker.peer.id, Cause.NOT_STANDBY)
         if not _is_willing(m, asker, snap):
@@ -394,7 +394,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
         return handover.HandoverSignal(Handover.READY if snap.prepared else Handover.PREPARING, asker.peer.id)
     owner = m.owner_tracker.owner
     if m.force_active_until_ms is not None and snap.now >= m.force_active_until_ms:
-        m.end_force_active()
+        m.force_active_until_ms = None
         m.record_decision(Reason.CANCELLED)
     if m.force_active_until_ms is not None and owner is not None:
         return handover.HandoverSignal(Handover.WANT, owner.owner, Cause.REQUESTED)
@@ -408,7 +408,7 @@ def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
     if m.state in (State.OWNER, State.ASKING):
         if m.here(snap) and not m.services.awaited:
             m.services.want(True)
-    elif m.state is State.LISTENING and (snap.node.maybe_held is None or m.adoption is not None):
+    elif isinstance(m.current, states.Listening) and (snap.node.maybe_held is None or m.current.adoption is not None):
         m.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services
     elif m.state is not State.SUSPENDED:
         m.services.want(False)

@@ -7,7 +7,7 @@
     removes the addresses 20 ms after that report
 
 `PlannedMove` is the owner's side. The target keeps no state before its claim: it answers the owner's newest frame. The
-states of the group are in `group`.
+states of the group are in `states`.
 """
 
 from __future__ import annotations
@@ -285,6 +285,27 @@ def _ranked(candidates: list[ranking.Candidate]) -> list[ranking.Candidate]:
 
 
 # -- the target's answer
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class AcceptedHandover:
+    """A handover that this member accepted.
+
+    Until the previous owner has released the group, address lifetimes are short and frames are frequent.
+    """
+
+    giver: MemberId
+    until_ms: int
+    add_by_ms: int
+    """When the kernel must hold the addresses. After that this member releases the group, and the giver keeps it."""
+    hard_wait_until_ms: int
+    """Until when even a hard reason to move the group again waits for the giver to release it."""
+
+
+def accept(snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:
+    """Return the deadlines of a handover that this member accepts now."""
+    wait_ms = patience_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
+    return AcceptedHandover(giver.peer.id, snap.now + 2 * wait_ms, snap.now + wait_ms, snap.now + PATIENCE_MIN_MS)
 
 
 def asker(snap: GroupSnapshot) -> Standing | None:

@@ -85,14 +85,6 @@ class MovePolicy:
         self.forced = False
         self._restart_watches()
 
-    def go(self, reason: Reason | None) -> None:
-        """Set why this member must no longer own the group; None: it may."""
-        self.going = reason
-
-    def force(self, *, wanted: bool) -> None:
-        """Set whether a user wants this owner to stand by."""
-        self.forced = wanted
-
     def record_services(self, *, running: bool, failed: bool) -> bool:
         """Record the state of the host services. Returns whether it is a new failure."""
         new = failed and not self.failed_here
