@@ -172,7 +172,7 @@ BELIEF = (
     Mutant(
         "earlier-incarnation-forgotten",
         "a member that restarted counts as the owner until the dead interval of its earlier incarnation is over",
-        "Peers._believe",
+        "Peers._mark_alive",
         "entry.state in OWNING",
         "False",
         "sim/schedules/test_lease.py::test_no_second_holder_after_a_restart_at_any_time",
@@ -212,7 +212,7 @@ BELIEF = (
     Mutant(
         "new-groups-at-once",
         "a running member waits for the others before it claims a new group or adds a new address",
-        "PendingConfig.ripen",
+        "PendingConfig.end_waits",
         "now if same_generation else now - init_dead_ms",
         "now",
         "core/test_skew.py::test_new_group_is_claimed_when_all_members_know_it",

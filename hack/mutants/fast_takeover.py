@@ -19,8 +19,8 @@ FAST_TAKEOVER = (
         "fast-does-not-ask",
         "a frame asks the owner's daemon before a verdict",
         "_send_if_due",
-        "wants_answer or asks",
-        "wants_answer",
+        "wants_reply or asks",
+        "wants_reply",
         _SIM + "dropped_requests",
     ),
     Mutant(

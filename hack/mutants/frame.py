@@ -34,7 +34,7 @@ FRAME = (
     Mutant(
         "unknown-answer-takes-back",
         "after GO, an unknown answer does not prove that the target will not claim the group",
-        "PlannedMove.answer",
+        "PlannedMove.reply",
         "self.go_ms is None",
         "True",
         _X + "test_unknown_answer_after_go_does_not_take_the_group_back_early",

@@ -51,7 +51,7 @@ GUARDIAN = (
     Mutant(
         "released-and-not-late",
         "a daemon whose addresses were released becomes an owner again only when its peers have acknowledged it",
-        "Node._lateness",
+        "Node._stall_reason",
         "isinstance(event, events.Woke) and event.released",
         "False",
         _G + "test_daemon_that_continues_after_its_release_holds_nothing",

@@ -53,7 +53,7 @@ LEASE = (
     Mutant(
         "refused-owner-keeps-addresses",
         "an owner whose frames are refused removes its quiet addresses",
-        "Node._refused",
+        "Node._send_failed",
         "now >= lease.limit_ms",
         "False",
         _Q + "test_owner_whose_frames_are_refused_removes_quiet_addresses_at_the_limit",
@@ -78,7 +78,7 @@ LEASE = (
         "empty-handed-owner-wins",
         "an owner that holds addresses beats one that withholds all of them",
         "Claim.strength",
-        "not self.empty_handed",
+        "not self.withholds_all",
         "True",
         _P + "test_owner_keeps_its_addresses_against_a_higher_epoch_without_any",
     ),
@@ -149,7 +149,7 @@ LEASE = (
     Mutant(
         "standby-before-the-cleanup",
         "a member reports Standby only after its kernel has removed all addresses of the group",
-        "_is_swept",
+        "_holds_none",
         "return ...",
         "return True",
         _L + "test_restarted_member_reports_standby_only_after_the_cleanup",

@@ -11,9 +11,9 @@ TEXT = (Path(__file__).resolve().parents[2] / "docs/protocol.md").read_text(enco
 
 def tables(heading: str) -> list[list[list[str]]]:
     """Return the cells of each table between this heading and the next one, without the title row."""
-    found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#|\Z)", TEXT, re.MULTILINE | re.DOTALL)
-    assert found is not None, f"no section {heading!r} in the document"
-    blocks = itertools.groupby(found[1].splitlines(), lambda line: line.startswith("|"))
+    section = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#|\Z)", TEXT, re.MULTILINE | re.DOTALL)
+    assert section is not None, f"no section {heading!r} in the document"
+    blocks = itertools.groupby(section[1].splitlines(), lambda line: line.startswith("|"))
     return [[_cells(line) for line in list(block)[2:]] for is_table, block in blocks if is_table]
 
 

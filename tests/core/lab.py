@@ -93,16 +93,16 @@ class ScriptedPeer:
 
     def set_state(self, state: State, name: str = "g", **fields: Any) -> ScriptedPeer:
         """Set what its frames say about a group from now on. Its rank is that of the node's configuration."""
-        found = next(g for g in self.lab.node.config.groups if g.name == name)
-        rank = found.members.index(self.name) if self.name in found.members else 0
+        spec = next(g for g in self.lab.node.config.groups if g.name == name)
+        rank = spec.members.index(self.name) if self.name in spec.members else 0
         plain = dict(
             epoch=0,
             rank=rank,
             candidate=state in (State.STANDBY, State.LISTENING),
             ready=state in (State.STANDBY, State.OWNER),
         )
-        plain |= dict(services_stopped=True, monitors=len(found.monitors))
-        self.groups[group_id(found)] = wire.GroupEntry(group=group_id(found), state=state, **{**plain, **fields})
+        plain |= dict(services_stopped=True, monitors=len(spec.monitors))
+        self.groups[group_id(spec)] = wire.GroupEntry(group=group_id(spec), state=state, **{**plain, **fields})
         return self
 
     def frame(self, **fields: Any) -> wire.Frame:
@@ -182,7 +182,7 @@ class Lab:
         """Whether the network accepts the node's frames."""
         self.serves: Callable[[str, tuple[str, ...]], Serving | None] = _at_once
         """Returns the host's result for a Serve. None: the job takes time."""
-        self.kernel: dict[Address, int] = {v: self.now + ms for v, ms in (left_ms or {}).items()}
+        self.kernel: dict[Address, int] = {address: self.now + ms for address, ms in (left_ms or {}).items()}
         self.refuses: set[Address] = set()
         self.strangers: set[Address] = set()
         """Addresses that another host on the LAN has."""
@@ -255,9 +255,9 @@ class Lab:
                         result = events.Served(name, state)
                         self.at(self.now, lambda e=result: self.feed(e))  # type: ignore[misc]
             case effects.Announce(addresses):
-                self.events += [(self.now, f"announce {v.ip}") for v in addresses]
+                self.events += [(self.now, f"announce {address.ip}") for address in addresses]
             case effects.AskLan(addresses):
-                self.events += [(self.now, f"ask {v.ip}") for v in addresses]
+                self.events += [(self.now, f"ask {address.ip}") for address in addresses]
                 self.at(self.now + ASK_MS, lambda: self._answer(frozenset(addresses)))
             case effects.Stopped():
                 self.over = effect
@@ -304,7 +304,7 @@ class Lab:
         self.feed(events.LanAnswered(addresses, addresses & self.strangers))
 
     def holds(self) -> frozenset[Address]:
-        return frozenset(v for v, end_ms in self.kernel.items() if end_ms > self.now)
+        return frozenset(address for address, end_ms in self.kernel.items() if end_ms > self.now)
 
     # -- peers
 

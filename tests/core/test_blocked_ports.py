@@ -149,7 +149,7 @@ def test_other_moves_prefer_a_target_that_is_heard_on_the_lan(blocked: str, targ
 def test_owner_without_addresses_loses_against_a_lower_epoch() -> None:
     lab = Lab(config(asks_first=True), epochs={"g": 7})
     lab.strangers.add(SHARED)
-    assert lab.run(INIT + K).entry().empty_handed
+    assert lab.run(INIT + K).entry().withholds_all
     lab.meet(lab.scripted_peer("b").set_state(State.OWNER, epoch=7)).run(20)
     assert (lab.state(), lab.when("add")) == (State.STANDBY, [])
 
@@ -157,6 +157,6 @@ def test_owner_without_addresses_loses_against_a_lower_epoch() -> None:
 @pytest.mark.rule("SETTLE-8")
 def test_owner_keeps_its_addresses_against_a_higher_epoch_without_any() -> None:
     lab, (peer,) = owning()
-    peer.set_state(State.OWNER, epoch=9, empty_handed=True, withheld=1).send_frame()
+    peer.set_state(State.OWNER, epoch=9, withholds_all=True, withheld=1).send_frame()
     assert (lab.run(20).state(), lab.entry().epoch, lab.when("remove")) == (State.OWNER, 10, [])
-    assert lab.entry().claim_empty_handed
+    assert lab.entry().claim_withholds_all

@@ -65,8 +65,8 @@ MALFORMED = {
 
 
 def verdict(data: bytes, ring: Keyring = RING) -> Drop | None:
-    found = wire.unseal(data, CLUSTER_ID, ring)
-    return found if isinstance(found, Drop) else None
+    decoded = wire.unseal(data, CLUSTER_ID, ring)
+    return decoded if isinstance(decoded, Drop) else None
 
 
 def good(**changed: Any) -> bytes:
@@ -229,10 +229,10 @@ def test_votes_byte_has_no_effect_without_a_quorum_rule() -> None:
     assert data[HEADER + 19] == 0
     for value in (1, 128, 255):
         moved = data[: HEADER + 19] + bytes([value]) + data[HEADER + PEER : -32]
-        found = wire.unseal(sealed(moved, KEY), CLUSTER_ID, RING)
-        assert isinstance(found, wire.Frame)
-        assert found.peers[0].votes == value
-        without = structs.replace(found, peers=(structs.replace(found.peers[0], votes=0), *found.peers[1:]))
+        decoded = wire.unseal(sealed(moved, KEY), CLUSTER_ID, RING)
+        assert isinstance(decoded, wire.Frame)
+        assert decoded.peers[0].votes == value
+        without = structs.replace(decoded, peers=(structs.replace(decoded.peers[0], votes=0), *decoded.peers[1:]))
         assert without == wire.unseal(data, CLUSTER_ID, RING)
 
 
@@ -315,7 +315,7 @@ def test_leave_frame_only_releases_the_groups() -> None:
     other = a_group("kept", state=State.OWNER, withheld=2)
     frame = a_frame(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), answer_please=True)
     sent = [wire.seal(structs.replace(frame, link=link), CLUSTER_ID, RING) for link in (0, 1)]
-    data, second = (wire.leave_frame(each, frozenset({owned.group}), KEY) for each in sent)
+    data, second = (wire.leave_frame(part, frozenset({owned.group}), KEY) for part in sent)
     released = a_group("mine", candidate=False, ready=False, services_stopped=False)
     silent = tuple(structs.replace(p, state=wire.PeerState.UNPROVED, votes=0) for p in frame.peers)
     assert wire.unseal(data, CLUSTER_ID, RING) == structs.replace(

@@ -144,8 +144,8 @@ def test_bucket_bounds_cover_the_valid_intervals() -> None:
 
     def takes(field: str, ms: int) -> bool:
         """Return whether the API accepts the value for this field."""
-        (found,) = (m for m in v1alpha1.Spec.model_fields[field].metadata if isinstance(m, DurationField))
-        return all(rule.holds(Duration(ms, "")) for rule in found.rules if rule.holds is not None)
+        (duration,) = (m for m in v1alpha1.Spec.model_fields[field].metadata if isinstance(m, DurationField))
+        return all(rule.holds(Duration(ms, "")) for rule in duration.rules if rule.holds is not None)
 
     steps = [step * 10**power for power in range(6) for step in (1, 2, 5)]
     assert list(BOUNDS_MS) == [step * 3 // 2 for step in steps if 10 <= step <= 20_000]

@@ -230,8 +230,8 @@ def test_default_failback_delay_is_the_dead_interval() -> None:
     plain = objects.cluster() | {"metadata": {"name": "edge", "uid": "5e0c", "generation": 3}}
     for group_ in plain["spec"]["groups"]:
         group_.pop("failbackDelay", None)
-    found = node_config_render.render(v1alpha1.parse(plain), "node1")
-    assert {g.failback_delay_ms for g in found.groups} == {found.dead_ms} == {20_000}
+    rendered = node_config_render.render(v1alpha1.parse(plain), "node1")
+    assert {g.failback_delay_ms for g in rendered.groups} == {rendered.dead_ms} == {20_000}
 
 
 # -- host services
@@ -310,7 +310,7 @@ def test_failed_stop_of_services_cancels_only_soft_moves(hard: bool) -> None:
 
 
 def test_handover_timeout_uses_the_longer_keepalive_interval() -> None:
-    assert handover.patience_ms(1_000, 10) == handover.patience_ms(10, 1_000) == 4_000
+    assert handover.timeout_ms(1_000, 10) == handover.timeout_ms(10, 1_000) == 4_000
 
 
 @pytest.mark.rule("HAND-17")

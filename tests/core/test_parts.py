@@ -83,8 +83,8 @@ class TestPendingConfig:
 class TestAdoption:
     def test_only_living_peers_can_confirm_an_adoption(self) -> None:
         assert left_behind((SHARED, OTHER), {SHARED: 1500, OTHER: 0}, quiet=False) == {SHARED: 1500}
-        found = Adoption({SHARED: 1500, OTHER: 2500}, 100)
-        assert (found.end_ms, found.due_ms) == (1600, 1200)
+        adoption = Adoption({SHARED: 1500, OTHER: 2500}, 100)
+        assert (adoption.end_ms, adoption.due_ms) == (1600, 1200)
 
 
 class TestSentLog:

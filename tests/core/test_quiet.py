@@ -34,7 +34,7 @@ def test_quiet_addresses_are_renewed_at_fixed_moments(fence: Fence, keepalive_ms
     lab, _ = owning(config_=config(fence=fence, keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=dead_ms))
     at = lab.now
     lab.run(60_000)
-    assert [each for each in lab.lives_ms() if each[0] > at] == [(ms, 30_000) for ms in range(108_000, lab.now, 12_000)]
+    assert [life for life in lab.lives_ms() if life[0] > at] == [(ms, 30_000) for ms in range(108_000, lab.now, 12_000)]
     assert len(lab.when("add")) == 1
 
 

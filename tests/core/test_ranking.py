@@ -26,7 +26,7 @@ A, B, C = MemberId(1), MemberId(2), MemberId(3)
     ],
 )
 def test_comparison_of_candidates(one: Candidate, other: Candidate, more: bool, outranks: bool) -> None:
-    assert (one.reaches_more(other), one.outranks(other)) == (more, outranks)
+    assert (one.is_healthier(other), one.outranks(other)) == (more, outranks)
 
 
 def test_every_candidate_has_a_unique_position() -> None:

@@ -66,8 +66,8 @@ def test_withheld_frame_is_answered_and_listed() -> None:
 
 def _tell_alive(lab: Lab, peer: ScriptedPeer) -> None:
     """Let a third member report that the peer is alive."""
-    found = lab.peer_table().table[peer.id]
-    found.relayed_alive_ms = lab.now
+    known = lab.peer_table().table[peer.id]
+    known.relayed_alive_ms = lab.now
 
 
 @pytest.mark.parametrize("state", wire.PeerState)

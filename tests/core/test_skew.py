@@ -286,7 +286,7 @@ def test_moved_address_that_the_kernel_refuses_is_given_up(removed: bool) -> Non
     assert TWO in lab.holds()
     lab.refuses.add(TWO)
     lab.run(2 * K)
-    assert lab.holds() == {v for g in left for v in g.addresses}, "the rest of the group is not released"
+    assert lab.holds() == {address for g in left for address in g.addresses}, "the rest of the group is not released"
 
 
 @pytest.mark.rule("SKEW-12")

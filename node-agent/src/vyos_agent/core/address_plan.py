@@ -39,25 +39,25 @@ class AddressPlan:
     def __init__(self) -> None:
         self.lease = AddressLease()
         self.held: frozenset[Address] | None = None
-        """The addresses that the kernel holds, by its last answer; None: no answer yet."""
+        """The addresses that the kernel holds, by its last report; None: no report yet."""
         self._asked: frozenset[Address] | None = None
         self._objects: Objects = {}
         """The routes and rules that were asked for."""
         self._possible: frozenset[Address] = frozenset()
-        """Addresses that were requested since the kernel's last answer. They may exist already."""
+        """Addresses that were requested since the kernel's last report. They may exist already."""
         self._last: _Renewal | None = None
         self._complete = False
         """Whether the kernel holds all addresses of the last renewal."""
 
-    def answer(self, held: Held) -> None:
-        """Record the kernel's answer."""
-        self._possible = (self.held or frozenset()).intersection(held.failed)  # a refused renewal removes nothing
+    def record(self, held: Held) -> None:
+        """Record which addresses the kernel holds."""
+        self._possible = (self.held or frozenset()).intersection(held.failed)  # a rejected renewal removes nothing
         self.held = held.addresses
         self._complete = self._last is not None and self.held.issuperset(self._last.fence.addresses)
 
     @property
     def maybe_held(self) -> frozenset[Address] | None:
-        """All addresses that the kernel may hold; None: no answer yet."""
+        """All addresses that the kernel may hold; None: no report yet."""
         return None if self.held is None else self.held | self._possible
 
     def may_hold(self, now: int) -> bool:
@@ -65,7 +65,7 @@ class AddressPlan:
         return now < min(self.lease.end_ms, self.lease.write_by_ms)
 
     def lapsed(self, machines: Iterable[GroupMachine], now: int) -> bool:
-        """Whether the lease expired while this node should hold addresses, because the process was late."""
+        """Whether the lease expired while this node should hold addresses, because the process stalled."""
         return 0 < self.lease.end_ms <= now and any(m.renewed for m in machines)
 
     def first(self, config: Config) -> Hold:
@@ -84,7 +84,7 @@ class AddressPlan:
         return Hold(dict.fromkeys(wanted, 0), objects)
 
     def withdrawal(self) -> tuple[Hold, ...]:
-        """Return a request that removes all addresses, wanted or not, unless none was asked for ([LEASE-13])."""
+        """Return a request that removes all addresses, or nothing if there are none ([LEASE-13])."""
         if not self._asked:
             return ()
         self._asked, self._objects, self._last = frozenset(), {}, None
@@ -107,21 +107,21 @@ class AddressPlan:
 
     def _renewal(self, machines: Iterable[GroupMachine], summary: Summary, life_ms: int, now: int) -> _Renewal:
         owned = [m for m in machines if m.renewed]
-        lives_ms = {
-            v: min(LIFETIME_MIN_MS if m.short_lease or v in m.relocated else life_ms, m.authority.life_ms(now))
-            for m in owned
-            for v in m.renewed
-        }
+        lives_ms: dict[Address, int] = {}
+        for machine in owned:
+            for address in machine.renewed:
+                short = machine.short_lease or address in machine.relocated
+                lives_ms[address] = min(LIFETIME_MIN_MS if short else life_ms, machine.authority.life_ms(now))
         write_by_ms = min(m.authority.until_ms for m in owned) - LIFETIME_MIN_MS
         self._possible |= lives_ms.keys() - (self.held or frozenset())
         self._asked, self._objects = _wanted(machines), self._wanted_objects(machines)
-        hold = Hold({v: lives_ms.get(v, 0) for v in self._asked}, self._objects)
+        hold = Hold({address: lives_ms.get(address, 0) for address in self._asked}, self._objects)
         return _Renewal(summary, life_ms, hold, RenewFence(tuple(lives_ms)), min(lives_ms.values()), write_by_ms)
 
     def _wanted_objects(self, machines: Iterable[GroupMachine]) -> Objects:
         """Return the routes and rules of the groups that may add their addresses, or that keep them."""
-        found = (m for m in machines if m.group.objects and (m.renewed or (m.wanted and m.group.name in self._objects)))
-        return {m.group.name: m.group.objects for m in found}
+        owned = (m for m in machines if m.group.objects and (m.renewed or (m.wanted and m.group.name in self._objects)))
+        return {m.group.name: m.group.objects for m in owned}
 
     def announcement(self, machines: Iterable[GroupMachine], config: Config, now: int) -> Announce | None:
         """Return the announcement that is due now. Addresses that are not ready yet stay due."""
@@ -129,7 +129,7 @@ class AddressPlan:
         for machine in machines:
             if now < machine.announcements.due_ms or not self.may_hold(now):
                 continue
-            here = [v for v in machine.announced if v in (self.held or ())]
+            here = [address for address in machine.announced if address in (self.held or ())]
             if here:
                 machine.announcements.take(
                     now, interval_ms=config.announce_interval_ms, refresh_ms=config.announce_refresh_ms
@@ -139,4 +139,4 @@ class AddressPlan:
 
 
 def _wanted(machines: Iterable[GroupMachine]) -> frozenset[Address]:
-    return frozenset(v for m in machines for v in m.wanted)
+    return frozenset(address for m in machines for address in m.wanted)

@@ -19,7 +19,7 @@ Objects = Mapping[str, tuple[KernelObject, ...]]
 
 
 class Send(msgspec.Struct, frozen=True):
-    """Send a frame now: the datagrams of each heartbeat link. Answered by `Sent` in the same turn."""
+    """Send a frame now: the datagrams of each heartbeat link. The result is `Sent` in the same turn."""
 
     datagrams: Mapping[LinkName, tuple[bytes, ...]]
     proof: bool = False
@@ -30,25 +30,25 @@ class Send(msgspec.Struct, frozen=True):
 class Hold:
     """The exact set of this cluster's addresses that the kernel must hold, with their lifetimes from now.
 
-    Carried out as one netlink batch: add or renew the named addresses, and remove the others. Answered by `Held`.
+    Carried out as one netlink batch: add or renew the named addresses, and remove the others. The result is `Held`.
     """
 
     lifetimes_ms: Mapping[Address, int]
-    """Whole seconds, as the kernel counts them. 0: do not add, renew or remove this address."""
+    """The lifetime of each address, in multiples of a second; 0: do not add, renew or remove this address."""
     objects: Objects = dataclasses.field(default_factory=dict)
-    """They are added after the addresses, and not while all lifetimes are 0."""
+    """The routes and rules of each group. They are added after the addresses, unless all lifetimes are 0."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class RenewFence:
-    """Let these addresses pass the fence for longer, as a `Hold` does, although their lifetimes are not renewed yet."""
+    """Extend the time for which the fence lets these addresses pass, without renewing their lifetimes."""
 
     addresses: tuple[Address, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Serve:
-    """The host services that must run, by group; a group's other services must be stopped. Answered by `Served`.
+    """The host services that must run, by group; a group's other services must be stopped. The result is `Served`.
 
     Services start in this order and stop in reverse. Groups that are not named are left unchanged.
     """
@@ -67,9 +67,9 @@ class Offer:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Prepare:
-    """The groups that are offered to this member, and for which it was `Unprepared`. Answered by `Unprepared`.
+    """Prepare for the groups that are offered to this member. The daemon reports its progress with `Unprepared`.
 
-    A group that is no longer named has been claimed, or its move was cancelled.
+    A group that is no longer listed has been claimed, or its move was cancelled.
     """
 
     offers: Mapping[str, Offer]
@@ -91,7 +91,7 @@ class Announce:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class AskLan:
-    """Ask by ARP and neighbor discovery whether another host has these addresses. Answered by `LanAnswered`."""
+    """Ask by ARP and neighbor discovery whether another host has these addresses. The result is `LanAnswered`."""
 
     addresses: tuple[Address, ...]
 
@@ -125,13 +125,13 @@ class Stopped:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class AskWitness:
-    """Ask the Kubernetes API for its vote. Answered by `WitnessAnswered`.
+    """Ask the Kubernetes API for its vote. The result is `WitnessAnswered`.
 
-    A newer question replaces an older one that has no answer yet.
+    A newer request replaces an older one that has no reply yet.
     """
 
     request: str
-    """Identifies the question."""
+    """Identifies the request."""
     grant_ms: int
     """For how long the vote is granted, from now; whole seconds. 0: this member gives it back."""
     generation: int

@@ -38,32 +38,30 @@ class Woke(msgspec.Struct, frozen=True):
 
 
 class Sent(msgspec.Struct, frozen=True):
-    """The immediate answer to `Send`: whether at least one interface accepted every part of the frame."""
+    """The result of `Send`: whether at least one interface accepted every part of the frame."""
 
     accepted: bool
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Held:
-    """The later answer to `Hold`: the addresses that the kernel holds, and the errors of those that it refused.
+    """The result of the newest `Hold`: the addresses that the kernel holds, and the errors of the others.
 
-    Reported after each change of the wanted addresses, and whenever the kernel's addresses change. It always answers
-    the newest `Hold`.
+    Reported after each change of the wanted addresses, and whenever the kernel's addresses change.
     """
 
     addresses: frozenset[Address]
     failed: Mapping[Address, str] = dataclasses.field(default_factory=dict)
     left_ms: Mapping[Address, int] = dataclasses.field(default_factory=dict)
-    """The remaining lifetimes of the addresses that carry this project's mark. Only the first answer after a start is
-    used."""
+    """The remaining lifetime of each address that the daemon has added. Used only once, after a restart."""
     added: frozenset[Address] = frozenset()
-    """The addresses that were added since the last answer. Another program may have removed them in between."""
+    """The addresses that were added since the last report. Another program may have removed them in between."""
     refused: Mapping[str, Mapping[KernelObject, str]] = dataclasses.field(default_factory=dict)
-    """For each group whose routes and rules were tried: why the kernel has refused some of them."""
+    """The kernel's error for each rejected route or rule, by group. Groups that were not tried are missing."""
     without_macvlan: Mapping[Macvlan, str] = dataclasses.field(default_factory=dict)
     """The macvlans that cannot be used, and why. Their addresses get the real MAC address instead."""
     conflicts: Mapping[KernelObject, str] = dataclasses.field(default_factory=dict)
-    """The configured routes, wanted or not, that a route of another program keeps out of the kernel, and the fix."""
+    """The configured routes that conflict with a route of another program, each with a hint."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -87,16 +85,16 @@ class Occupied:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LanAnswered:
-    """The later answer to `AskLan`."""
+    """The result of the conflict probe that `AskLan` has requested."""
 
     asked: frozenset[Address]
     taken: frozenset[Address]
-    """Those of the addresses that another host has."""
+    """The probed addresses that another host has."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Monitored:
-    """The verdicts on `Config.monitors`, by address. An address that is missing has no verdict yet."""
+    """Whether each monitor is reachable, by address. A monitor without a result is missing."""
 
     reachable: Mapping[str, bool]
 
@@ -120,33 +118,33 @@ class Unprepared:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Refused:
-    """The groups of which this node's kernel has refused a route, a rule or a macvlan. Initially there are none."""
+    """The groups with a route, a rule or a macvlan that the kernel has rejected. Initially there are none."""
 
     groups: frozenset[str]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class InSync:
-    """The groups for which this node has a complete and current copy of the owner's connections. Initially none."""
+    """The groups whose conntrack entries are in sync on this node. Initially there are none."""
 
     groups: frozenset[str]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Examination:
-    """What this node has found out about itself and about the owner, for one gateway."""
+    """This node's findings for one gateway: its own settings, and the forwarding checks through the owner."""
 
     profile: bytes = b""
-    """What the other members compare themselves with. The core only passes it on. Empty: not examined yet."""
+    """This node's encoded gateway settings, which the peers compare with their own. Empty: not read yet."""
     unfit: bool = False
     repairs: int = 0
-    """Increases with each change of this node that may have cured a failed forwarding check."""
+    """Increases with each change of this node that may have fixed a failed forwarding check."""
     owner: MemberId = NOBODY
     epoch: int = 0
     results: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
     """Whether each forwarding check passes through `owner`, since its claim of `epoch`."""
     passed_late: bool = False
-    """Whether the first run through that owner has failed."""
+    """Whether the first run of the forwarding checks through `owner` has failed."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -158,10 +156,7 @@ class Examined:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Served:
-    """The later answer to `Serve`: the state of one group's host services, reported again whenever it changes.
-
-    It always answers the newest `Serve`.
-    """
+    """The result of the newest `Serve`: the state of one group's host services, reported whenever it changes."""
 
     group: str
     state: Serving
@@ -206,7 +201,7 @@ class Stopping:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class WitnessAnswered:
-    """The later answer to `AskWitness`."""
+    """The Kubernetes API's reply to `AskWitness`."""
 
     request: str
     answer: WitnessAnswer
@@ -221,15 +216,15 @@ class EchoesChanged:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class EchoesMissed:
-    """The owner's kernel replies on no link, and the timeout is not over yet."""
+    """The owner's echo replies are missing on all links, but the timeout is not over yet."""
 
     first: bool
-    """Whether this is the first report of that silence."""
+    """Whether this is the first such event since the last echo reply."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class EchoesStopped:
-    """The owner's kernel has replied on no link for the whole timeout."""
+    """The owner's echo replies have been missing on all links for the whole timeout."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

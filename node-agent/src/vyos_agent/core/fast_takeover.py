@@ -20,9 +20,9 @@ from vyos_agent.core.wire import Consent
 from vyos_api.states_and_reasons import OWNING, Arming, Quorum, Reason, State
 
 CLAIM_GAP_MS = 20
-"""The time between frames after a verdict, so that an owner that is alive learns of the new claim soon ([FAST-6])."""
+"""The frame interval after a fast takeover, so that an owner that is still alive learns of it soon ([FAST-6])."""
 ACK_WAIT_MS = 100
-"""How long an owner that is alive may need to acknowledge one of those frames. Five of them are sent in this time."""
+"""How long an owner that is still alive may need to acknowledge a fast takeover: the time of five frames."""
 _REFUSALS = {
     Consent.BACKING_OFF: Arming.BACKING_OFF,
     Consent.LISTING: Arming.LISTING_CONNTRACK,
@@ -31,27 +31,27 @@ _REFUSALS = {
 
 @dataclasses.dataclass(slots=True)
 class _OpenVerdict:
-    """A verdict that may still prove wrong, or whose error is not repaired yet."""
+    """A fast takeover from an owner that may still turn out to be alive."""
 
     peer: Peer
     incarnation: int
     at_ms: int
     until_ms: int
-    """The end of the peer's dead interval; once the claim was `missed`, of the wait for an acknowledgement."""
+    """When the peer's dead interval ends or, if `missed` is set, when the wait for its acknowledgement ends."""
     wrong: bool = False
     missed: bool = False
-    """Whether the peer has sent a frame when it should have known of the verdict. A delayed one does not count."""
+    """Whether the peer has sent a frame at a time when it should have known of the takeover."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class FalseTakeover:
-    """The latest wrong verdict."""
+    """The latest fast takeover from an owner that was still alive."""
 
     count: int
-    """How many this incarnation has made."""
+    """The number of false takeovers since this node started."""
     at_ms: int
     silence_ms: int
-    """From the first echo request without a reply to the owner's next frame."""
+    """The time from the first echo request without a reply to the owner's next frame."""
 
 
 class FastTakeover:
@@ -63,23 +63,23 @@ class FastTakeover:
         """What the daemon reports about the replies of `pinged`."""
         self.listing = False
         self.consent = Consent.NONE
-        """What this node's frames say."""
+        """Whether this node allows its peer a fast takeover, as its frames state it."""
         self.state = Arming.NOT_STANDBY
         self.pinged: MemberId | None = None
         self.false_takeover: FalseTakeover | None = None
         self._backoff = FailureBackoff()
         self._asked_ms: int | None = None
-        """When this node first asked for a frame in the present silence; None unless it has been armed since."""
+        """When this node asked the owner for a frame because echo replies were missing; None after disarming."""
         self._verdict: _OpenVerdict | None = None
 
     @property
     def unsettled(self) -> bool:
-        """Whether the former owner may be alive without knowing of the verdict."""
+        """Whether the previous owner may be alive without knowing of the fast takeover."""
         return self._verdict is not None
 
     @property
     def presumed_dead(self) -> frozenset[MemberId]:
-        """The member that is dead by the verdict alone. Its host services may still run ([FAST-8])."""
+        """The member that was declared dead only for missing echo replies. Its host services may run ([FAST-8])."""
         verdict = self._verdict
         return frozenset(() if verdict is None or verdict.wrong else (verdict.peer.id,))
 
@@ -89,7 +89,7 @@ class FastTakeover:
         return due if self._verdict is None else [*due, self._verdict.until_ms]
 
     def doubt(self, now: int, *, first: bool) -> bool:
-        """Record that echo replies are missing. Returns whether a frame must ask the owner for an answer."""
+        """Record that echo replies are missing. Returns whether a frame must ask the owner for a reply."""
         if first and self.state is Arming.ARMED:
             self._asked_ms = now
         return self._asked_ms is not None
@@ -103,12 +103,12 @@ class FastTakeover:
         self.echoes = Arming.NO_ECHO_REPLY
 
     def review(self, config: Config, now: int) -> bool:
-        """Compare an open verdict with what is known now. Returns whether a decision may depend on the result."""
+        """Detect and undo a false takeover. Returns whether a decision may depend on the result."""
         verdict = self._verdict
         if verdict is None:
             return False
         peer = verdict.peer
-        if peer.believed and peer.incarnation == verdict.incarnation and not verdict.wrong:
+        if peer.alive and peer.incarnation == verdict.incarnation and not verdict.wrong:
             count = self.false_takeover.count if self.false_takeover else 0
             self.false_takeover = FalseTakeover(count + 1, now, now - verdict.at_ms + config.fast_takeover_ms)
             self._backoff.fail(now)
@@ -170,6 +170,6 @@ class FastTakeover:
 
 
 def _stands_by(machine: GroupMachine, peer: Peer) -> bool:
-    """Whether this member would take the group from that one. An owner whose links fail one by one yields first."""
+    """Whether this member is a standby of a group that the peer owns or is still releasing."""
     entry = peer.groups.get(machine.id)
     return machine.state is State.STANDBY and entry is not None and entry.state in (*OWNING, State.YIELDING)

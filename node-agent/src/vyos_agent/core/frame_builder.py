@@ -29,7 +29,7 @@ def frame(
 ) -> tuple[Send, int]:
     """Return the datagrams for each heartbeat interface, and their newest sequence.
 
-    `former`: use former links too. `votes`: what the sender promises to living members (`membership.promises`).
+    `former`: use old links too. `votes`: what the sender promises to living members (`membership.promises`).
     """
     whole = wire.Frame(
         sender=peers.me,
@@ -70,7 +70,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         state=machine.state,
         rank=max(0, machine.rank),
         candidate=machine.candidate(snap),
-        ready=machine.ready(snap) or (machine.here(snap) and not machine.pending_config.addresses),
+        ready=machine.ready(snap) or (machine.holds_all(snap) and not machine.pending_config.addresses),
         services_stopped=machine.services.stopped(machine.group.units),
         occupied=snap.occupied,
         in_sync=snap.mine.in_sync or (machine.state in OWNING and machine.group.connection_sync is not None),
@@ -86,8 +86,8 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         claim_owner=heard.owner if heard else NOBODY,
         claim_epoch=heard.epoch if heard else 0,
         claim_rank=heard.rank if heard else 0,
-        claim_empty_handed=heard is not None and heard.empty_handed,
-        empty_handed=machine.empty_handed(snap),
+        claim_withholds_all=heard is not None and heard.withholds_all,
+        withholds_all=machine.withholds_all(snap),
         withheld=_withheld(machine),
         keeping=any(moved.group == machine.group.name for moved in machine.relocated.values()),
         verdict=machine.forwarding.verdict,
@@ -115,7 +115,7 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
         claim_owner=new.claim_owner,
         claim_epoch=new.claim_epoch,
         claim_rank=new.claim_rank,
-        claim_empty_handed=new.claim_empty_handed,
+        claim_withholds_all=new.claim_withholds_all,
     )
     return comparable != new
 
@@ -126,4 +126,4 @@ def is_relayed_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
 
 
 def _relayed_claim(entry: wire.GroupEntry) -> tuple[int, int, bool]:
-    return entry.claim_owner, entry.claim_epoch, entry.claim_empty_handed
+    return entry.claim_owner, entry.claim_epoch, entry.claim_withholds_all

@@ -24,13 +24,13 @@ from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
 
 REMOVED_EPOCHS_MAX = 256
 """How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
-FORMER_ADDRESSES_MAX = 4_096
+OLD_ADDRESSES_MAX = 4_096
 """How many addresses of earlier configurations are remembered while a member lacks the current one. The limit only
 bounds the memory if that member never gets it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Outcome:
+class Decisions:
     """The result of one decision for all groups."""
 
     decided: tuple[Decided, ...]
@@ -38,7 +38,7 @@ class Outcome:
     news: bool
     """A frame must be sent at once."""
     soon: bool
-    """A frame must be sent soon: to pass on another member's claim, or because the guardian's task has changed."""
+    """A frame must be sent soon: to relay another member's claim, or because the guardian's task has changed."""
     moved: bool
     """The report has changed."""
 
@@ -58,9 +58,9 @@ class Groups:
         self._epochs = dict(epochs)
         self._serve, self._prepare = Serve({}), Prepare({})
         self._served: set[str] = set()
-        self._former: dict[str, Group] = {}
-        """The last group that had each address before the current configuration, until all members have that one. A
-        group in which the address was still pending does not count."""
+        self._old_groups: dict[str, Group] = {}
+        """The group to which each address belonged before an edit, kept until all members have the edit. A group that
+        was still waiting to add the address does not count."""
 
     @property
     def all(self) -> ValuesView[GroupMachine]:
@@ -72,26 +72,26 @@ class Groups:
         return self._machines.get(name)
 
     def configure(self, config: Config, held: Container[Address], now: int, *, running: bool, numbered: bool) -> None:
-        """Apply a new configuration. A group that it no longer names is released at once.
+        """Apply a new configuration, and release the groups that it no longer has.
 
-        `held`: the addresses that the kernel may hold. `running`: false for the first configuration. `numbered`: its
-        generation is higher than that of the one before.
+        `held`: the addresses that the kernel may hold. `running`: this node has finished listening. `numbered`: the
+        generation has increased.
         """
         named = {g.name for g in config.groups}
-        pending = {v.scoped for machine in self.all for v in machine.pending_config.addresses}
-        remembered = pending.union([*self._former][-FORMER_ADDRESSES_MAX:])
-        self._former = {scoped: group for scoped, group in self._former.items() if scoped in remembered} | {
-            v.scoped: machine.group
+        pending = {address.scoped for machine in self.all for address in machine.pending_config.addresses}
+        remembered = pending.union([*self._old_groups][-OLD_ADDRESSES_MAX:])
+        self._old_groups = {scoped: group for scoped, group in self._old_groups.items() if scoped in remembered} | {
+            address.scoped: machine.group
             for machine in self.all
-            for v in machine.group.addresses
-            if v not in machine.pending_config.addresses
+            for address in machine.group.addresses
+            if address not in machine.pending_config.addresses
         }
-        used = {v.scoped for machine in self.all for v in machine.relocated}
-        used = used.union(*(m.first_use.known(v.scoped for v in m.group.addresses) for m in self.all))
+        used = {address.scoped for machine in self.all for address in machine.relocated}
+        used = used.union(*(m.first_use.known(address.scoped for address in m.group.addresses) for m in self.all))
         for machine in self.all:
-            kept = [v for v in machine.renewed if v in held]  # not those that the owner still waits to add
+            kept = [address for address in machine.renewed if address in held]
             moved = relocated((*kept, *machine.relocated), machine.group.name, config)
-            own = {v.scoped for group in config.groups if group.name == machine.group.name for v in group.addresses}
+            own = {address.scoped for address in config.addresses_of(machine.group.name)}
             # The group came back while its addresses were kept. They stay until its owner has them, but not with a
             # quorum rule, because no votes support them ([SKEW-12]).
             if machine.state not in OWNING and config.quorum is Quorum.NONE:
@@ -104,7 +104,7 @@ class Groups:
         for group in config.groups:
             known = self._machines.get(group.name)
             moved_in = [
-                address for address in group.addresses if self._former.get(address.scoped, group).name != group.name
+                address for address in group.addresses if self._old_groups.get(address.scoped, group).name != group.name
             ]
             if known is not None:
                 known.reconfigure(group, now, running=running)
@@ -114,7 +114,8 @@ class Groups:
                 known.pending_config.addresses = dict.fromkeys(moved_in, now)
                 self._machines[group.name] = known
             known.defence.moved_in |= bool(moved_in)
-            known.first_use.configure({v.scoped for v in group.addresses} - used, now, asks=config.asks_first)
+            unused = {address.scoped for address in group.addresses} - used
+            known.first_use.configure(unused, now, asks=config.asks_first)
 
     def stop(self, now: int, *, at_once: bool) -> None:
         """Give all groups away, because this member leaves."""
@@ -131,9 +132,9 @@ class Groups:
                 machine.sleep(now, reason)
 
     def suspend_isolated(self, now: int, *, withdraw: bool) -> bool:
-        """Suspend owners without a carrier on their address links, because no heartbeat link has one either.
+        """Suspend the owned groups whose address links have no carrier, after all heartbeat links were lost.
 
-        `withdraw`: remove their addresses, which would not expire soon ([LINK-6]). Returns whether a group has changed.
+        `withdraw`: also remove their addresses ([LINK-6]). Returns whether a group has changed.
         """
         cut_off = [m for m in self.all if m.state in OWNING and not self._health.linked(m.group)]
         changing = [m for m in cut_off if m.state is not State.SUSPENDED or (withdraw and not m.withdrawn)]
@@ -155,7 +156,7 @@ class Groups:
                 other = MemberId(wire_id(hint.owner)) if hint.owner is not None and hint.owner != me else None
                 machine.hint(hint.epoch, other, now)
 
-    def decide(self, node: NodeSnapshot, peers: Peers) -> Outcome:
+    def decide(self, node: NodeSnapshot, peers: Peers) -> Decisions:
         """Make all decisions for this snapshot."""
         up = self._health.up_links(node.config.interfaces)
         reachable = frozenset(p.id for p in peers.living() if p.heard_on & up)
@@ -169,7 +170,7 @@ class Groups:
                 soon |= bool(last.view.candidates) != bool(reported.candidates)  # [GUARD-4]
             current = machine.state in OWNING or name in self._health.in_sync
             machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
-            news |= machine.copy.in_doubt and not doubted  # the frame asks the owner for an answer
+            news |= machine.copy.in_doubt and not doubted  # the frame asks the owner for a reply
             snap = self._snapshots[name] = GroupSnapshot(
                 node=node,
                 view=reported,
@@ -182,7 +183,7 @@ class Groups:
                 occupied=self._health.occupies(machine.group),
                 address_links=node.config.address_links(machine.group),
             )
-            self._await_former_owners(machine, node, peers)
+            self._await_old_owners(machine, node, peers)
             preparing, state = machine.preparing, machine.state
             guards.decide(machine, snap)
             if machine.state is not state and machine.group.is_gateway:  # the handicap depends on the role
@@ -202,11 +203,11 @@ class Groups:
         for machine in self.all:
             self._give_up_relocated(machine, node, reachable)
         contested = any(machine.pending_config.contested for machine in self.all)
-        if node.same_generation and peers.all_members_believed() and not contested:
-            self._former.clear()
+        if node.same_generation and peers.all_members_alive() and not contested:
+            self._old_groups.clear()
         self.awaits_ack = any(m.awaits_ack for m in self.all)
         self.summarize()
-        return Outcome(tuple(decided), tuple(acquired), news, soon, moved)
+        return Decisions(tuple(decided), tuple(acquired), news, soon, moved)
 
     def _standing(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
         """Return this node as a candidate, after the latest verdicts on its forwarding."""
@@ -222,35 +223,35 @@ class Groups:
         return {(m, s.entry.in_sync, s.entry.profile) for m, s in standings if s.entry.in_sync or s.entry.profile}
 
     def summarize(self) -> None:
-        """Replace `summary`. Call it after each change of a group that no decision follows."""
+        """Recompute `summary`. Call it whenever a group changes outside of `decide`."""
         self.summary = Summary(self.pairs())
 
-    def _await_former_owners(self, machine: GroupMachine, node: NodeSnapshot, peers: Peers) -> None:
-        """Restart the wait for addresses whose former group has an owner without this configuration."""
+    def _await_old_owners(self, machine: GroupMachine, node: NodeSnapshot, peers: Peers) -> None:
+        """Keep delaying addresses that an edit moved to this group, while their old owner lacks that edit."""
         machine.pending_config.contested.clear()
         for address in machine.pending_config.addresses:
-            former = self._former.get(address.scoped, machine.group)
-            if former.name == machine.group.name:
+            old = self._old_groups.get(address.scoped, machine.group)
+            if old.name == machine.group.name:
                 continue
-            reported = view(peers, former, frozenset(), node.config.generation, node.now)
+            reported = view(peers, old, frozenset(), node.config.generation, node.now)
             claim = strongest(reported.claims)
             owner = reported.standings.get(claim.owner) if claim is not None else None
             if owner is not None and owner.peer.generation < node.config.generation:
                 machine.pending_config.addresses[address] = node.now
-            removed = all(group.name != former.name for group in node.config.groups)
+            removed = all(group.name != old.name for group in node.config.groups)
             if owner is not None and owner.peer.generation > node.config.generation and removed:
                 machine.pending_config.contested.add(address)
 
     def _is_awaited(self, name: str) -> bool:
         """Whether another group waits for an address that was in this one."""
         pending = {address.scoped for machine in self.all for address in machine.pending_config.addresses}
-        return any(group.name == name for scoped, group in self._former.items() if scoped in pending)
+        return any(group.name == name for scoped, group in self._old_groups.items() if scoped in pending)
 
     def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot, reachable: Container[MemberId]) -> None:
         """Give up addresses that another group has taken over, on this node or on another one."""
         for address, moved in list(machine.relocated.items()):
             new, snap = self._machines[moved.group], self._snapshots[moved.group]
-            here = new.state in OWNING and address.scoped in {v.scoped for v in new.wanted}
+            here = new.state in OWNING and address.scoped in {address.scoped for address in new.wanted}
             if here or (new.state not in OWNING and moved.is_over(snap.view, reachable, node.config, node.now)):
                 machine.release_relocated(address)
 
@@ -259,11 +260,11 @@ class Groups:
         return min((m.deadline_ms(self._snapshots[n]) for n, m in self._machines.items()), default=NEVER_MS)
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
-        """Return the addresses that the LAN must be asked for now."""
+        """Return the addresses for which a conflict probe is due."""
         return tuple(address for machine in self.all for address in machine.ask_lan(now))
 
     def pairs(self) -> list[tuple[GroupMachine, GroupSnapshot]]:
-        """Return each group with its last snapshot. A node that has ended makes none for a new group."""
+        """Return each group that has been evaluated, with its last snapshot."""
         return [(self._machines[name], snap) for name, snap in self._snapshots.items()]
 
     def changed_epochs(self) -> Iterator[Persist]:

@@ -15,7 +15,7 @@ from vyos_api.agent.node_config import Address
 MOVE_MS = 40
 """How much longer than half a dead interval a process may stall ([GUARD-5])."""
 EARLY_MS = 5
-"""If the dead interval is short, the guardian acts this long before the peers may judge this member dead."""
+"""If the dead interval is short, the guardian acts this long before the peers may declare this member dead."""
 
 
 class Leave(msgspec.Struct, frozen=True):
@@ -34,7 +34,7 @@ def stall_limit_ms(dead_ms: int) -> int:
 
 
 def leave(groups: Releasable, send: Send, keyring: Keyring) -> Leave | None:
-    """Return what the guardian must do instead of sending this frame; None: no group can be released."""
+    """Return the guardian's task, with a leave frame made from `send`; None: no group can be released."""
     if not groups.ids:
         return None
     key = keyring.keys[keyring.send_id]

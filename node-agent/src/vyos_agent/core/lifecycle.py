@@ -6,14 +6,13 @@ import dataclasses
 
 from vyos_agent.core.membership.peers import Peers
 
-FAREWELLS = 3
-FAREWELL_GAP_MS = 20
+LEAVE_FRAMES = 3
+LEAVE_GAP_MS = 20
 """A leaving member sends its last frame three times, this far apart, because frames can be lost ([SEND-5])."""
 STOP_LIMIT_MS = 8_000
 """How long a leaving member tries to hand over its groups. It allows for refusals and for slow host services."""
 RELEASE_LIMIT_MS = 3_000
-"""How long it then waits for the kernel to remove the addresses: their lifetime of 1 s, the kernel's lateness, and a
-margin."""
+"""How long a leaving member waits for the kernel to remove its addresses: their lifetime of 1 s, plus a margin."""
 
 
 class GracefulLeave:
@@ -22,7 +21,7 @@ class GracefulLeave:
     def __init__(self) -> None:
         self._begun_ms: int | None = None
         self._next_ms = 0
-        self._farewells = 0
+        self._frames_sent = 0
 
     @property
     def begun(self) -> bool:
@@ -38,20 +37,20 @@ class GracefulLeave:
         """Whether every group must be released now, even if no other member has taken it."""
         return self._begun_ms is not None and now >= self._begun_ms + STOP_LIMIT_MS
 
-    def take_farewell(self, *, busy: bool, now: int) -> bool:
+    def take_leave_frame(self, *, busy: bool, now: int) -> bool:
         """Whether a last frame is due. `busy`: this node still holds an address or runs a host service."""
         if self._begun_ms is None or now < self._next_ms:
             return False
         if busy and now < self._begun_ms + STOP_LIMIT_MS + RELEASE_LIMIT_MS:
             return False
-        self._farewells += 1
-        self._next_ms = now + FAREWELL_GAP_MS
+        self._frames_sent += 1
+        self._next_ms = now + LEAVE_GAP_MS
         return True
 
     @property
     def over(self) -> bool:
         """Whether all last frames were sent."""
-        return self._farewells >= FAREWELLS
+        return self._frames_sent >= LEAVE_FRAMES
 
     def due_ms(self) -> list[int]:
         """When the next step is due."""
@@ -61,12 +60,12 @@ class GracefulLeave:
 
 
 SHORT_DEAD_MS = 2_000
-"""Below this dead interval, half of it already counts as late ([SLEEP-3])."""
+"""If the dead interval is shorter than this, a delay of half the interval counts as a stall ([SLEEP-3])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Sleep:
-    """The time after a stall, in which this node judges no peer and its owners wait for acknowledgements."""
+    """The period after a stall, in which this node declares no peer dead and waits to be acknowledged."""
 
     since_ms: int
     until_ms: int
@@ -75,12 +74,11 @@ class Sleep:
 
 
 class StallGuard:
-    """The detection of stalls, and of the loss of all heartbeat links (docs/protocol.md, section 15).
+    """Detects stalls, and the loss of all heartbeat links (docs/protocol.md, section 15).
 
-    A late node sends frames, but judges no peer and claims nothing for the largest dead interval of any member. It owns
-    its groups again as soon as every member that it hears acknowledges a frame sent since ([SLEEP-5]). A node whose
-    heartbeat links had no carrier for its dead interval is treated in the same way, because it has not heard its peers
-    either ([LINK-2]).
+    After a stall, a node sends frames, but declares no peer dead and claims nothing for the largest dead interval of
+    any member. It resumes its groups as soon as every member that it hears acknowledges a new frame ([SLEEP-5]). The
+    same applies after all heartbeat links had no carrier for a dead interval ([LINK-2]).
     """
 
     def __init__(self) -> None:
@@ -90,7 +88,7 @@ class StallGuard:
 
     @property
     def awake(self) -> bool:
-        """Whether this node may judge its peers."""
+        """Whether this node may declare peers dead, because it is not recovering from a stall."""
         return self.sleep is None
 
     def is_late(self, overdue_ms: int, slept_ms: int, dead_ms: int) -> bool:
@@ -98,7 +96,7 @@ class StallGuard:
         limit_ms = dead_ms if dead_ms >= SHORT_DEAD_MS else dead_ms // 2
         return max(overdue_ms, slept_ms) > limit_ms
 
-    def fall_asleep(self, peers: Peers, dead_ms: int, now: int) -> None:
+    def begin_recovery(self, peers: Peers, dead_ms: int, now: int) -> None:
         """Begin to listen, after a stall or the loss of all links."""
         until_ms = now + peers.largest_dead_ms(dead_ms)
         self.sleep = Sleep(since_ms=now, until_ms=until_ms, ack_floor=peers.sent.newest)

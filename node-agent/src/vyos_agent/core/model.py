@@ -71,7 +71,7 @@ class VirtualLink:
     interface: str | None
     """None: unicast frames to the members' node addresses."""
     former: int = 0
-    """The number that identifies the former endpoints of this link; 0: it uses the current endpoints."""
+    """The number that identifies the old endpoints of this link; 0: it uses the current endpoints."""
 
 
 UNICAST = VirtualLink(None)
@@ -144,16 +144,17 @@ class Config:
     @property
     def objects(self) -> tuple[KernelObject, ...]:
         """Every route and rule that this member may have to add."""
-        return tuple(found for g in self.my_groups for found in g.objects)
+        return tuple(route_or_rule for g in self.my_groups for route_or_rule in g.objects)
 
     @property
     def macvlans(self) -> frozenset[Macvlan]:
         """Every macvlan that this member needs."""
-        return frozenset(found for g in self.my_groups for found in g.macvlans)
+        return frozenset(macvlan for g in self.my_groups for macvlan in g.macvlans)
 
     def address_links(self, group: Group) -> tuple[int, ...]:
         """Return the numbers of the heartbeat links whose interfaces carry addresses of this group."""
-        return tuple(i for i, link in enumerate(self.interfaces) if any(v.interface == link for v in group.addresses))
+        used = {address.interface for address in group.addresses}
+        return tuple(number for number, link in enumerate(self.interfaces) if link in used)
 
     def addresses_of(self, group: str) -> tuple[Address, ...]:
         """Return the addresses of a group, or none if this configuration does not have the group."""
@@ -166,16 +167,16 @@ class Config:
 
 
 class Handicap(NamedTuple):
-    """What speaks against a member of a gateway. The lower tuple is better, so observations count before settings."""
+    """A member's forwarding problems, for ranking. The lower tuple is better; failed checks outweigh settings."""
 
     failures: int = 0
-    """How many forwarding checks it has failed in the present outage."""
+    """How many forwarding checks the member has failed in the present outage."""
     not_last: bool = False
-    """It has such failures, and is not the member that passed last."""
+    """The member has failed in the present outage, and was not the last one to pass."""
     suspect: bool = False
-    """It has failed a forwarding check at any time, and has not passed it since."""
+    """The member has failed a forwarding check at some time, and has not passed it since."""
     unfit: bool = False
-    """It lacks what another member has: NAT, forwarding, or a next hop that replies."""
+    """The member lacks something that another one has: NAT, forwarding, or a next hop that replies."""
 
 
 class Verdict(NamedTuple):
@@ -188,7 +189,7 @@ class Verdict(NamedTuple):
 
 
 class Cause(enum.IntEnum):
-    """Why a planned move is requested or refused. Frames contain these numbers, so never change them."""
+    """Why a planned move is requested or rejected. Frames contain these numbers, so never change them."""
 
     NONE = 0
     """No cause is stated, or one that this release does not know ([VERSION-6])."""
@@ -202,25 +203,23 @@ class Cause(enum.IntEnum):
     REMOVED = 8
     CHECK_FAILED = 9
     NOT_STANDBY = 10
-    """Refused: the target is still listening, is recovering from a stall, is releasing the group, or is not a
-    member."""
+    """The target declines because it is listening, recovering from a stall, releasing the group, or not a member."""
     NOT_ABLE = 11
-    """Refused: a link is down, a service failed or is absent, an address is permanently configured there, or the target
-    is in maintenance, cordoned or leaving."""
+    """The target declines because a link is down, a service failed or is absent, an address is permanently configured
+    there, or it is in maintenance, cordoned or leaving."""
     UNSUPPORTED = 12
-    """Refused: the sender does not know the handover signal that it received."""
+    """The sender declines because it does not know the handover signal that it received."""
 
 
 class Ending(enum.StrEnum):
     """Why a node has ended."""
 
     LEFT = "Left"
-    """It was asked to stop, has released everything, and has announced that it leaves."""
+    """The node was asked to stop, has released everything, and has announced that it leaves."""
     TWIN = "Twin"
     """Another living node uses this member's name. The daemon must not restart this node automatically."""
     ROLLED_BACK = "RolledBack"
-    """It was restored from a snapshot or cloned, or has used up its sequence numbers. The daemon restarts it with a new
-    incarnation."""
+    """The node was restored from a snapshot or cloned, or has used up its sequence numbers. The daemon restarts it."""
 
 
 class Drop(enum.StrEnum):
@@ -234,16 +233,16 @@ class Drop(enum.StrEnum):
     UNKNOWN_KEY = "UnknownKey"
     BAD_TAG = "BadTag"
     MALFORMED = "Malformed"
-    """Authentic, but with impossible counts or values."""
+    """The frame is authentic, but has impossible counts or values."""
     OWN = "Own"
     """A frame of this incarnation, looped back."""
     OWN_NAME = "OwnName"
     """A frame of another incarnation with this member's name."""
     OLD = "Old"
-    """Its sequence is not newer than the newest one received."""
+    """The frame's sequence is not newer than the last one from that sender."""
     UNPROVED = "Unproved"
-    """Authentic, but without proof that it is not a replay."""
+    """The frame is authentic, but may be a replay."""
     NEVER_SENT = "NeverSent"
-    """It contains a sequence that this incarnation never sent, so this node was rolled back or cloned."""
+    """The frame has a sequence that this incarnation never sent, so this node was rolled back or cloned."""
     TABLE_FULL = "TableFull"
     """The table has no room for another sender outside the configuration."""

@@ -24,7 +24,7 @@ from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
 from vyos_agent.core.membership.gaps import GapHistogram
-from vyos_agent.core.membership.path_change import Staging
+from vyos_agent.core.membership.path_change import PathChange
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.send_schedule import SendSchedule
@@ -57,7 +57,7 @@ class Node:
     def __init__(self, config: Config, *, incarnation: int, epochs: Mapping[str, int], now: int) -> None:
         self.config = config
         self.deadline = now
-        """When `step(Woke())` is due at the latest. After a step it is always later than the `now` of that step."""
+        """When `step` must be called again at the latest. It is always later than the last step."""
         self.revision = 0
         """Increases when the report changes."""
         self.drops: collections.Counter[Drop] = collections.Counter()
@@ -78,7 +78,7 @@ class Node:
 
         # What it sends and holds.
         self._schedule = SendSchedule(now)
-        self._staging = Staging()
+        self._path_change = PathChange()
         self._address_plan = AddressPlan()
 
         # Its lifecycle.
@@ -96,11 +96,11 @@ class Node:
         """Process one event, and return the effects to carry out in order."""
         if isinstance(event, events.Sent):
             return self._sent(event.accepted, now)
-        lateness = self._lateness(event, now)
-        late = lateness is not None
-        changed = self._take_in(event, now)
-        if lateness is not None:
-            self._fall_asleep(now, lateness, spare_linked=False)
+        stall_reason = self._stall_reason(event, now)
+        late = stall_reason is not None
+        changed = self._handle(event, now)
+        if stall_reason is not None:
+            self._suspend(now, stall_reason, spare_linked=False)
         if self._ending is not None:
             self.deadline = NEVER_MS
             return self._end(self._ending)
@@ -109,7 +109,7 @@ class Node:
             return self._rest(now, end_ms)
         changed |= self._judge(now) or late
         confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
-        self._staging.update(self._peers, now)
+        self._path_change.update(self._peers, now)
         out: list[Effect] = [self._address_plan.first(self.config)] if self._first else []
         changed |= self._first or not self._stall_guard.awake or self._peers.changed
         self._first = False
@@ -130,7 +130,7 @@ class Node:
         return self._address_plan.may_hold(now)
 
     def leave(self, send: Send) -> Leave | None:
-        """Return what the guardian must do if this process dies from now on, instead of sending this frame.
+        """Return what the guardian must do if this process dies after sending this frame.
 
         None: nothing, because no other member could take any of this node's groups ([GUARD-4]).
         """
@@ -146,8 +146,8 @@ class Node:
 
     @property
     def former_links_unused(self) -> bool:
-        """Whether no member needs the former links any longer, so that they can be closed ([SKEW-9])."""
-        return self._staging.over
+        """Whether no member needs the old links any longer, so that they can be closed ([SKEW-9])."""
+        return self._path_change.over
 
     @property
     def alone(self) -> bool:
@@ -161,8 +161,8 @@ class Node:
 
     def last_heard_ms(self, member: str) -> int | None:
         """Return when the newest valid frame of a member was received; None: this incarnation has received none."""
-        found = self._peers.table.get(MemberId(wire_id(member)))
-        return None if found is None or found.last_ms == FOREVER_AGO else found.last_ms
+        peer = self._peers.table.get(MemberId(wire_id(member)))
+        return None if peer is None or peer.last_ms == FOREVER_AGO else peer.last_ms
 
     def sources(self) -> dict[str, dict[str | None, str]]:
         """Return where the authentic frames of each other member last came from, by interface; None: by unicast."""
@@ -203,7 +203,7 @@ class Node:
 
     # -- events
 
-    def _take_in(self, event: events.Notification, now: int) -> bool:
+    def _handle(self, event: events.Notification, now: int) -> bool:
         """Process one event. Returns whether a decision may depend on it; for frames, see `Peers.changed`."""
         match event:
             case events.Woke():
@@ -232,9 +232,9 @@ class Node:
             case events.Occupied(addresses):
                 self._health.occupied = addresses
             case events.LanAnswered(asked, taken):
-                for each in self._groups.all:
-                    each.lan_answered(asked, taken)
-                    each.addresses_answered(self._address_plan.held or frozenset())
+                for machine in self._groups.all:
+                    machine.record_probe(asked, taken)
+                    machine.record_kernel_result(self._address_plan.held or frozenset())
             case events.Monitored(reachable):
                 self._health.monitors = dict(reachable)
             case events.Checked(results):
@@ -248,9 +248,8 @@ class Node:
             case events.Examined(gateways):
                 self._health.gateways = gateways
             case events.Served(group, state, message):
-                machine = self._groups.get(group)
-                if machine is not None:
-                    machine.served(state, message, now)
+                if (serving := self._groups.get(group)) is not None:
+                    serving.served(state, message, now)
             case events.Forced(command, group):
                 for machine in self._groups.all:
                     if group in (None, machine.group.name):
@@ -276,12 +275,12 @@ class Node:
             self.drops[frame] += 1
             return
         peer = self._peers.table.get(frame.sender)
-        before = (peer.believed, peer.incarnation, peer.leaving) if peer else None
+        before = (peer.alive, peer.incarnation, peer.leaving) if peer else None
         newest = peer.newest if peer else 0
         link = self._link_of(datagram.interface)
         drop = self._peers.take(frame, datagram.at_ms, link, dead_ms=self.config.dead_ms)
         peer = self._peers.table.get(frame.sender)
-        after = (peer.believed, peer.incarnation, peer.leaving) if peer else None
+        after = (peer.alive, peer.incarnation, peer.leaving) if peer else None
         if before != after:
             self.revision += 1
         if drop is None:
@@ -313,11 +312,11 @@ class Node:
 
     def _record_held(self, held: events.Held, now: int) -> None:
         before, first = self._address_plan.held or frozenset(), self._address_plan.held is None
-        self._address_plan.answer(held)
+        self._address_plan.record(held)
         addresses = {address.scoped for address in held.addresses}
         for machine in self._groups.all:
             machine.first_use.held(addresses)
-            machine.addresses_answered(held.addresses | held.failed.keys())
+            machine.record_kernel_result(held.addresses | held.failed.keys())
             if first:
                 machine.record_leftovers(held.left_ms, now, quiet=self.config.quiet)
             for address in held.failed.keys() & machine.relocated.keys():
@@ -331,7 +330,7 @@ class Node:
         up = [link for link in self.config.interfaces if self._health.up(link)]
         plugged = any(map(interface_of, up))
         if self._stall_guard.record_carrier(up=bool(up), plugged=plugged, now=now, dead_ms=self.config.dead_ms):
-            self._fall_asleep(now, Reason.SLEPT, spare_linked=True)
+            self._suspend(now, Reason.SLEPT, spare_linked=True)
 
     def _configure(self, config: Config, now: int) -> None:
         before = self.config
@@ -339,7 +338,7 @@ class Node:
         self.revision += 1
         self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
         self._address_plan.lease.outdate()
-        self._staging.configure(config, now)
+        self._path_change.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}
         self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
@@ -353,10 +352,10 @@ class Node:
         if _lease_settings(config) != _lease_settings(before) or _objects(config) != _objects(before):
             self._schedule.next_ms = now
 
-    # -- judgement of this node and its peers
+    # -- timeouts of this node and its peers
 
-    def _lateness(self, event: events.Notification, now: int) -> Reason | None:
-        """Return why this node missed a deadline by too much, or let its lease end; None: it did neither."""
+    def _stall_reason(self, event: events.Notification, now: int) -> Reason | None:
+        """Return the reason to suspend this node if it has stalled or its lease has ended, and None otherwise."""
         slept_ms = event.slept_ms if isinstance(event, events.Woke) else 0
         if self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms):
             return Reason.SLEPT
@@ -365,22 +364,22 @@ class Node:
             return None
         return Reason.SLEPT if self._contact.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
 
-    def _fall_asleep(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
-        """Listen before any further claim. `spare_linked`: only the heartbeat links were down."""
-        self._stall_guard.fall_asleep(self._peers, self.config.dead_ms, now)
+    def _suspend(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
+        """Suspend all groups and listen again. `spare_linked`: skip owners whose address links have a carrier."""
+        self._stall_guard.begin_recovery(self._peers, self.config.dead_ms, now)
         if not spare_linked:
             self._address_plan.lease.lapse()
         self._groups.sleep(now, reason, spare_linked=spare_linked)
 
     def _judge(self, now: int) -> bool:
-        """Judge this node and its peers. Returns whether this node's own state has changed."""
+        """Apply the timeouts of this node and its peers. Returns whether this node's own state has changed."""
         changed = self._stall_guard.wake(now)
         self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
         self.revision += self._peers.revised
         self._peers.revised = False
         if self._listening_since_ms is not None:
             timed_out = now - self._listening_since_ms >= self.config.init_dead_ms
-            if timed_out or self._peers.all_members_believed():
+            if timed_out or self._peers.all_members_alive():
                 self._listening_since_ms, changed = None, True
         contact_changed = self._contact.update(self.config, self._health, self._peers, now)
         self.revision += contact_changed
@@ -393,7 +392,7 @@ class Node:
         return changed or contact_changed
 
     def _update_fast_takeover(self, now: int) -> bool:
-        """Arm or disarm. Returns whether the other member must learn of a change at once."""
+        """Arm or disarm the fast takeover. Returns whether the peer must be notified at once."""
         fast = self._fast_takeover
         consent, shown = fast.consent, (fast.state, fast.pinged)
         fast.update(self.config, now)
@@ -439,26 +438,26 @@ class Node:
 
     def _snapshot(self, now: int) -> NodeSnapshot:
         others = [p for p in self._peers.table.values() if p.id in self._peers.members]
-        living = [p for p in others if p.believed]
-        heard = [p for p in others if p.believed or p.unproved]
-        roused = self._stall_guard.acknowledged(self._peers)
+        living = [p for p in others if p.alive]
+        heard = [p for p in others if p.alive or p.unproved]
+        reconfirmed = self._stall_guard.acknowledged(self._peers)
         return NodeSnapshot(
             now=now,
             me=self._me,
             config=self.config,
             names=self._names,
-            listened=self._listening_since_ms is None and roused,
-            roused=roused,
+            listened=self._listening_since_ms is None and reconfirmed,
+            reconfirmed=reconfirmed,
             awake=self._stall_guard.awake,
             isolated=self._stall_guard.isolated(now, self.config.dead_ms),
             heard=bool(heard),
-            acknowledged=all(p.believed or any(life.acked for life in p.unproved.values()) for p in heard),
+            acknowledged=all(p.alive or any(life.acked for life in p.unproved.values()) for p in heard),
             configured_ms=self._configured_ms,
             may_claim_first=self._contact.may_claim_first(self.config.init_dead_ms, now),
             may_claim=self._contact.may_claim(now),
             may_resume=self._contact.may_resume(now),
             same_generation=all(p.generation >= self.config.generation for p in living),
-            dead=frozenset(p.id for p in self._peers.table.values() if not p.believed and not p.leaving),
+            dead=frozenset(p.id for p in self._peers.table.values() if not p.alive and not p.leaving),
             left=frozenset(p.id for p in self._peers.table.values() if p.leaving),
             sent=self._peers.sent,
             held=self._address_plan.held or frozenset(),
@@ -495,24 +494,22 @@ class Node:
     # -- effects
 
     def _send_if_due(self, now: int, out: list[Effect], *, news: bool, asks: bool = False) -> None:
-        """Send a frame if there is `news`, or if one is due. `asks`: it must request an answer."""
-        answer = self._schedule.take_reply(now)
-        self._staging.proving = False
-        if not (news or answer or now >= self._schedule.next_ms):
-            if now < self._staging.due_ms or self._graceful_leave.begun:
+        """Send a frame if there is `news`, or if one is due. `asks`: it must request a reply."""
+        reply = self._schedule.take_reply(now)
+        self._path_change.proving = False
+        if not (news or reply or now >= self._schedule.next_ms):
+            if now < self._path_change.due_ms or self._graceful_leave.begun:
                 return
-            self._staging.proving = True
-        # An answer does not request another one. Otherwise, two nodes would answer each other endlessly. A frame that
+            self._path_change.proving = True
+        # A reply does not request another one. Otherwise, two nodes would answer each other endlessly. A frame that
         # only the new links carry requests one, because it would not be acknowledged after the next frame.
-        waits = self._staging.proving or not self._stall_guard.awake or self._groups.summary.wants_answer
+        waits = self._path_change.proving or not self._stall_guard.awake or self._groups.summary.wants_reply
         waits |= self._fast_takeover.unsettled
-        wants_answer = (waits and not answer) or self._quorum.wants_answer(
-            self._groups.all, self._peers, self.config, now
-        )
+        wants_reply = (waits and not reply) or self._quorum.wants_reply(self._groups.all, self._peers, self.config, now)
         leaving, votes = self._graceful_leave.begun, self._quorum.promise(now)
         first = self._peers.sent.newest + 1
-        out.append(self._frame(now, leaving=leaving, answer_please=wants_answer or asks, votes=votes))
-        self._staging.sent(first, self._peers.sent.newest, now, proof=self._staging.proving)
+        out.append(self._frame(now, leaving=leaving, answer_please=wants_reply or asks, votes=votes))
+        self._path_change.sent(first, self._peers.sent.newest, now, proof=self._path_change.proving)
 
     def _frame(self, now: int, *, leaving: bool = False, answer_please: bool = False, votes: int = 0) -> Send:
         """Return the next frame, and schedule the one after it."""
@@ -523,14 +520,14 @@ class Node:
             now,
             leaving=leaving,
             answer_please=answer_please,
-            former=self._staging.speaks and not self._staging.proving,
+            former=self._path_change.uses_old_links and not self._path_change.proving,
             votes=votes,
             consent=self._fast_takeover.consent,
         )
         if newest > SEQUENCE_MAX:
             self._ending = Ending.ROLLED_BACK
         self._peers.sent.sent(newest, now, self.config.dead_ms)
-        if self._staging.proving:
+        if self._path_change.proving:
             return Send(send.datagrams, proof=True)
         self._schedule.last_ms = now
         gap_ms = self.config.keepalive_ms
@@ -542,16 +539,16 @@ class Node:
         return send
 
     def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
-        """Renew the addresses after a frame. If no interface accepted it, this requires that no peer is living."""
-        if self._staging.proving:  # members on the former links do not receive it, so it renews nothing
-            self._staging.proving = False
+        """Renew the addresses after a frame was sent. If sending failed, renew them only if no peer is alive."""
+        if self._path_change.proving:  # members on the old links do not receive it, so it renews nothing
+            self._path_change.proving = False
             return ()
-        lease, refused = self._address_plan.lease, not accepted and bool(self._peers.living())
+        lease, failed = self._address_plan.lease, not accepted and bool(self._peers.living())
         if accepted != self._contact.accepted:
             self._contact.accepted, self._decide_ms, self._rest_until_ms = accepted, now + 1, now
             self._schedule.failing_since_ms = now
-        if refused:
-            return self._refused(now)
+        if failed:
+            return self._send_failed(now)
         if accepted:
             lease.frame_sent(now, self.config.dead_ms)
         lease.limit_ms = now + self._stall_limit_ms if self.config.quiet else NEVER_MS
@@ -565,8 +562,8 @@ class Node:
         self.deadline = self._next_deadline(now)
         return out
 
-    def _refused(self, now: int) -> tuple[Effect, ...]:
-        """Send another frame soon ([SEND-8]). Remove quiet addresses before a peer takes over ([LEASE-13])."""
+    def _send_failed(self, now: int) -> tuple[Effect, ...]:
+        """Retry a failed send ([SEND-8]), and remove long-lived addresses before a peer takes over ([LEASE-13])."""
         lease = self._address_plan.lease
         if now < lease.end_ms and self._groups.summary.renews:
             self._schedule.retry(now)
@@ -599,7 +596,7 @@ class Node:
 
     def _leave(self, now: int, out: list[Effect]) -> None:
         busy = any(m.busy for m in self._groups.all)
-        if self._graceful_leave.take_farewell(busy=busy, now=now):
+        if self._graceful_leave.take_leave_frame(busy=busy, now=now):
             returned = None if busy else self._quorum.leave(self.config)
             out.extend([] if returned is None else [returned])
             self._send_if_due(now, out, news=True)
@@ -628,7 +625,7 @@ class Node:
 
     def _timeouts_ms(self) -> list[int]:
         """Return the deadlines that do not move at rest. Some may have passed."""
-        due = [self._decide_ms, self._staging.due_ms, *self._groups.summary.announce_ms]
+        due = [self._decide_ms, self._path_change.due_ms, *self._groups.summary.announce_ms]
         due += self._stall_guard.due_ms(self.config.dead_ms)
         due += self._graceful_leave.due_ms()
         due += self._fast_takeover.due_ms()

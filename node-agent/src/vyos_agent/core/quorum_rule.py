@@ -26,7 +26,7 @@ from vyos_api.states_and_reasons import OWNING, WitnessState
 
 LEAST_MEMBERS = 2
 ASKED_MAX = 3
-"""How many frames in a row may ask for an answer."""
+"""How many frames in a row may ask for a reply."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -34,10 +34,10 @@ class QuorumReport:
     """The votes that are available to this member."""
 
     votes: int
-    """Its own, those of the members that it hears, and that of the witness if it is granted."""
+    """The number of votes: this member's, one for each member that it hears, and the witness's if granted."""
     needed: int
     witness: WitnessState | None
-    """None: the witness has no vote, because the number of members is odd or the rule is Majority."""
+    """The state of the witness; None: it has no vote, because the member count is odd or the rule is Majority."""
 
     @property
     def reached(self) -> bool:
@@ -55,17 +55,17 @@ class QuorumRule:
         self.in_force = False
         """Whether this member needs a quorum to own a group."""
         self.shown: QuorumReport | None = None
-        """None: no quorum is needed."""
+        """The last report about the votes; None: no quorum is needed."""
         self._me = me
         self._started_ms = now
         self._voters: Electorate | None = None
-        self._former: Electorate | None = None
+        self._previous: Electorate | None = None
         """The voters of an earlier configuration, while a quorum of them may still use it ([QUORUM-12])."""
         self._changed_ms = now
         self._informed: set[MemberId] = set()
-        """The former voters that know the current ones, and therefore vote only for members that know them, too."""
+        """The previous voters that have the new list of voters. They vote only for members that have it, too."""
         self._informed_ms: int | None = None
-        """Since when `_informed` is a quorum of the former voters."""
+        """Since when `_informed` is a quorum of the old voters."""
         self._free = False
         """Whether no vote of a previous incarnation binds this member ([QUORUM-6])."""
         self._lost = 0
@@ -81,7 +81,7 @@ class QuorumRule:
         before, self._voters = self._voters, electorate(config)
         self.votes = self._voters is not None
         if self._voters is None:
-            self.in_force, self._former = False, None
+            self.in_force, self._previous = False, None
             for machine in machines:
                 machine.end_votes()
         elif first:
@@ -89,7 +89,7 @@ class QuorumRule:
         elif before is None:
             self._changed_ms = now
         elif before != self._voters:
-            self._former = self._former or before
+            self._previous = self._previous or before
             self._changed_ms, self._informed, self._informed_ms = now, {self._me}, None
         if before != self._voters:  # in the first configuration, too: the list may have changed before this start
             peers.voters_since = config.generation
@@ -108,27 +108,27 @@ class QuorumRule:
         """
         if self._voters is None:
             return False
-        before = self.in_force, self._free, self._former
+        before = self.in_force, self._free, self._previous
         longest_ms = max(config.init_dead_ms, peers.largest_dead_ms(config.dead_ms))
         self._free = self._free or now >= self._started_ms + longest_ms or _is_known(peers)
-        if self._former is not None and self._is_settled(self._former, peers, config, now):
-            self._former = None
+        if self._previous is not None and self._is_settled(self._previous, peers, config, now):
+            self._previous = None
         over = now >= self._changed_ms + config.init_dead_ms
         self.in_force = self.in_force or over or self._contact_ms(peers, self._grant_ms(peers)) > now
         if self.in_force and (slept or not before[0]):
             self._ask_again(machines, peers, now)
-        return (self.in_force, self._free, self._former) != before
+        return (self.in_force, self._free, self._previous) != before
 
-    def _is_settled(self, former: Electorate, peers: Peers, config: Config, now: int) -> bool:
-        """Whether a member that does not know the current voters can no longer get a quorum of the former ones.
+    def _is_settled(self, previous: Electorate, peers: Peers, config: Config, now: int) -> bool:
+        """Whether a member that does not know the current voters can no longer get a quorum of the old ones.
 
         The witness grants its vote only to members with the newest configuration, and an earlier grant expires. A
-        member that has left without the current list may return with the former one.
+        member that has left without the current list may return with the old one.
         """
         self._informed |= {p.id for p in peers.living() if p.generation >= peers.voters_since}
-        votes = len(self._informed & former.members)
-        votes += former.witness and now >= self._changed_ms + grant_ms(config.dead_ms)
-        if self._informed_ms is None and votes >= former.needed:
+        votes = len(self._informed & previous.members)
+        votes += previous.witness and now >= self._changed_ms + grant_ms(config.dead_ms)
+        if self._informed_ms is None and votes >= previous.needed:
             self._informed_ms = now
         return self._informed_ms is not None and now >= self._informed_ms + peers.largest_dead_ms(config.dead_ms)
 
@@ -179,11 +179,11 @@ class QuorumRule:
         return (entry.state in RELEASED or gives) and (self._may_count(peer) or continues)
 
     def _may_count(self, peer: Peer) -> bool:
-        """Whether a new vote of this peer counts. If it knows former voters, this member must know them, too."""
-        return peer.promises.free and (self._former is not None or not peer.promises.joint)
+        """Whether a new vote of this peer counts. During a change of voters, both must know the old list."""
+        return peer.promises.free and (self._previous is not None or not peer.promises.joint)
 
     def _electorates(self) -> list[Electorate]:
-        return [voters for voters in (self._voters, self._former) if voters is not None]
+        return [voters for voters in (self._voters, self._previous) if voters is not None]
 
     def spares_me(self, peers: Peers) -> bool:
         """Whether the other members that this one hears are a quorum by themselves."""
@@ -223,7 +223,7 @@ class QuorumRule:
     # -- the witness
 
     def ask(self, machines: Collection[GroupMachine], peers: Peers, config: Config, now: int) -> AskWitness | None:
-        """Return a question to the witness, if its vote is needed and it is time to ask ([QUORUM-10])."""
+        """Return a request to the witness, if its vote is needed and it is time to ask ([QUORUM-10])."""
         self._due_ms = NEVER_MS
         if not self.in_force or not any(voters.witness for voters in self._electorates()):
             return None
@@ -257,14 +257,14 @@ class QuorumRule:
         if self._voters is None:
             return 0
         left_s = min(GRANT_S, max(0, self.witness.until_ms - QUORUM_MARGIN_MS - now) // 1_000)
-        return PROMISED | (FREE if self._free else 0) | (JOINT if self._former is not None else 0) | left_s
+        return PROMISED | (FREE if self._free else 0) | (JOINT if self._previous is not None else 0) | left_s
 
-    def wants_answer(self, machines: Collection[GroupMachine], peers: Peers, config: Config, now: int) -> bool:
-        """Whether the frame that is sent now must ask for an answer, so that this owner's votes stay fresh.
+    def wants_reply(self, machines: Collection[GroupMachine], peers: Peers, config: Config, now: int) -> bool:
+        """Whether the frame that is sent now must ask for a reply, so that this owner's votes stay fresh.
 
         The holder of the grant asks as well. Otherwise it would assume too early that it needs the witness.
 
-        An answer may ask for another answer, because the frame before it may have been lost. `ASKED_MAX` prevents two
+        A reply may ask for another reply, because the frame before it may have been lost. `ASKED_MAX` prevents two
         members from answering each other endlessly.
         """
         if not self.in_force:
@@ -284,7 +284,7 @@ class QuorumRule:
         """When `update` or `ask` must be called again if no event comes before."""
         if self._voters is None:
             return []
-        changed = [] if self._former is None and self.in_force else [self._changed_ms + config.init_dead_ms]
+        changed = [] if self._previous is None and self.in_force else [self._changed_ms + config.init_dead_ms]
         return [self._due_ms, *changed, *([] if self._free else [self._started_ms + config.init_dead_ms])]
 
     def revised(self, peers: Peers, now: int) -> bool:
@@ -305,7 +305,7 @@ class QuorumRule:
 def _is_known(peers: Peers) -> bool:
     """Whether votes of this member's previous incarnation can only support the claims that it supports now.
 
-    This is the case if all other members believe this incarnation, and at most one of them claims each group
+    This is the case if all other members have verified this incarnation, and at most one of them claims each group
     ([QUORUM-6]).
     """
     others = [peers.table[member] for member in peers.members]

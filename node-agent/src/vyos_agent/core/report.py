@@ -27,12 +27,12 @@ class CoreGroupReport:
     name: str
     state: State
     owner: str | None
-    """The member that this member believes to be the owner."""
+    """The owner, as far as this member knows."""
     epoch: int
     reason: Reason | None
     """Why this member's state last changed."""
     since_ms: int
-    """When it changed, on the core's clock."""
+    """When this member's state last changed, on the core's clock."""
     addresses: tuple[Address, ...]
     """The group's addresses that the kernel holds on this node."""
     services: Serving | None = None
@@ -47,7 +47,7 @@ class CoreGroupReport:
     withheld: tuple[Address, ...] = ()
     """Addresses that this owner does not add, because another host has them."""
     in_sync: bool | None = None
-    """Whether this standby has the owner's connections; None: it is no standby, or there is no connection sync."""
+    """Whether this standby has the owner's conntrack entries; None: it is the owner, or connection sync is off."""
     connections_lost: bool = False
     favored: bool = False
     failed_forwarding: frozenset[str] = frozenset()
@@ -94,9 +94,9 @@ class NodeReport:
     mute: bool = False
     """Whether no heartbeat link can carry a frame. If so, this member makes no first claim."""
     quorum: QuorumReport | None = None
-    """None: the members do not vote, or not yet."""
+    """The available votes; None: the members do not vote, or not yet."""
     fast_takeover: FastTakeoverReport | None = None
-    """None: it is not configured."""
+    """The state of the fast takeover; None: it is not configured."""
 
 
 def groups(
@@ -124,7 +124,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         epoch=owner.epoch if owner is not None else machine.epoch,
         reason=machine.reason,
         since_ms=machine.since_ms,
-        addresses=tuple(v for v in (*machine.group.addresses, *machine.relocated) if v in held),
+        addresses=tuple(address for address in (*machine.group.addresses, *machine.relocated) if address in held),
         services=machine.services.reported if machine.group.units else None,
         message=_waits_for(machine, snap) if waits and machine.group.units else machine.services.message,
         handover=_handover(machine, snap),
@@ -143,8 +143,8 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
 
 
 def _occupied(machine: GroupMachine, snap: GroupSnapshot) -> tuple[str, ...]:
-    found = {_name(m, snap.node.names) for m in snap.view.occupied}
-    return tuple(sorted(found | {machine.me} if snap.occupied else found))
+    names = {_name(m, snap.node.names) for m in snap.view.occupied}
+    return tuple(sorted(names | {machine.me} if snap.occupied else names))
 
 
 def _waits_for(machine: GroupMachine, snap: GroupSnapshot) -> str:
@@ -184,9 +184,9 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
     order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
     names = {member: name for name, member, _ in members}
     syncs = machine.group.connection_sync is not None
-    found = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None, machine.group) for c in order]
+    reports = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None, machine.group) for c in order]
     unknown = [CandidateReport(n, None, rank, False, False, None) for n, m, rank in members if m not in known]
-    return (*found, *unknown)
+    return (*reports, *unknown)
 
 
 def _row(
@@ -221,10 +221,10 @@ def _row(
 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:
-    if peer.believed:
+    if peer.alive:
         state = Liveness.LEFT if peer.leaving else Liveness.LISTENING if peer.listening else Liveness.ALIVE
     else:
-        state = Liveness.LEFT if peer.leaving else Liveness.DEAD if peer.ever else Liveness.UNHEARD
+        state = Liveness.LEFT if peer.leaving else Liveness.DEAD if peer.was_alive else Liveness.UNHEARD
     heard = tuple(interfaces[i] for i in sorted(peer.heard_on) if i < len(interfaces))
     return PeerReport(name, state, peer.since_ms, heard)
 

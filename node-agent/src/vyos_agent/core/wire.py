@@ -10,7 +10,7 @@
 All numbers are big-endian. An invalid datagram results in a `Drop`, never in an exception.
 
 A later release may add flags, options, numbers and bytes. The decoder accepts such a frame, because otherwise the
-sender would be judged dead (docs/protocol.md, section 3).
+sender would be declared dead (docs/protocol.md, section 3).
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ running, its next frames are older than the leave frame, and have no effect ([GU
 _LEAVING, _ANSWER = 1, 2
 _CONSENT_SHIFT = 2
 _ALIVE = 1
-_CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _EMPTY_HANDED, _CLAIM_EMPTY_HANDED = 1, 2, 4, 8, 16, 32, 64
+_CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _WITHHOLDS_ALL, _CLAIM_WITHHOLDS_ALL = 1, 2, 4, 8, 16, 32, 64
 _IN_SYNC = 128
 _WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING = 1, 2, 3, 4, 5, 6
 """The types of options. Each value begins with the identity of a group."""
@@ -68,11 +68,11 @@ _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
 """`GroupEntry.forwards`, and the fields of `GroupEntry.handicap`."""
 _VALUE_MAX = 251
-"""What an option has room for after the identity. A longer profile continues in the next option."""
+"""The bytes that fit into an option after the group's identity. A longer profile continues in the next option."""
 
 
 class PeerState(enum.IntEnum):
-    """Whether the sender believes a peer in its list."""
+    """Whether the sender of a frame considers a listed peer alive."""
 
     UNPROVED = 0
     ALIVE = _ALIVE
@@ -98,11 +98,11 @@ class Handover(enum.IntEnum):
     WANT = 5
     PREPARING = 6
     UNKNOWN = 255
-    """Stands for every number that this release does not know. It is refused, and never sent ([VERSION-5])."""
+    """Stands for every number that this release does not know. It is rejected, and never sent ([VERSION-5])."""
 
 
 _PEER_STATES = tuple(PeerState)
-"""By number. An enum's own lookup takes five times as long, and peer entries are not cached."""
+"""The peer states by number. The enum's own lookup takes five times as long."""
 _CONSENTS = tuple(Consent)
 _STATES = dict(enumerate(State))
 _STATE_NUMBERS = {state: number for number, state in _STATES.items()}
@@ -113,14 +113,14 @@ _SILENT = bytes((PeerState.UNPROVED, 0))
 
 
 class PeerEntry(msgspec.Struct, frozen=True):
-    """The newest frame received from one incarnation of a peer, believed or not. It serves as an acknowledgement."""
+    """The acknowledgement of the newest frame that the sender has received from one incarnation of a peer."""
 
     member: MemberId
     incarnation: int
     sequence: int
-    """The low 32 bits."""
+    """The low 32 bits of the acknowledged sequence."""
     age_ms: int
-    """Rounded up, at most AGE_MS_MAX."""
+    """The time since the acknowledged frame arrived, rounded up; at most AGE_MS_MAX."""
     state: PeerState
     votes: int = 0
     """What the sender promises to this peer about its votes (`membership.promises`); 0 without a quorum."""
@@ -135,22 +135,22 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     rank: int
     candidate: bool
     ready: bool
-    """Of a standby: a planned move to it may begin. Of an owner: its kernel holds the addresses."""
+    """Whether a standby is ready for a handover, or an owner's kernel holds the addresses."""
     services_stopped: bool = False
     occupied: bool = False
     """Whether one of the group's addresses is permanently configured on the sender ([ELECT-15])."""
     in_sync: bool = False
-    """Whether the sender has the group's connections ([SYNC-1])."""
+    """Whether the sender has the group's conntrack entries ([SYNC-1])."""
     checks: int = 0
     unserved: int = 0
-    """[CHECK-9]. It shares a byte with `checks`, so each is at most 15."""
+    """How many Services lack a pod on the sender ([CHECK-9]). At most 15, because it shares a byte with `checks`."""
     favored: bool = False
-    """[FAVOR-1]. It is sent as an option."""
+    """Whether the sender's Node is Ready while another member's is not ([FAVOR-1]). Sent as an option."""
     monitors: int = 0
     list_hash: int = 0
     handover: Handover = Handover.NONE
     cause: Cause = Cause.NONE
-    """Why the handover is requested or refused."""
+    """Why the handover is requested or rejected."""
     hard: bool = False
     """Whether the owner must give the group away, so that its target need not be a candidate ([HAND-15])."""
     target: MemberId = NOBODY
@@ -158,20 +158,19 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     claim_owner: MemberId = NOBODY
     claim_epoch: int = 0
     claim_rank: int = 0
-    claim_empty_handed: bool = False
-    empty_handed: bool = False
-    """Of an owner: it withholds all addresses, and loses against an owner that does not ([SETTLE-8])."""
+    claim_withholds_all: bool = False
+    withholds_all: bool = False
+    """Whether the sender is an owner that withholds all addresses, and so loses against any other ([SETTLE-8])."""
     withheld: int = 0
-    """Of an owner: one bit for each address of the group that it must not add yet ([ELECT-19]). It is rare, so it is
-    sent as an option."""
+    """One bit for each address that the sender owns, but must not add yet ([ELECT-19]). Sent as an option."""
     verdict: Verdict | None = None
-    """Of a standby: whether the owner forwards ([GATEWAY-1]). This and the next fields are options of gateways."""
+    """A standby's results of the forwarding checks through the owner ([GATEWAY-1]). Sent as an option."""
     forwards: bool = False
-    """Of an owner: it passes all forwarding checks."""
+    """Whether the sender is the owner, and passes all forwarding checks."""
     handicap: Handicap = Handicap()
     profile: bytes = b""
     keeping: bool = False
-    """Of a standby: it still has addresses of the group, which an edit had removed ([SKEW-12]). An option, too."""
+    """Whether a standby still holds addresses of a group that was removed and added again ([SKEW-12])."""
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -305,7 +304,7 @@ def _released(data: bytes, group_count: int, option_count: int, released: frozen
 
 
 def _released_entry(g: GroupEntry) -> GroupEntry:
-    """Return the entry of a released group. It is built from nothing, so that a new field promises nothing either."""
+    """Return the entry of a released group. Most fields get their defaults, so that it promises nothing."""
     return GroupEntry(
         g.group, g.epoch, State.STANDBY, g.rank, candidate=False, ready=False, services_stopped=g.services_stopped
     )
@@ -447,7 +446,7 @@ def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
 def _pack_group(g: GroupEntry) -> bytes:
     flags = g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED
     flags |= g.occupied * _OCCUPIED | g.hard * _HARD | g.in_sync * _IN_SYNC
-    flags |= g.empty_handed * _EMPTY_HANDED | g.claim_empty_handed * _CLAIM_EMPTY_HANDED
+    flags |= g.withholds_all * _WITHHOLDS_ALL | g.claim_withholds_all * _CLAIM_WITHHOLDS_ALL
     return _GROUP.pack(
         g.group,
         g.epoch.to_bytes(7, "big"),
@@ -496,6 +495,6 @@ def _unpack_group(data: bytes) -> GroupEntry | None:
         claim_owner=MemberId(claim_owner),
         claim_epoch=claim_epoch,
         claim_rank=claim_rank,
-        claim_empty_handed=bool(flags & _CLAIM_EMPTY_HANDED),
-        empty_handed=bool(flags & _EMPTY_HANDED),
+        claim_withholds_all=bool(flags & _CLAIM_WITHHOLDS_ALL),
+        withholds_all=bool(flags & _WITHHOLDS_ALL),
     )

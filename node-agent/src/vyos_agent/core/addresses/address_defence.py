@@ -24,7 +24,7 @@ class CompetingClaim:
     until_ms: int
     """When `announce_count` announcements are due if the claim persists."""
     outlasted: bool = False
-    """Whether they were sent."""
+    """Whether the claim has persisted, and the full burst of announcements was sent."""
 
 
 class AddressDefence:
@@ -36,7 +36,7 @@ class AddressDefence:
         self.moved_in = False
         """An edit has moved an address here from another group, whose owner may still have it."""
         self.ack_floor: int | None = None
-        """The last frame before this owner had that address. A later one makes the former holder give it up."""
+        """The newest sequence sent before this owner had a moved address. The old holder waits for a later one."""
 
     def restart(self) -> None:
         """Forget the rivals: this member began or ceased to own the group."""
@@ -65,7 +65,7 @@ class AddressDefence:
         self._seen_lives = lives
 
     def follow_edit(self, snap: GroupSnapshot, announcements: AnnouncementTimer, *, complete: bool) -> None:
-        """Announce when the former holder of a moved address gives it up. `complete`: this owner has all addresses."""
+        """Announce when the old holder of a moved address gives it up. `complete`: this owner has all addresses."""
         if not (self.moved_in and complete):
             self.ack_floor = None
         elif self.ack_floor is None:

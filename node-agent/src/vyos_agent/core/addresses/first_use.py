@@ -21,9 +21,9 @@ class FirstUse:
 
     def __init__(self) -> None:
         self.awaited = False
-        """Whether the group was claimed for the first time, and the LAN has not answered yet."""
+        """Whether the group was claimed for the first time, and the conflict probe has no result yet."""
         self.unserved = False
-        """Whether the group was claimed for the first time, and the kernel has not answered yet."""
+        """Whether the group was claimed for the first time, and the kernel has not added the addresses yet."""
         self._unheld: frozenset[str] = frozenset()
         self._asks = False
         self._ask_ms = 0
@@ -47,21 +47,21 @@ class FirstUse:
         return frozenset(addresses) - self._unheld
 
     def begin(self, now: int, *, first: bool) -> None:
-        """Ask at once, because this member now owns the group. `first`: no member owned it before."""
+        """Schedule a conflict probe, because this member now owns the group. `first`: no member owned it before."""
         self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
         self.awaited = first and bool(self.withheld)
         self.unserved = first
 
     def ask(self, addresses: Iterable[Address], now: int) -> tuple[Address, ...]:
-        """Return those of the addresses that the LAN must be asked for now."""
-        found = tuple(v for v in addresses if v.scoped in self.withheld) if now >= self._ask_ms else ()
-        if found:
+        """Return the withheld addresses if a conflict probe is due, and schedule the next probe."""
+        due = tuple(address for address in addresses if address.scoped in self.withheld) if now >= self._ask_ms else ()
+        if due:
             self._ask_ms = now + self._wait_ms
             self._wait_ms = min(2 * self._wait_ms, ASK_AGAIN_MAX_MS)
-        return found
+        return due
 
     def answered(self, free: Collection[str]) -> None:
-        """Record the answer. No other host has the addresses `free`, so they can be added."""
+        """Record the result of a conflict probe. No other host has the addresses `free`, so they can be added."""
         self.awaited = False
         self.held(free)
 

@@ -15,10 +15,9 @@ from vyos_api.agent.node_config import Address
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUIET_LIFETIME_MS, QUIET_RENEWAL_MS, TOP_UP_MS, lifetime_ms
 
 FRAMES_REMEMBERED = 3
-"""How many frames count for the lifetime: a peer that lost the two newest ones still judges by the third
-([LEASE-2])."""
+"""How many recent frames limit the lifetime with their dead interval. A peer may have lost two ([LEASE-2])."""
 RENEWAL_GAP_MAX_MS = 250
-"""A quarter of the shortest lifetime, so that the rest of it covers a stall of the thread that calls the kernel."""
+"""The longest time for which renewals are skipped: a quarter of the shortest lifetime. The rest covers a stall."""
 
 
 def next_renewal_ms(config: Config, life_ms: int, now: int) -> int:
@@ -38,7 +37,7 @@ class AddressLease:
     def __init__(self) -> None:
         self._dead_ms: collections.deque[int] = collections.deque(maxlen=FRAMES_REMEMBERED)
         self.limit_ms = NEVER_MS
-        """With quiet addresses: when the lease ends unless another frame is accepted ([LEASE-12])."""
+        """When the lease of long-lived addresses ends unless another frame is sent ([LEASE-12])."""
         self.write_by_ms = NEVER_MS
         """Until when an address may be added or renewed. With a quorum rule, even the shortest lifetime must end before
         the votes."""
@@ -71,7 +70,7 @@ class AddressLease:
         self.top_up_ms = fresh_until_ms if rare else self._expiry_ms - TOP_UP_MS
 
     def outdate(self) -> None:
-        """Let the next renewal take place, even if it repeats the last one."""
+        """Force the next renewal, even if nothing has changed."""
         self.fresh_until_ms = 0
 
     def lapse(self) -> None:

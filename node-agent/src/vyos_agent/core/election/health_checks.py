@@ -1,7 +1,7 @@
 """Health checks of a group: their results on this node, and their part in the ranking of members.
 
-The edge runs the checks and decides when one has failed. Here, a failed check either ranks this member below those that
-pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onFailure: Release`).
+The daemon runs the checks and decides when one has failed. Here, a failed check either ranks this member below those
+that pass more checks (`onFailure: Demote`), or excludes it from the candidates (`onFailure: Release`).
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from vyos_api.agent.node_config import OBJECTS_CHECK, Group
 
 
 class CheckResults:
-    """The results of this node's checks, as the edge reports them."""
+    """The results of this node's checks, as the daemon reports them."""
 
     def __init__(self) -> None:
         self._results: Results = {}
         self.refused: frozenset[str] = frozenset()
-        """The groups of which the kernel has refused an object. That counts as a failed check ([CHECK-8])."""
+        """The groups with a route, rule or macvlan that the kernel has rejected, which fails a check ([CHECK-8])."""
 
     def report(self, results: Results) -> None:
         """Record all results."""
@@ -24,9 +24,9 @@ class CheckResults:
 
     def of(self, group: Group) -> dict[str, bool | None]:
         """Return whether each check passes that this node runs on itself; None: it has no result yet."""
-        found = self._results.get(group.name, {})
+        results = self._results.get(group.name, {})
         built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.has_objects else {}
-        return {check.name: found.get(check.name) for check in group.checks if not check.of_forwarding} | built_in
+        return {check.name: results.get(check.name) for check in group.checks if not check.of_forwarding} | built_in
 
     def own(self, group: Group) -> dict[str, bool | None]:
         """Return the results without those of Kubernetes Services, which tenants control ([CHECK-9])."""
@@ -34,13 +34,13 @@ class CheckResults:
         return {name: passes for name, passes in self.of(group).items() if name not in of_services}
 
     def passed(self, group: Group) -> int:
-        """Return how many of its own checks have not failed. One without a result counts as passed ([CHECK-2])."""
+        """Return how many checks have not failed, not counting those of Services ([CHECK-2])."""
         return sum(passes is not False for passes in self.own(group).values())
 
     def unserved(self, group: Group) -> int:
         """Return how many checks of Services have not passed."""
-        found = self._results.get(group.name, {})
-        return sum(check.of_service and not found.get(check.name) for check in group.checks)
+        results = self._results.get(group.name, {})
+        return sum(check.of_service and not results.get(check.name) for check in group.checks)
 
     def judged(self, group: Group) -> bool:
         """Whether each of the group's own checks has a result."""
@@ -52,14 +52,14 @@ class CheckResults:
         Another member's run may start an interval later, and last until its timeout. None: only checks of links fail,
         which need no run.
         """
-        found = self.of(group)
-        failed = [c for c in group.checks if found.get(c.name) is False and not c.of_service]
+        results = self.of(group)
+        failed = [c for c in group.checks if results.get(c.name) is False and not c.of_service]
         if failed and all(c.immediate for c in failed):
             return None
         return max((c.interval_ms + c.timeout_ms for c in failed if not c.immediate), default=0)
 
     def healthy(self, group: Group) -> bool | None:
         """Return whether this member passes every check that an owner must pass; None: a result is missing."""
-        found = self.of(group)
-        required = [found.get(check.name) for check in group.checks if check.on_failure == "Release"]
+        results = self.of(group)
+        required = [results.get(check.name) for check in group.checks if check.on_failure == "Release"]
         return False if False in required else None if None in required else True

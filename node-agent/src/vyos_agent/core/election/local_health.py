@@ -12,7 +12,7 @@ from vyos_api.agent.node_config import Group
 
 
 class LocalHealth:
-    """The latest reports. Until the first one, a link counts as up, and a monitor has no verdict."""
+    """The health of this node. Until the first report, a link counts as up, and a monitor has no result."""
 
     def __init__(self) -> None:
         self._links: dict[LinkName, bool] = {}
@@ -24,7 +24,7 @@ class LocalHealth:
         self.unprepared: frozenset[str] = frozenset()
         """Groups whose addresses this node cannot hold yet."""
         self.in_sync: frozenset[str] = frozenset()
-        """Groups whose connections this node has."""
+        """Groups whose conntrack entries this node has."""
         self.monitors: Mapping[str, bool] = {}
         self.checks = CheckResults()
         self.gateways: Mapping[str, Examination] = {}
@@ -48,7 +48,7 @@ class LocalHealth:
 
     def occupies(self, group: Group) -> bool:
         """Whether one of the group's addresses is permanently configured on this machine."""
-        return bool(self.occupied) and any(v.scoped in self.occupied for v in group.addresses)
+        return bool(self.occupied) and any(address.scoped in self.occupied for address in group.addresses)
 
     def up(self, interface: LinkName | None) -> bool:
         """Whether an interface has a carrier. None: no interface was found for an address."""
@@ -56,14 +56,14 @@ class LocalHealth:
 
     def linked(self, group: Group) -> bool:
         """Whether the interfaces of all of a group's addresses have a carrier."""
-        return all(self.up(v.interface) for v in group.addresses)
+        return all(self.up(address.interface) for address in group.addresses)
 
     def up_links(self, interfaces: Iterable[LinkName]) -> frozenset[int]:
         """Return the numbers of the heartbeat links that have a carrier."""
         return frozenset(i for i, name in enumerate(interfaces) if self.up(name))
 
     def standing(self, me: MemberId, rank: int, group: Group, *, in_sync: bool) -> Candidate:
-        """Return this node as a candidate. A monitor without a verdict counts as reachable ([ELECT-8])."""
+        """Return this node as a candidate. A monitor without a result counts as reachable ([ELECT-8])."""
         reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
         lists = list_hash(group.monitors, (*self.checks.own(group), *(check.name for check in group.forwarding_checks)))
         favored = me in map(wire_id, group.favored)
@@ -72,12 +72,12 @@ class LocalHealth:
         )
 
     def judged(self, group: Group) -> bool:
-        """Whether every monitor and every check of the group has a verdict, and a gateway has been examined."""
+        """Whether every monitor and every check of the group has a result, and a gateway has been examined."""
         if group.is_gateway and group.name not in self.gateways:
             return False
         return all(address in self.monitors for address in group.monitors) and self.checks.judged(group)
 
     def links(self, config: Config) -> dict[LinkName, bool]:
         """Return the carrier of every heartbeat interface, then of the other interfaces of this node's addresses."""
-        mine = {v.interface for v in config.addresses if v.interface is not None}
+        mine = {address.interface for address in config.addresses if address.interface is not None}
         return {name: self.up(name) for name in dict.fromkeys([*config.interfaces, *sorted(mine)])}

@@ -2,8 +2,8 @@
 
 *Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by whether they
 forward, then by the checks that they pass, then by the monitors that they reach, then by the Services that they serve,
-then by their copy of the connections, then by rank. That ranking is used for takeover, monitors and failback alike
-(docs/protocol.md, sections 9 and 10).
+then by their copy of the conntrack entries, then by rank. That ranking is used for takeover, monitors and failback
+alike (docs/protocol.md, sections 9 and 10).
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ class Claim:
     epoch: int
     rank: int
     """The rank that the owner states in its own frame."""
-    empty_handed: bool = False
+    withholds_all: bool = False
     """Whether the owner withholds all addresses of the group ([SETTLE-8])."""
 
     @property
     def strength(self) -> tuple[bool, int, int, int]:
         """The key of a total order: addresses, then higher epoch, lower rank and lower identity ([SETTLE-1])."""
-        return (not self.empty_handed, self.epoch, -self.rank, -self.owner)
+        return (not self.withholds_all, self.epoch, -self.rank, -self.owner)
 
 
 class Candidate(msgspec.Struct, frozen=True):
@@ -44,38 +44,38 @@ class Candidate(msgspec.Struct, frozen=True):
     member: MemberId
     rank: int
     monitors: int = 0
-    """The number of monitors that it reaches. A monitor without a verdict counts as reachable ([ELECT-8])."""
+    """The number of monitors that the member reaches. One without a result counts as reachable ([ELECT-8])."""
     list_hash: int = 0
     """The hash of its lists of monitors and checks. Numbers for different lists cannot be compared."""
     checks: int = 0
-    """The number of checks that it passes. A check without a result counts as passed ([CHECK-2])."""
+    """The number of checks that the member passes. One without a result counts as passed ([CHECK-2])."""
     in_sync: bool = False
-    """Whether it has the group's connections. This decides between candidates, but is never a reason for a move."""
+    """Whether the member has the group's conntrack entries. This breaks ties, but never causes a move."""
     unserved: int = 0
-    """The number of Kubernetes Services that need a pod on it, and have none."""
+    """The number of Kubernetes Services that need a pod on the member, and have none."""
     favored: bool = False
-    """Whether its Node is Ready, and that of another member is not ([FAVOR-1])."""
+    """Whether the member's Node is Ready while another member's is not ([FAVOR-1])."""
     handicap: Handicap = Handicap()
 
     def passes_more(self, other: Candidate) -> bool:
-        """Whether, with the same lists, this member passes more checks."""
+        """Whether this member passes more checks than the other. False if their lists of checks differ."""
         return self.list_hash == other.list_hash and self.checks > other.checks
 
-    def reaches_more(self, other: Candidate) -> bool:
-        """Whether, with the same lists, this member is healthier: by handicap, checks, monitors, then Services."""
+    def is_healthier(self, other: Candidate) -> bool:
+        """Whether this member is healthier: by handicap, checks, monitors, then Services. False if the lists differ."""
         if self.handicap != other.handicap:
             return self.list_hash == other.list_hash and self.handicap < other.handicap
-        mine, theirs = ((each.checks, each.monitors, -each.unserved, each.favored) for each in (self, other))
+        mine, theirs = ((member.checks, member.monitors, -member.unserved, member.favored) for member in (self, other))
         return self.list_hash == other.list_hash and mine > theirs
 
     def outranks(self, other: Candidate) -> bool:
-        """Whether this member has a better rank, and the other does not reach more monitors."""
-        return not other.reaches_more(self) and not self.reaches_more(other) and self.rank < other.rank
+        """Whether this member is as healthy as the other, and has a better rank."""
+        return not other.is_healthier(self) and not self.is_healthier(other) and self.rank < other.rank
 
     def comes_before(self, other: Candidate) -> bool:
         """Whether this member is ranked first. Members that are otherwise equal are ranked by identity."""
-        if self.reaches_more(other) or other.reaches_more(self):
-            return self.reaches_more(other)
+        if self.is_healthier(other) or other.is_healthier(self):
+            return self.is_healthier(other)
         return (not self.in_sync, self.rank, self.member) < (not other.in_sync, other.rank, other.member)
 
 

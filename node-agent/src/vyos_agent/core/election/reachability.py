@@ -12,7 +12,7 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config
 
 PORT_LATE_MS = 2_000
-"""How much later than after two forward delays a port of spanning tree may open. A Linux bridge needs 0.5 s more."""
+"""The margin for a spanning tree port to open after its two forward delays. A Linux bridge needs 0.5 s."""
 
 
 class Contact:
@@ -23,7 +23,7 @@ class Contact:
         """Whether the newest frame was accepted for sending."""
         self._listens_since_ms = now
         self._met = False
-        """Whether all members have been believed since `_listens_since_ms`."""
+        """Whether all members have been alive since `_listens_since_ms`."""
         self._mute_since_ms: int | None = None
         self._works = True
         """Whether a heartbeat link can carry a frame."""
@@ -32,7 +32,7 @@ class Contact:
         self._lost_ms: int | None = None
         """When the last working link failed; None: a member was heard since."""
         self._wait_until_ms = 0
-        """The end of the wait that began when a link worked again; 0: none has begun since a member was heard."""
+        """Until when claims wait after a link has recovered; 0: they do not wait."""
         self._had_peers = False
         """Whether a member was living when the links failed. It may have taken over since."""
         self._own_fault = False
@@ -40,20 +40,20 @@ class Contact:
 
     @property
     def mute(self) -> bool:
-        """Whether no heartbeat link can carry a frame now, and no member is believed."""
+        """Whether no heartbeat link can carry a frame now, and no member is alive."""
         return self._mute_since_ms is not None
 
     def update(self, config: Config, health: LocalHealth, peers: Peers, now: int) -> bool:
         """Record the state of the links and the peers. Returns whether `mute` or `may_claim` has changed."""
         before = self.mute, self.may_claim(now)
         works = not peers.members or (self.accepted and health.carries(config.interfaces))
-        if works or peers.living():  # a believed member has heard this node, whatever is known about the links
+        if works or peers.living():  # a living member has heard this node, whatever is known about the links
             if self._mute_since_ms is not None and now - self._mute_since_ms >= config.dead_ms:
                 self._listens_since_ms, self._met = now, False
             self._mute_since_ms = None
         elif self._mute_since_ms is None:
             self._mute_since_ms = now
-        self._met = self._met or peers.all_members_believed()
+        self._met = self._met or peers.all_members_alive()
         carriers = sum(health.up(link) for link in config.interfaces if isinstance(link, str))
         # The kernel accepts unicast frames even without a carrier.
         self._track_outage(works and (carriers > 0 or not peers.members), carriers, config, peers, now)

@@ -26,20 +26,19 @@ class NodeSnapshot:
     config: Config
     names: Mapping[MemberId, str]
     listened: bool
-    """All members are believed, or the initial dead interval is over; and `roused` is true."""
-    roused: bool
+    """All members were heard or the initial dead interval is over, and the peers acknowledge this node."""
+    reconfirmed: bool
     """There was no stall, or every member heard since has acknowledged this node again."""
     awake: bool
-    """This node may judge its peers: the listening time after a stall is over."""
+    """This node may declare peers dead, because it is not recovering from a stall."""
     isolated: bool
     """No heartbeat link has had a carrier for the dead interval."""
     heard: bool
-    """This incarnation has heard another member, believed or not."""
+    """This incarnation has heard another member, verified or not."""
     acknowledged: bool
     """Every member that was heard has acknowledged this incarnation."""
     may_claim_first: bool
-    """This node has listened since it could send frames, so it may claim a group that never had an owner
-    ([ELECT-14])."""
+    """This node has listened on a working link, so it may claim a group that never had an owner ([ELECT-14])."""
     may_claim: bool
     """This node can rely on the silence of other members: it has heard one since its links last failed, or has waited
     long enough ([LINK-4], [LINK-5])."""
@@ -54,9 +53,9 @@ class NodeSnapshot:
     """Members that announced their leave."""
     sent: SentLog
     held: frozenset[Address]
-    """The addresses of this cluster that the kernel holds, by its last answer."""
+    """The addresses of this cluster that the kernel holds, by its last report."""
     maybe_held: frozenset[Address] | None
-    """The addresses that the kernel may hold, including those requested since its last answer; None: no answer yet."""
+    """The addresses that the kernel may hold, including those requested since its last report; None: no report yet."""
     relocated: frozenset[Address]
     """Addresses that this node holds until the owner of another group has them."""
     voting: bool = False
@@ -66,9 +65,9 @@ class NodeSnapshot:
     quorum_possible: bool = True
     """Whether a new claim of this member could get enough votes."""
     without_voters: frozenset[GroupId] = frozenset()
-    """The groups for which it could not. A member has no vote in a group that its configuration lacks."""
+    """The groups for which a new claim could not get a quorum. A member votes only in groups that it knows."""
     mute: bool = False
-    """No heartbeat link can carry a frame, and no member is believed."""
+    """No heartbeat link can carry a frame, and no member is alive."""
     presumed_dead: frozenset[MemberId] = frozenset()
     """Dead members whose dead interval is not over, after a fast takeover."""
 
@@ -82,7 +81,7 @@ class GroupSnapshot:
     mine: Candidate
     """This node as a candidate."""
     judged: bool
-    """Every monitor and every check of the group has a verdict."""
+    """Every monitor and every check of the group has a result."""
     healthy: bool | None
     """This node passes every check that an owner must pass ([CHECK-3]). None: a result is missing."""
     prepared: bool
@@ -117,7 +116,7 @@ class GroupSnapshot:
 
 
 RELEASING_EPOCH = 0
-"""The epoch that is passed on for a member that is still releasing the group ([LIFE-9]). Real claims begin at 1."""
+"""The epoch that is relayed for a member that is still releasing the group ([LIFE-9]). Real claims begin at 1."""
 
 
 class Standing(msgspec.Struct, frozen=True):
@@ -145,14 +144,13 @@ class GroupView:
     candidates: tuple[Candidate, ...]
     """Standby members that could take the group now."""
     silent: tuple[Candidate, ...]
-    """Living members of the group, by this node's configuration, whose frames never named it ([SKEW-6])."""
+    """Living members of the group whose frames have never listed it ([SKEW-6])."""
     coming: tuple[Candidate, ...]
     """Members that are still listening. They count only if the group never had an owner."""
     heard_claim: Claim | None
-    """What this node passes on: the strongest claim heard directly, or else a member that is still releasing the
-    group."""
+    """The claim that this node relays: the strongest one heard directly, or else one that is being released."""
     epoch: int
-    """The highest epoch that a believed member reports."""
+    """The highest epoch that a living member reports."""
     standings: Mapping[MemberId, Standing]
     occupied: frozenset[MemberId]
     """Living members on which one of the group's addresses is permanently configured. They prevent a first claim
@@ -184,13 +182,13 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
         if (e := p.groups.get(identity)) is not None
     }
     owners = {m: s.entry for m, s in standings.items() if s.entry.state in OWNING}
-    claims = {m: Claim(m, e.epoch, e.rank, e.empty_handed) for m, e in owners.items()}
+    claims = {m: Claim(m, e.epoch, e.rank, e.withholds_all) for m, e in owners.items()}
     yielding = [s for s in standings.values() if s.entry.state is State.YIELDING]
     releases = (Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)
     heard_claim = strongest(claims.values()) or strongest(releases)
     _relayed(peers, living, identity, generation, now, claims)
-    going = [p.former_claims[identity] for p in living if identity in p.former_claims]
-    going += [s.peer.last_ms + s.peer.dead_ms for s in yielding]
+    releasing = [p.old_claims[identity] for p in living if identity in p.old_claims]
+    releasing += [s.peer.last_ms + s.peer.dead_ms for s in yielding]
     # A group that a member has not named yet may follow in another part of its frame, within two keepalives.
     silent = [p for p in living if p.id in members and p.id not in standings]
     named_ms = peers.groups_since_ms.get(identity, 0)
@@ -198,7 +196,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
     able = [s for m, s in standings.items() if m in peers.members and not s.peer.leaving and s.entry.candidate]
     return GroupView(
         claims=tuple(claims.values()),
-        releasing_until_ms=max((ms for ms in going if ms > now), default=None),
+        releasing_until_ms=max((ms for ms in releasing if ms > now), default=None),
         unknown_until_ms=max((ms for ms in unknown if ms > now), default=None),
         candidates=tuple(s.candidate for s in able if s.entry.state is State.STANDBY),
         silent=tuple(Candidate(p.id, rank_of(p.id, group)) for p in silent),
@@ -247,7 +245,7 @@ def _relayed(
     reports.sort(key=lambda r: ahead(r[3].entry.sequence, peer.newest if (peer := peers.table.get(r[2])) else 0))
     for reporter, reported, about, relay in reports:
         peer = peers.table.get(about)
-        if not is_newer(peer, relay.entry) or not _lately(peer, reporter, relay, now):
+        if not is_newer(peer, relay.entry) or not _is_current(peer, reporter, relay, now):
             continue
         if not reporter.names(group, relay.sequence):
             continue
@@ -255,14 +253,14 @@ def _relayed(
             heard = claims.get(about)
             same_life = peer is None or peer.incarnation == relay.entry.incarnation
             if same_life or heard is None or reported.claim_epoch > heard.epoch:
-                claims[about] = Claim(about, reported.claim_epoch, reported.claim_rank, reported.claim_empty_handed)
+                claims[about] = Claim(about, reported.claim_epoch, reported.claim_rank, reported.claim_withholds_all)
         elif not reported.claim_owner and reporter.generation == generation and _knows_better(peer, reporter, relay):
             claims.pop(about, None)
 
 
-def _lately(peer: Peer | None, reporter: Peer, relay: RelayedFrame, now: int) -> bool:
-    """Whether the reporter's frame of a member that is not believed here is within that member's dead interval."""
-    if peer is not None and peer.believed:
+def _is_current(peer: Peer | None, reporter: Peer, relay: RelayedFrame, now: int) -> bool:
+    """Whether a relayed report is current: the member is alive, or the reporter heard it within a dead interval."""
+    if peer is not None and peer.alive:
         return True
     dead_ms = max(reporter.dead_ms, peer.dead_ms if peer is not None else 0)
     return now - (relay.at_ms - relay.entry.age_ms) < dead_ms

@@ -20,7 +20,7 @@ class GapHistogram:
     """One peer's histogram and its latest heartbeat."""
 
     counts: list[int] = dataclasses.field(default_factory=lambda: [0] * (len(BOUNDS_MS) + 1))
-    """The number of gaps between each bound and the previous one, and then of those above the last bound."""
+    """The number of gaps in each bucket of `BOUNDS_MS`. The last element counts those above all bounds."""
     sum_ms: int = 0
     _incarnation: int = 0
     _first_sequence: int = 0

@@ -1,11 +1,11 @@
 """A change of the heartbeat links, port or key that some members may not have yet.
 
-Frames are sent over the former links, too, until every member has proved that it hears this node without them. The
+Frames are sent over the old links, too, until every member has proved that it hears this node without them. The
 proof is an acknowledgement of a frame that was sent over the new links only. It counts if the member is heard over a
 new link and reports the generation of the change or a later one. The generation matters because any host on the LAN can
-copy such a frame to the former port. The new link matters if no generation is stated and only the order of the
-interfaces has changed: a member with the former configuration then receives and acknowledges every frame. Once all
-members have proved it, no more frames are sent over the former links. When no member is heard there either, they can be
+copy such a frame to the old port. The new link matters if no generation is stated and only the order of the
+interfaces has changed: a member with the old configuration then receives and acknowledges every frame. Once all
+members have proved it, no more frames are sent over the old links. When no member is heard there either, they can be
 closed.
 """
 
@@ -19,14 +19,14 @@ from vyos_agent.core.model import NEVER_MS, Config, LinkName, MemberId
 
 PROOF_GAP_MS = 10
 """The time between a frame to all links and a frame to the new links only. The latter is sent in addition, so that a
-member that hears only the former links misses nothing."""
+member that hears only the old links misses nothing."""
 PROOFS = 64
-"""How many frames to the new links only are remembered. An acknowledgement is at most a dead interval old."""
+"""How many of the frames that test the new links are remembered, to match their acknowledgements."""
 WAIT_MS = 3_600_000
 """How long to wait for a member that is dead or was never heard."""
 
 
-class Staging:
+class PathChange:
     """The progress of a change of links, port or key.
 
     Call `configure` with each configuration, `update` after received frames, and `sent` after each sent frame.
@@ -34,14 +34,14 @@ class Staging:
 
     def __init__(self) -> None:
         self.due_ms = NEVER_MS
-        """When a frame to the new links only is due."""
-        self.speaks = False
-        """Whether frames are sent over the former links too."""
+        """When the next test frame is due, which is sent over the new links only."""
+        self.uses_old_links = False
+        """Whether frames are sent over the old links too."""
         self.proving = False
         """Whether the last frame was an additional one, to the new links only."""
         self.over = True
-        """Whether the former links can be closed."""
-        self._former: tuple[LinkName, ...] = ()
+        """Whether the old links can be closed."""
+        self._previous: tuple[LinkName, ...] = ()
         self._generation = 0
         self._links: frozenset[int] = frozenset()
         self._keepalive_ms = 0
@@ -53,35 +53,35 @@ class Staging:
         self._proof_ms = 0
 
     def configure(self, config: Config, now: int) -> None:
-        """Apply a configuration. If its former links differ, the change starts again."""
+        """Apply a configuration. If its old links differ, the change starts again."""
         self._keepalive_ms = config.keepalive_ms
         self._links = frozenset(i for i, name in enumerate(config.interfaces) if name in config.former)
-        if config.former == self._former:
+        if config.former == self._previous:
             return
-        self._former, self._generation = config.former, config.generation
+        self._previous, self._generation = config.former, config.generation
         self._proofs.clear()
         self._proved.clear()
         self._since_ms = self._missed_ms = now
         self._proof_ms = now - config.keepalive_ms
         self.due_ms, self._asks = NEVER_MS, False
-        self.speaks, self.over = bool(config.former), not config.former
+        self.uses_old_links, self.over = bool(config.former), not config.former
 
     def update(self, peers: Peers, now: int) -> None:
         """Update the progress from the peers and the time."""
-        if not self._former:
+        if not self._previous:
             return
         for peer in peers.table.values():
-            updated = peer.believed and peer.generation >= self._generation and self._heard(peer)
+            updated = peer.alive and peer.generation >= self._generation and self._heard(peer)
             if updated and any(first <= peer.acked <= last for first, last in self._proofs):
                 self._proved[peer.id] = peer.incarnation
-        owing = [p for p in peers.table.values() if self._owes(p)]
-        self._asks = any(p.believed for p in owing)
+        unconfirmed = [p for p in peers.table.values() if self._is_unconfirmed(p)]
+        self._asks = any(p.alive for p in unconfirmed)
         if self._asks:
             self._missed_ms = now
-        awaited = any(p.believed or p.id in peers.members for p in owing)
-        self.speaks = awaited and now - self._missed_ms < WAIT_MS
-        heard = any(p.believed and p.heard_on & self._links for p in peers.table.values())
-        self.over = not (self.speaks or heard)
+        awaited = any(p.alive or p.id in peers.members for p in unconfirmed)
+        self.uses_old_links = awaited and now - self._missed_ms < WAIT_MS
+        heard = any(p.alive and p.heard_on & self._links for p in peers.table.values())
+        self.over = not (self.uses_old_links or heard)
         if not self._asks:
             self.due_ms = NEVER_MS
 
@@ -92,13 +92,13 @@ class Staging:
             self._proof_ms, self.due_ms = now, NEVER_MS
         elif self._asks and self.due_ms == NEVER_MS:
             # Longer than a keepalive interval. In step with the members' frames, each proof could be followed at once
-            # by an answer to one of them, and only the newest frame is acknowledged.
+            # by a reply to one of them, and only the newest frame is acknowledged.
             self.due_ms = max(now, self._proof_ms + self._keepalive_ms) + PROOF_GAP_MS
 
     def _heard(self, peer: Peer) -> bool:
         """Whether a frame of this peer has arrived over a new link since the change."""
         return any(at_ms > self._since_ms for link, (_, at_ms) in peer.links.items() if link not in self._links)
 
-    def _owes(self, peer: Peer) -> bool:
+    def _is_unconfirmed(self, peer: Peer) -> bool:
         """Whether this incarnation of the peer has not proved yet that it hears the new links."""
         return self._proved.get(peer.id) != peer.incarnation

@@ -18,13 +18,13 @@ HALF = 1 << 31
 
 
 class LastFrame(msgspec.Struct, frozen=True):
-    """The newest frame received from one incarnation of a peer, whether it is believed or not."""
+    """The newest frame received from one incarnation of a peer. It may be a replay."""
 
     incarnation: int
     sequence: int
     at_ms: int
     acked: int
-    """The newest sequence of this node that it acknowledged; 0: none of this incarnation."""
+    """The sequence of this node that the frame acknowledges; 0: none of this incarnation."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class DuplicateMember:
 
     incarnation: int
     settled: bool
-    """Whether it has finished listening. If this node has not, this node must stop ([BELIEF-8])."""
+    """Whether the duplicate has finished listening. If this node has not, this node must stop ([BELIEF-8])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -53,9 +53,9 @@ class Peer:
 
     id: MemberId
     since_ms: int
-    """When this node started or stopped believing it."""
-    believed: bool = False
-    ever: bool = False
+    """When the peer was last declared alive or dead."""
+    alive: bool = False
+    was_alive: bool = False
     incarnation: int = 0
     newest: int = 0
     last_ms: int = FOREVER_AGO
@@ -65,24 +65,21 @@ class Peer:
     leaving: bool = False
     consent: wire.Consent = wire.Consent.NONE
     presumed_dead_until_ms: int = FOREVER_AGO
-    """After a fast takeover: the end of its dead interval. Until then, any new frame shows that it is alive."""
+    """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""
     ack_floor: int = 0
-    """The newest sequence sent when belief ended or the incarnation changed. Only an acknowledgement of a later one
-    proves that a frame is fresh."""
+    """This node's sequence when the peer died or restarted. A frame is fresh only if it acknowledges a later one."""
     listed: LastFrame | None = None
-    """The newest frame of the incarnation that is believed, or was believed last."""
+    """The newest frame of the peer's last verified incarnation."""
     acked: int = 0
-    """The newest sequence of this node that it acknowledged in a frame whose parts have all arrived."""
+    """The newest sequence that the peer has acknowledged in a frame whose parts have all arrived."""
     acking: int = 0
-    """The newest sequence of this node that it acknowledged in any part. Group entries of that frame may still be
-    missing."""
+    """The newest sequence that the peer has acknowledged, even in a frame whose other parts are missing."""
     ack_clock: tuple[int, int] = (0, 0)
-    """The newest sequence of this node that it acknowledged, and when that was sent. It dates the peer's later
-    frames."""
+    """The newest sequence that the peer has acknowledged, and when it was sent. Used to date the peer's frames."""
     sent_ms: int = FOREVER_AGO
-    """The earliest time, by this node's clock, at which it can have sent its newest frame."""
+    """The earliest time, by this node's clock, at which the peer can have sent its newest frame."""
     reconnects: int = 0
-    """How often it has begun to hear this node again after a pause."""
+    """How often the peer has begun to hear this node again after a pause."""
     groups: dict[GroupId, wire.GroupEntry] = dataclasses.field(default_factory=dict)
     named_in: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """The sequence of the newest part that named each group. A member that was removed from a group no longer names it,
@@ -90,36 +87,35 @@ class Peer:
     relayed_alive_ms: int = FOREVER_AGO
     """When another member received the newest frame of this incarnation, as that member reports."""
     parts: int = 1
-    """The number of parts of its newest frame."""
+    """The number of parts of the peer's newest frame."""
     parts_in_order: int = 0
-    """How many parts of that frame have arrived without a gap."""
+    """How many parts of the peer's newest frame have arrived without a gap."""
     whole: int = 0
-    """The sequence of the last part of its newest complete frame."""
+    """The sequence of the last part of the peer's newest complete frame."""
     newer_frames: dict[MemberId, RelayedFrame] = dataclasses.field(default_factory=dict)
-    """Its reports about members of which it had a newer frame than this node."""
-    former_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
-    """For each group that its previous incarnation owned: until when the addresses may exist."""
+    """The peer's reports about the members that it has heard more recently than this node has."""
+    old_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
+    """Until when the peer may still have the addresses of each group that it owned before its restart."""
     links: dict[int, tuple[int, int]] = dataclasses.field(default_factory=dict)
-    """The newest sequence and its time, by link number. Only frames that arrived on the link they were sent on
-    count."""
+    """The sequence and arrival time of the peer's newest frame on each link, if it was also sent on that link."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
-    """The source address of its newest accepted frame on each interface; None: by unicast."""
+    """The source address of the peer's newest valid frame, by interface. The key None stands for unicast."""
     heard_on: frozenset[int] = frozenset()
-    """The links on which its newest frame is younger than its dead interval."""
+    """The links on which the peer was heard within its dead interval."""
     fit_since: int = 0
-    """The sequence with which it last became a candidate for a group, for example because a carrier came back."""
+    """The sequence with which the peer last became a candidate for a group, for example after a link came up."""
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
-    """Other incarnations of this member that were heard since one was last believed, by incarnation."""
+    """The newest frame of each other incarnation of the peer that has not been verified, and may be a replay."""
     promises: Promises = dataclasses.field(default_factory=Promises)
     gaps: GapHistogram = dataclasses.field(default_factory=GapHistogram)
 
     @property
     def listening(self) -> bool:
-        """Whether it has not finished listening in some group."""
+        """Whether the peer is in the state Listening in any group."""
         return any(entry.state is State.LISTENING for entry in self.groups.values())
 
     def is_heard_on(self, link: int) -> bool:
-        """Whether its frames arrive on this link. One from before a loss of its carrier proves nothing."""
+        """Whether the peer's frames arrive on this link. Frames from before a loss of its carrier do not count."""
         return link in self.heard_on and self.links[link][0] >= self.fit_since
 
     def names(self, group: GroupId, sequence: int | None = None) -> bool:
@@ -138,7 +134,7 @@ def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:
     """
     if entry.state is not wire.PeerState.ALIVE:
         return False
-    if about is None or not about.believed:
+    if about is None or not about.alive:
         return True
     return entry.incarnation != about.incarnation or ahead(entry.sequence, about.whole) > 0
 

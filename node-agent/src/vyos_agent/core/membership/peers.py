@@ -1,9 +1,8 @@
-"""The table of all other members: which of them are believed, and which are alive.
+"""The table of all other members: replay protection and failure detection.
 
-A peer is *believed* while its newest frame proves that it is not a replay: it acknowledges a frame that this node sent
-recently. A believed peer is *alive* while any member that this node hears has received a frame of it within its dead
-interval (one hop of relay). After a peer's death its sequence and the lower bound for its next proof are kept, so that
-a replay cannot revive it (docs/protocol.md, sections 6 and 7).
+A peer becomes *alive* with a frame that cannot be a replay, because it acknowledges a frame that this node sent
+recently. It stays alive while this node, or a member that this node hears, has received a frame from it within its dead
+interval. The sequences of a dead peer are kept, so that a replay cannot revive it (docs/protocol.md, sections 6 and 7).
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from vyos_api.states_and_reasons import OWNING, State
 
 STRANGERS_MAX = 16
 """How many senders outside the configuration are kept. They are members that were removed recently."""
-LIVES_MAX = 8
+INCARNATIONS_MAX = 8
 """How many unproved incarnations of one peer are remembered. One of them may be alive, and the others are replays."""
 CLOCK_ERROR = 1_000
 """Two clocks drift apart by less than 1 / CLOCK_ERROR, which is ten times the error of a quartz crystal."""
@@ -50,7 +49,7 @@ class Peers:
         """The generation that last changed the list of voters, or that this incarnation received first."""
         self.duplicate: DuplicateMember | None = None
         """Another living node that uses this member's name."""
-        self._other_life: LastFrame | None = None
+        self._duplicate_frame: LastFrame | None = None
         self.groups_since_ms: dict[GroupId, int] = {}
         """The groups of the configuration, and since when it names each one."""
         self.changed = True
@@ -61,7 +60,7 @@ class Peers:
         """The earliest time at which a peer can die or a link can fall silent."""
 
     def configure(self, members: frozenset[MemberId], now: int, groups: frozenset[GroupId] = frozenset()) -> None:
-        """Apply the members and groups of a configuration. A removed member stays in the table while it is believed."""
+        """Apply the members and groups of a configuration. A removed member stays in the table while it is alive."""
         for peer in self.table.values():
             peer.groups = {g: e for g, e in peer.groups.items() if g in groups or g not in self.groups_since_ms}
             peer.named_in = {g: sequence for g, sequence in peer.named_in.items() if g in peer.groups}
@@ -92,22 +91,22 @@ class Peers:
         peer = self.table.get(frame.sender) or self._admit(frame.sender, at_ms)
         if peer is None:
             return Drop.TABLE_FULL
-        if (peer.believed or at_ms < peer.presumed_dead_until_ms) and frame.incarnation == peer.incarnation:
+        if (peer.alive or at_ms < peer.presumed_dead_until_ms) and frame.incarnation == peer.incarnation:
             recent = entry is None or self._is_recent(peer, frame, entry.age_ms, acked, at_ms, dead_ms)
             if frame.sequence <= peer.newest:
                 return self._copy(peer, frame, at_ms, link) if recent else Drop.OLD
             if not recent:
                 self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
-            if not peer.believed:  # it needs no new proof, because it may not hear this node ([FAST-7])
-                peer.believed, peer.since_ms, self.changed = True, at_ms, True
+            if not peer.alive:  # it needs no new proof, because it may not hear this node ([FAST-7])
+                peer.alive, peer.since_ms, self.changed = True, at_ms, True
         else:
             if frame.incarnation == peer.incarnation and frame.sequence <= peer.newest:
                 return Drop.OLD
             if not self._proves(acked, peer.ack_floor, at_ms, dead_ms):
                 self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
-            self._believe(peer, frame, at_ms)
+            self._mark_alive(peer, frame, at_ms)
         self._accept(peer, frame, at_ms, acked)
         self._record_promise(peer, frame, entry, acked)
         if entry is not None:
@@ -125,18 +124,18 @@ class Peers:
         return None
 
     def _record_duplicate(self, frame: wire.Frame, at_ms: int, acked: int, dead_ms: int) -> None:
-        """Record a frame of another incarnation with this member's name. It is listed, so that it can prove itself."""
-        old = self._other_life
+        """Record a frame from another node with this member's name, and detect whether that node is alive."""
+        old = self._duplicate_frame
         if old is None or old.incarnation != frame.incarnation or frame.sequence > old.sequence:
-            self._other_life = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
+            self._duplicate_frame = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         if self._proves(acked, 0, at_ms, dead_ms):
             settled = any(e.state not in (State.LISTENING, State.NONE) for e in frame.groups)
             self.duplicate = DuplicateMember(frame.incarnation, settled)
 
     def _proves(self, acked: int, ack_floor: int, at_ms: int, dead_ms: int) -> bool:
-        """Whether the acknowledged frame was sent after belief ended and within the last dead interval ([BELIEF-2]).
+        """Whether the acknowledged frame is newer than `ack_floor`, and at most a dead interval old ([BELIEF-2]).
 
-        A recording cannot acknowledge a frame that was sent after it was made.
+        A replay cannot acknowledge a frame that was sent after it was recorded.
         """
         if acked <= ack_floor:
             return False
@@ -144,7 +143,7 @@ class Peers:
         return sent_ms is not None and at_ms - sent_ms <= dead_ms
 
     def _is_recent(self, peer: Peer, frame: wire.Frame, age_ms: int, acked: int, at_ms: int, dead_ms: int) -> bool:
-        """Whether a believed member sent this frame within the last dead interval ([BELIEF-12]).
+        """Whether a living member sent this frame within the last dead interval ([BELIEF-12]).
 
         Otherwise the frame was withheld on the way. The member received the acknowledged frame after it was sent, and
         sent its own frame `age_ms` after that, by its own clock.
@@ -157,14 +156,14 @@ class Peers:
             return False
         return at_ms - (sent + age_ms + age_ms // CLOCK_ERROR) <= max(dead_ms, frame.dead_ms)
 
-    def _believe(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
-        if peer.believed:  # the previous incarnation may have left its addresses behind
+    def _mark_alive(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
+        if peer.alive:  # the previous incarnation may have left its addresses behind
             until_ms = peer.last_ms + peer.dead_ms
             for group, entry in peer.groups.items():
                 if entry.state in OWNING:
-                    peer.former_claims[group] = until_ms
+                    peer.old_claims[group] = until_ms
         self.changed = True
-        peer.believed = peer.ever = True
+        peer.alive = peer.was_alive = True
         peer.incarnation = frame.incarnation
         peer.ack_floor = self.sent.newest
         peer.acked = peer.acking = 0
@@ -221,13 +220,13 @@ class Peers:
             return
         peer.groups[entry.group] = entry
         if entry.state is not State.LISTENING:
-            peer.former_claims.pop(entry.group, None)
+            peer.old_claims.pop(entry.group, None)
         self.revised |= peer.listening != was_listening
 
     def _record_part(self, peer: Peer, frame: wire.Frame, acked: int) -> None:
         """Record one part of a frame. An acknowledgement counts once all parts have arrived in order.
 
-        Before that, a group entry from an earlier frame would be taken for the answer.
+        Before that, a group entry from an earlier frame would be taken for the reply.
         """
         follows = frame.part == 0 or (frame.sequence == peer.newest + 1 and peer.parts_in_order == frame.part)
         peer.parts_in_order, peer.parts = (frame.part + 1 if follows else 0), frame.parts
@@ -250,7 +249,7 @@ class Peers:
         """
         about = self.table.get(entry.member)
         alive = entry.state is wire.PeerState.ALIVE
-        if alive and about is not None and about.believed and about.incarnation == entry.incarnation:
+        if alive and about is not None and about.alive and about.incarnation == entry.incarnation:
             about.relayed_alive_ms = max(about.relayed_alive_ms, at_ms - entry.age_ms)
 
     def _relay(self, reporter: Peer, entry: wire.PeerEntry, at_ms: int, sequence: int) -> None:
@@ -281,20 +280,19 @@ class Peers:
         return None
 
     def _list(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
-        """Remember a frame that is not believed, so that the next frame acknowledges it ([BELIEF-6]).
+        """Remember a frame that may be a replay, so that this node's next frame acknowledges it ([BELIEF-6]).
 
-        Every incarnation is remembered. If only one was, replays could permanently prevent the living one from proving
-        itself.
+        Several incarnations are remembered, because replays could otherwise displace the living one forever.
         """
         heard = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
-        if peer.ever and frame.incarnation == peer.incarnation:
+        if peer.was_alive and frame.incarnation == peer.incarnation:
             assert peer.listed is not None
             peer.listed = heard if heard.sequence > peer.listed.sequence else peer.listed
             return
         old = peer.unproved.get(frame.incarnation)
         if old is None or heard.sequence > old.sequence:
             peer.unproved[frame.incarnation] = heard
-        if len(peer.unproved) > LIVES_MAX:
+        if len(peer.unproved) > INCARNATIONS_MAX:
             del peer.unproved[
                 min(peer.unproved, key=lambda life: (peer.unproved[life].acked, peer.unproved[life].at_ms))
             ]
@@ -308,21 +306,20 @@ class Peers:
         return self.table.get(sender)
 
     def _forget_strangers(self) -> None:
-        strangers = [p for p in self.table.values() if p.id not in self.members and not p.believed]
+        strangers = [p for p in self.table.values() if p.id not in self.members and not p.alive]
         for peer in strangers:
             del self.table[peer.id]
 
     # -- liveness
 
     def evidence_ms(self, peer: Peer) -> int:
-        """Return when the newest frame of a believed peer was received, here or by a member that this node hears."""
+        """Return when the newest frame of a living peer was received, here or by a member that this node hears."""
         return max(peer.last_ms, peer.relayed_alive_ms)
 
     def judge(self, now: int, *, awake: bool, ahead_ms: int = 0) -> None:
-        """Stop believing peers whose dead interval is over (if `awake`), and note silent links.
+        """Declare the peers dead whose dead interval is over (if `awake`), and mark silent links.
 
-        Received frames do not postpone `judge_ms`. If it is due within `ahead_ms`, it is computed again here, so that
-        the process does not wake up only for that.
+        Received frames do not postpone `judge_ms`. If it is due within `ahead_ms`, it is recomputed, to save a wake-up.
         """
         if now < self.judge_ms <= now + ahead_ms:
             self.judge_ms = self._first_timeout_ms()
@@ -336,25 +333,25 @@ class Peers:
     def _first_timeout_ms(self) -> int:
         first_ms = NEVER_MS
         for peer in self.table.values():
-            if peer.believed:
+            if peer.alive:
                 first_ms = min(first_ms, self.evidence_ms(peer) + peer.dead_ms)
             for link in peer.heard_on:
                 first_ms = min(first_ms, peer.links[link][1] + peer.dead_ms)
         return first_ms
 
     def presume_dead(self, peer: Peer, now: int) -> None:
-        """Stop believing a peer before its dead interval is over."""
+        """Declare a peer dead before its dead interval is over."""
         peer.presumed_dead_until_ms = self.evidence_ms(peer) + peer.dead_ms
-        self._end_belief(peer, now)
+        self._mark_dead(peer, now)
 
     def _expire(self, now: int) -> None:
-        dead = [p for p in self.table.values() if p.believed and now >= self.evidence_ms(p) + p.dead_ms]
+        dead = [p for p in self.table.values() if p.alive and now >= self.evidence_ms(p) + p.dead_ms]
         for peer in dead:
-            self._end_belief(peer, now)
+            self._mark_dead(peer, now)
 
-    def _end_belief(self, peer: Peer, now: int) -> None:
+    def _mark_dead(self, peer: Peer, now: int) -> None:
         self.changed = self.revised = True
-        peer.believed = False
+        peer.alive = False
         peer.ack_floor = self.sent.newest
         peer.since_ms = now
 
@@ -366,35 +363,33 @@ class Peers:
                 self.revised = self.changed = True
 
     def living(self) -> list[Peer]:
-        """Return the believed peers. Right after `judge` they are all alive."""
-        return [p for p in self.table.values() if p.believed]
+        """Return the peers that are alive."""
+        return [p for p in self.table.values() if p.alive]
 
-    def all_members_believed(self) -> bool:
-        """Whether every other member of the configuration is believed."""
-        return all(self.table[m].believed for m in self.members)
+    def all_members_alive(self) -> bool:
+        """Whether every other member of the configuration is alive."""
+        return all(self.table[m].alive for m in self.members)
 
     def largest_dead_ms(self, mine_ms: int) -> int:
         """Return the largest dead interval of any member, including this node and dead ones."""
         return max(mine_ms, *(p.dead_ms for p in self.table.values()), 0)
 
     def entries(self, now: int, dead_ms: int, votes: int = 0) -> tuple[wire.PeerEntry, ...]:
-        """Return the peer list of this node's frame: the newest frame received from each peer, believed or not.
+        """Return the peer list of this node's frame, which acknowledges the newest frame of each peer.
 
-        `votes`: what this node promises to every living member (`promises`).
-
-        Of incarnations that are not believed, only those heard within the last dead interval are listed. An older
-        acknowledgement proves nothing.
+        `votes`: what this node promises to every living member (`promises`). An unverified incarnation is listed only
+        if it was heard within the last dead interval, because an older acknowledgement proves nothing.
         """
         listed: list[wire.PeerEntry] = []
         others: list[tuple[MemberId, LastFrame]] = []
         for p in self.table.values():
             if p.listed is not None:
-                entry = _entry(p.id, p.listed, now, alive=p.believed and p.listed.sequence == p.newest)
+                entry = _entry(p.id, p.listed, now, alive=p.alive and p.listed.sequence == p.newest)
                 listed.append(self._promise(entry, votes) if votes else entry)
             if p.unproved:
                 others += [(p.id, heard) for heard in p.unproved.values()]
-        if self._other_life is not None:
-            others.append((self.me, self._other_life))
+        if self._duplicate_frame is not None:
+            others.append((self.me, self._duplicate_frame))
         if others:
             late = sorted((o for o in others if now - o[1].at_ms <= dead_ms), key=lambda o: -o[1].at_ms)
             listed += [_entry(member, heard, now, alive=False) for member, heard in late[:UNPROVED_MAX]]

@@ -13,7 +13,7 @@ PROMISED = 0x80
 FREE = 0x40
 """No vote of a previous incarnation binds the sender ([QUORUM-6])."""
 JOINT = 0x20
-"""The list of voters has changed, and the sender still needs a quorum of the former list, too ([QUORUM-12])."""
+"""The list of voters has changed, and the sender still needs a quorum of the old list, too ([QUORUM-12])."""
 GRANT_S = 0x1F
 """For how many more whole seconds the sender has the vote of the witness; 0: it does not have it."""
 
@@ -24,19 +24,18 @@ class Promises:
 
     kept_until_ms: int = 0
     """Until when this node's votes for the peer are binding."""
-    former_until_ms: int = 0
-    """The same for the peer's previous incarnation."""
+    previous_until_ms: int = 0
+    """Until when this node's votes for the peer's previous incarnation are binding."""
     knows_me: bool = False
-    """Whether the peer has believed this incarnation of this node, so that it counts no vote of an earlier one."""
+    """Whether the peer has verified this incarnation of this node, so that it counts no vote of an earlier one."""
     free: bool = False
     """Whether no vote of a previous incarnation binds the peer."""
     joint: bool = False
-    """Whether the peer still needs a quorum of a former list of voters, too."""
+    """Whether the peer still needs a quorum of an old list of voters, too."""
     pledged: int = 0
-    """The newest sequence of this node that the peer acknowledged with a promise, in a frame whose parts have all
-    arrived."""
+    """The newest sequence that the peer has acknowledged with a promise, in a frame whose parts have all arrived."""
     pledging: int = 0
-    """The same, but parts of that frame may still be missing."""
+    """The newest sequence that the peer has acknowledged with a promise, even in an incomplete frame."""
     grant_ms: int = 0
     """Until when the peer has the vote of the witness, at least."""
 
@@ -56,5 +55,5 @@ class Promises:
 
     def forget(self) -> None:
         """Discard what the peer's previous incarnation promised. This node's promises to the peer remain valid."""
-        self.former_until_ms = self.kept_until_ms
+        self.previous_until_ms = self.kept_until_ms
         self.free, self.pledged, self.pledging, self.grant_ms = False, 0, 0, 0

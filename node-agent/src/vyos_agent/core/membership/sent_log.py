@@ -37,7 +37,7 @@ class SentLog:
             del self._sequences[:old], self._sent_ms[:old], self._dead_ms[:old]
 
     def skip(self, count: int) -> None:
-        """Count the next sequences as sent with the newest frame, because the guardian has used some of them."""
+        """Skip `count` sequences, because the guardian has used some of them for its leave frame."""
         self.newest += count
         self._sequences[-1:] = [self.newest]
 

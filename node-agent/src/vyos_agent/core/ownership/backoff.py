@@ -7,7 +7,7 @@ BACKOFF_MS = 30_000
 BACKOFF_MAX_MS = 3_600_000
 """The longest backoff, and the time without a failure after which it starts at `BACKOFF_MS` again."""
 RETRY_MS = 1_000
-"""After n earlier failures, a member does not claim a released group for 2^n - 1 times this ([ELECT-10])."""
+"""The unit of the delay before claiming a released group: 2^n - 1 units after n earlier failures ([ELECT-10])."""
 
 
 class FailureBackoff:
@@ -18,8 +18,8 @@ class FailureBackoff:
         self.retry_ms = 0
         """Until when this member does not claim a group that another member has released."""
         self.reclaim_ms = 0
-        """Until when it does not claim a group that it has released itself. This time does not grow, because the group
-        has no owner meanwhile."""
+        """Until when this member does not claim a group that it has released itself. This delay does not grow, because
+        the group has no owner meanwhile."""
         self._failures = 0
 
     def active(self, now: int) -> bool:

@@ -1,4 +1,4 @@
-"""What this member's frames say about its copy of a group's connections (docs/protocol.md, section 29).
+"""What this member's frames say about its copy of a group's conntrack entries (docs/protocol.md, section 29).
 
 The copy falls behind as soon as the owner dies, long before the takeover. The other candidates must still know which
 member had a good one, so a loss counts only when the owner has been heard after it.
@@ -10,11 +10,11 @@ from vyos_agent.core.election.snapshot import GroupView
 
 
 class ConnectionCopy:
-    """This member's copy of the connections of one group."""
+    """Tracks whether this member's copy of one group's conntrack entries is in sync."""
 
     def __init__(self) -> None:
         self.in_sync = False
-        """Whether it is complete and current, or was so when an owner was last heard."""
+        """Whether the copy is complete and current, or was when an owner was last heard."""
         self.missed = False
         """Whether this member has taken the group from another owner without being in sync."""
         self._lost_ms: int | None = None
@@ -25,7 +25,7 @@ class ConnectionCopy:
         return self._lost_ms is not None
 
     def update(self, view: GroupView, now: int, *, enabled: bool, current: bool) -> None:
-        """Record whether the copy is `current`. That of an owner is, because it is the original ([SYNC-1])."""
+        """Record whether this member's conntrack entries are `current`. An owner's always are ([SYNC-1])."""
         if current or not enabled:
             self.in_sync, self._lost_ms = enabled, None
         elif self.in_sync:

@@ -25,7 +25,7 @@ class Forwarding:
 
     def __init__(self) -> None:
         self.results: dict[str, bool | None] = {}
-        """By check. Of an owner: the standbys' verdict, or None. Of other members: False for those in `failed`."""
+        """Whether this member passes each forwarding check; None: it is the owner, and no standby has a result yet."""
         self.failed: frozenset[str] = frozenset()
         """The checks whose last verdict on this member was a failure."""
         self.handicap = Handicap()

@@ -24,7 +24,7 @@ from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_agent.core.ownership.relocation import Relocated
-from vyos_agent.core.ownership.status_claim import StatusClaims
+from vyos_agent.core.ownership.status_claim import ReportedClaims
 from vyos_agent.core.ownership.takeover import OwnerTracker
 from vyos_agent.core.quorum.authority import Authority
 from vyos_agent.core.quorum.ballot import Ballot
@@ -59,17 +59,17 @@ class GroupMachine:
         self.rank = group.members.index(me) if me in group.members else -1
         """This member's place in the order of preference; -1: it is not a member of the group."""
         self.epoch = epoch
-        """The highest epoch known; of an owner, the epoch of its claim."""
+        """The epoch of this member's claim if it is the owner, and otherwise the highest known epoch."""
         self.current: states.StateData = states.Listening() if self.rank >= 0 else states.NotMember()
         self.state = self.current.state
         self.since_ms = now
-        """When this member began or ceased to own the group, or last changed its state while it did not own it."""
+        """When the state last changed. Changes between Owner, Asking, Giving and Suspended do not count."""
         self.reason: Reason | None = None
         """Why the state changed at `since_ms`."""
 
         # Used while this member owns the group. They outlive a claim, so `_enter` resets them only in part.
         self.move_policy = MovePolicy()
-        self.status_claims = StatusClaims()
+        self.status_claims = ReportedClaims()
         self.defence = AddressDefence()
         self.authority = Authority()
 
@@ -81,9 +81,9 @@ class GroupMachine:
         self.copy = ConnectionCopy()
         self.forwarding = Forwarding()
         self.backoff = FailureBackoff()
-        """After a failure on this node. While it runs, this member takes over only from an owner that died."""
+        """The backoff after a failure on this node. While it runs, this member takes over only from a dead owner."""
         self.declined: MemberId | None = None
-        """The member whose handover failed here. It is refused until it stops offering the group."""
+        """The owner whose handover to this member has failed. Its offer is rejected until it withdraws it."""
         self.force_active_until_ms: int | None = None
         """Until when this member asks the owner for the group, after `force active`."""
         self.signal = handover.SILENT
@@ -109,7 +109,7 @@ class GroupMachine:
     def wanted(self) -> tuple[Address, ...]:
         """The addresses that this node must hold now."""
         if isinstance(self.current, states.Listening) and self.current.adoption is not None:
-            return tuple(v for v in self.group.addresses if v in self.current.adoption.addresses)
+            return tuple(address for address in self.group.addresses if address in self.current.adoption.addresses)
         serves = self.state in OWNING and not (self.preparing or self.withdrawn)
         return (*self._configured, *self.relocated) if serves else tuple(self.relocated)
 
@@ -130,7 +130,7 @@ class GroupMachine:
 
     @property
     def _waits(self) -> bool:
-        """Whether this owner waits before it adds addresses: for its preparation, or for the LAN's first answer."""
+        """Whether this owner adds no addresses yet, because its preparation or its first conflict probe is running."""
         return self.preparing or self.first_use.awaited
 
     @property
@@ -139,13 +139,15 @@ class GroupMachine:
         withheld, pending = self.first_use.withheld, self.pending_config.addresses
         if not (withheld or pending):
             return self.group.addresses
-        return tuple(v for v in self.group.addresses if v not in pending and v.scoped not in withheld)
+        return tuple(
+            address for address in self.group.addresses if address not in pending and address.scoped not in withheld
+        )
 
     @property
     def withheld(self) -> tuple[Address, ...]:
         """The addresses that this owner does not add, because another host has them."""
         withheld = self.first_use.withheld if self.state in OWNING and not self.first_use.awaited else ()
-        return tuple(v for v in self.group.addresses if withheld and v.scoped in withheld)
+        return tuple(address for address in self.group.addresses if withheld and address.scoped in withheld)
 
     @property
     def unserved(self) -> bool:
@@ -153,8 +155,8 @@ class GroupMachine:
         first = self.first_use
         return self.state in OWNING and (first.awaited or (first.unserved and (self.preparing or bool(self.wanted))))
 
-    def addresses_answered(self, answered: frozenset[Address]) -> None:
-        """Record for which addresses the kernel has answered, whether it has added or refused them."""
+    def record_kernel_result(self, answered: frozenset[Address]) -> None:
+        """Record which addresses the kernel has added or rejected."""
         if not self._waits and answered.issuperset(self.wanted):
             self.first_use.unserved = False
 
@@ -169,7 +171,7 @@ class GroupMachine:
     def announced(self) -> tuple[Address, ...]:
         """The wanted addresses that this node may announce on the LAN; none in the states Giving and Suspended."""
         wanted = self.wanted if self.state in (State.OWNER, State.ASKING) else ()
-        return tuple(v for v in wanted if v not in self.relocated)
+        return tuple(address for address in wanted if address not in self.relocated)
 
     @property
     def short_lease(self) -> bool:
@@ -202,30 +204,30 @@ class GroupMachine:
                 waits = self.rank < 0
             case _:
                 waits = self.state is State.SUSPENDED
-        return waits or self.fast_frames or self.wants_answer or self.lacks_quorum or bool(self.relocated)
+        return waits or self.fast_frames or self.wants_reply or self.lacks_quorum or bool(self.relocated)
 
     @property
-    def wants_answer(self) -> bool:
+    def wants_reply(self) -> bool:
         """Whether the other members should answer this node's frames at once."""
         return self.link_loss is not None or self.copy.in_doubt
 
     def claim(self, snap: GroupSnapshot) -> Claim:
         """Return this member's claim, or the one that it would make."""
-        return Claim(snap.node.me, self.epoch, max(0, self.rank), self.empty_handed(snap))
+        return Claim(snap.node.me, self.epoch, max(0, self.rank), self.withholds_all(snap))
 
-    def empty_handed(self, snap: GroupSnapshot) -> bool:
+    def withholds_all(self, snap: GroupSnapshot) -> bool:
         """Whether this owner withholds all addresses, so that it must lose against one that has them ([SETTLE-8]).
 
-        The target of a handover must beat its giver, and with a quorum rule, the votes decide.
+        Always false during a handover, which the target must win, and with a quorum rule, where the votes decide.
         """
         withheld = self.first_use.withheld
         if not withheld or self.state not in OWNING or self.accepted is not None or snap.node.voting:
             return False
-        return withheld.issuperset(v.scoped for v in self.group.addresses)
+        return withheld.issuperset(address.scoped for address in self.group.addresses)
 
     def able(self, snap: GroupSnapshot) -> bool:
         """Whether this node could hold the group."""
-        barred = self.move_policy.going is not None or self.me in self.group.maintenance
+        barred = self.move_policy.leave_reason is not None or self.me in self.group.maintenance
         absent = bool(self.group.units) and self.services.reported is Serving.ABSENT
         unhealthy = snap.healthy is False or (snap.healthy is None and self.state is State.STANDBY)
         return self.rank >= 0 and snap.linked and not (barred or absent or unhealthy or snap.occupied)
@@ -243,7 +245,7 @@ class GroupMachine:
         rested = self.state is State.STANDBY and snap.node.awake and snap.judged and stopped
         return rested and snap.node.quorum_possible and self.candidate(snap)
 
-    def here(self, snap: GroupSnapshot) -> bool:
+    def holds_all(self, snap: GroupSnapshot) -> bool:
         """Whether this owner's kernel holds all of its addresses."""
         return self.state in OWNING and not (self._waits or self.withdrawn) and snap.node.held.issuperset(self.wanted)
 
@@ -280,7 +282,7 @@ class GroupMachine:
         self._enter(states.Standby(), Reason.LISTENED if self.rank >= 0 else Reason.REMOVED, now)
 
     def adopt(self, adoption: lease.Adoption, snap: GroupSnapshot) -> None:
-        """Continue as the owner that a previous incarnation was."""
+        """Become the owner again after a restart, with the addresses that are still in the kernel."""
         self.epoch = max(self.epoch, 1)
         self._ask_for_votes(snap)
         if adoption.owned:
@@ -350,7 +352,7 @@ class GroupMachine:
         self._enter(states.Standby(), self.reason or Reason.PEER_RELEASED, now)
 
     def sleep(self, now: int, reason: Reason, *, withdraw: bool = False) -> None:
-        """Handle the lateness of this node: an owner is suspended, and a standby listens first."""
+        """Handle a stall of this node: an owner is suspended, and a standby listens again."""
         self.announcements.cancel()
         self.relocated.clear()
         match self.current:
@@ -364,7 +366,7 @@ class GroupMachine:
             self.current.withdrawn |= withdraw
 
     def resume(self, suspended: states.Suspended, snap: GroupSnapshot) -> None:
-        """Own the group again after a suspension, with an epoch above any claim that its GO allowed."""
+        """Own the group again after a suspension. If a handover was under way, outbid the target's possible claim."""
         if snap.node.mute:  # a firewall may hide the frames of a new owner, but rarely its ARP replies
             self._probe_missing(snap)
         if suspended.sent_go:
@@ -432,7 +434,7 @@ class GroupMachine:
     def _claim_above(self, snap: GroupSnapshot) -> None:
         """Raise the epoch above every one that this member has learned from any source ([ELECT-9]).
 
-        A former owner that returns then loses the settlement.
+        An old owner that returns then loses the settlement.
         """
         self._ask_for_votes(snap)
         self.raise_epoch(max(self.epoch, snap.view.epoch, self.status_claims.epoch))
@@ -459,15 +461,15 @@ class GroupMachine:
     def take_acquired(self, snap: GroupSnapshot) -> bool:
         """Whether the kernel now has the addresses that were missing. True only once for each addition."""
         current = self.current
-        if not (isinstance(current, (states.Owner, states.Asking)) and current.ownership.acquiring and self.here(snap)):
+        if not (isinstance(current, states.Owner | states.Asking) and current.ownership.acquiring):
             return False
-        if self.group.addresses and not self.announced:
-            return False  # all of them wait for other members, or for another host
+        if not self.holds_all(snap) or (self.group.addresses and not self.announced):
+            return False  # the addresses wait for the kernel, for other members, or for another host
         current.ownership.acquiring = False
         return True
 
     def set_offer(self, snap: GroupSnapshot, asker: Standing | None) -> None:
-        """Record the owner whose request this standby accepts, if there is one and it requires a preparation."""
+        """Record the offered handover if this standby must prepare for it. `asker`: the owner that offers it."""
         if asker is None:
             self.offer = None
         elif not snap.prepared:
@@ -485,10 +487,10 @@ class GroupMachine:
         standing = snap.view.standings.get(rival.owner)
         numbered = standing is not None and standing.peer.generation == snap.node.config.generation
         bits = standing.entry.withheld if standing is not None and numbered and standing.entry.state in OWNING else None
-        withheld = frozenset(v.scoped for i, v in enumerate(self.group.addresses) if (bits or 0) >> i & 1)
+        withheld = frozenset(address.scoped for i, address in enumerate(self.group.addresses) if (bits or 0) >> i & 1)
         if self.state in OWNING:
             if standing is not None and bits is not None and standing.entry.ready and self.state is State.OWNER:
-                self.first_use.held({v.scoped for v in self.group.addresses} - withheld)
+                self.first_use.held({address.scoped for address in self.group.addresses} - withheld)
         elif bits is not None or self.owner_tracker.last is None:
             self.first_use.learn(withheld)
 
@@ -503,16 +505,17 @@ class GroupMachine:
             self.pending_config.addresses.clear()
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
-        """Return the addresses that the LAN must be asked for now."""
+        """Return the addresses for which a conflict probe is due."""
         if self.state is not State.OWNER:
             return ()
-        return self.first_use.ask((v for v in self.group.addresses if v not in self.pending_config.addresses), now)
+        pending = self.pending_config.addresses
+        return self.first_use.ask((address for address in self.group.addresses if address not in pending), now)
 
-    def lan_answered(self, asked: Collection[Address], taken: Collection[Address]) -> None:
-        """Record which addresses other hosts have. An answer that arrives after a stall or a move is ignored."""
-        mine = {v.scoped for v in self.group.addresses} & {v.scoped for v in asked}
+    def record_probe(self, asked: Collection[Address], taken: Collection[Address]) -> None:
+        """Record the result of a conflict probe. It is ignored during a suspension or a move."""
+        mine = {address.scoped for address in self.group.addresses} & {address.scoped for address in asked}
         if mine and self.state is State.OWNER:
-            self.first_use.answered(mine - {v.scoped for v in taken})
+            self.first_use.answered(mine - {address.scoped for address in taken})
 
     def end_votes(self) -> None:
         """Forget all votes, because the members no longer vote."""
@@ -527,7 +530,7 @@ class GroupMachine:
             self.current.adoption = lease.Adoption(leftovers, now)
 
     def failed(self, now: int) -> None:
-        """Release the group because the kernel refused an address, and back off for a growing time."""
+        """Release the group because the kernel rejected an address, and back off for a growing time."""
         if self.renewed:
             self.backoff.fail(now, addresses=True)
             self.release(Reason.ADD_FAILED, now)
@@ -542,7 +545,7 @@ class GroupMachine:
 
     def stop(self, now: int, reason: Reason, *, at_once: bool) -> None:
         """Give up the group, because this member leaves or is no longer configured. `at_once`: without a handover."""
-        self.move_policy.going = reason
+        self.move_policy.leave_reason = reason
         if isinstance(self.current, states.Listening):
             self.current.adoption = None
         if self.state in OWNING and (at_once or self.state is State.SUSPENDED):
@@ -559,14 +562,16 @@ class GroupMachine:
             self.move_policy.forced = self.state in OWNING
         elif self.state not in OWNING:
             self.backoff.reset()
-            self.force_active_until_ms = now + handover.patience_ms(keepalive_ms, keepalive_ms)
+            self.force_active_until_ms = now + handover.timeout_ms(keepalive_ms, keepalive_ms)
 
     def reconfigure(self, group: Group, now: int, *, running: bool) -> None:
         """Apply a new configuration of this group. New addresses wait until every living member has it."""
         known = (*self.group.addresses, *self.relocated)
         self.pending_config.learn(known, group.addresses, now if running else None)
-        back = {v.scoped for v in group.addresses}
-        self.relocated = {v: r for v, r in self.relocated.items() if v.scoped not in back or r.group == group.name}
+        back = {address.scoped for address in group.addresses}
+        self.relocated = {
+            address: r for address, r in self.relocated.items() if address.scoped not in back or r.group == group.name
+        }
         self.group, returns = group, self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:
@@ -574,7 +579,7 @@ class GroupMachine:
             if self.state in (State.LISTENING, State.STANDBY):
                 self._enter(states.NotMember(), Reason.REMOVED, now)
             return
-        self.move_policy.going = None
+        self.move_policy.leave_reason = None
         if returns or self.state is State.NONE:
             self.pending_config.since_ms = now
         if self.state is State.NONE:
@@ -596,5 +601,5 @@ class GroupMachine:
         }
 
     def release_relocated(self, address: Address) -> None:
-        """Give up an address that its new group's owner has, that took too long, or that the kernel refused."""
+        """Give up an address that its new group's owner has, that took too long, or that the kernel rejected."""
         del self.relocated[address]

@@ -23,7 +23,7 @@ STEPS_MAX = 6
 def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Make every change of state that this snapshot requires."""
     node = snap.node
-    m.pending_config.ripen(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
+    m.pending_config.end_waits(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
     m.learn_added(snap)
     m.track_links(snap)
     if isinstance(m.current, states.Owning):
@@ -32,7 +32,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     while steps < STEPS_MAX and _has_moved(m, snap):
         steps += 1
     if m.unserved and m.wanted:  # the kernel does not answer again if it holds the addresses for another group
-        m.addresses_answered(node.held)
+        m.record_kernel_result(node.held)
     m.learn_epoch(snap.view.epoch)
     m.learn_holders(snap)
     m.owner_tracker.update(snap, m.claim(snap) if m.state in OWNING else None)
@@ -72,7 +72,7 @@ def _listening(m: GroupMachine, listening: states.Listening, snap: GroupSnapshot
         _adopt_or_leave(m, listening, listening.adoption, snap)
         return
     ready = snap.node.listened and m.pending_config.since_ms is None
-    swept = _is_swept(m, snap, excluding=snap.node.relocated)
+    swept = _holds_none(m, snap, excluding=snap.node.relocated)
     # Standby promises that this member holds nothing. An owner that is heard ends the wait for the other members,
     # because that wait only prevents a claim beside an owner that has not been heard yet.
     if swept and (ready or (snap.view.claims and snap.node.awake)):
@@ -89,7 +89,7 @@ def _adopt_or_leave(
     node = snap.node
     rival = ranking.strongest(snap.view.claims)
     # This member's epoch may be the one that it has just learned from that rival.
-    beaten = rival is not None and rival.epoch >= m.epoch and not rival.empty_handed
+    beaten = rival is not None and rival.epoch >= m.epoch and not rival.withholds_all
     if beaten or not m.able(snap) or snap.now >= adoption.end_ms:
         listening.adoption = None
     elif node.awake and node.acknowledged and (node.heard or snap.now >= adoption.due_ms):
@@ -134,7 +134,7 @@ def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
         return
     # The giver waits only for a limited time. A release lets it take the group back while it has the addresses.
-    if m.accepted is not None and snap.now >= m.accepted.add_by_ms and not m.here(snap):
+    if m.accepted is not None and snap.now >= m.accepted.add_by_ms and not m.holds_all(snap):
         if m.authority.open:
             m.failed(snap.now)
         else:
@@ -152,13 +152,13 @@ def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
         m.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
     _keep_epoch_ahead(m, snap)
     m.defence.defend(snap, m.announcements)
-    m.defence.follow_edit(snap, m.announcements, complete=m.here(snap) and not m.pending_config.addresses)
+    m.defence.follow_edit(snap, m.announcements, complete=m.holds_all(snap) and not m.pending_config.addresses)
 
 
 def _keep_epoch_ahead(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Raise the epoch above every known one ([EPOCH-2]), but let frames settle a conflict with a second owner.
 
-    Otherwise the status, which accepts only the highest epoch, would name a former owner.
+    Otherwise the status, which accepts only the highest epoch, would name an old owner.
     """
     m.status_claims.track_aware(snap, m.epoch)
     rival = ranking.strongest(snap.view.claims)
@@ -173,17 +173,17 @@ def _asking(m: GroupMachine, asking: states.Asking, snap: GroupSnapshot) -> None
     if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
         return
     target = snap.view.direct(move.target)
-    answer = move.answer(target, snap.node.me)
-    if answer is Handover.PREPARING and target is not None:
-        answer = move.await_preparation(target, snap.now)
-    elif answer is Handover.READY and target is not None and m.group.connection_sync and not target.entry.in_sync:
-        answer = move.await_copy(target, snap.now)
-    late = snap.now >= move.answer_by_ms
+    reply = move.reply(target, snap.node.me)
+    if reply is Handover.PREPARING and target is not None:
+        reply = move.await_preparation(target, snap.now)
+    elif reply is Handover.READY and target is not None and m.group.connection_sync and not target.entry.in_sync:
+        reply = move.await_copy(target, snap.now)
+    late = snap.now >= move.reply_by_ms
     over = late or not m.move_policy.still(move, m.group, m.me, snap)
     # Nothing has changed before READY, so cancelling costs nothing.
-    if over or answer is Handover.REFUSE or _must_not_give(m, target, snap):
+    if over or reply is Handover.REFUSE or _must_not_give(m, target, snap):
         m.keep(asking, snap, Reason.CANCELLED)
-    elif answer is Handover.READY:
+    elif reply is Handover.READY:
         m.give(asking, snap)
 
 
@@ -212,7 +212,7 @@ def _before_go(m: GroupMachine, giving: states.Giving, target: Standing | None, 
     move = giving.move
     assert move.given_ms is not None
     stuck = m.services.cannot_stop()
-    refused = move.answer(target, snap.node.me) is Handover.REFUSE
+    refused = move.reply(target, snap.node.me) is Handover.REFUSE
     # Services that do not stop would run twice. A hard move goes on, because its target waits before it starts them.
     if _must_not_give(m, target, snap) or refused or (stuck and not move.hard):
         m.keep(giving, snap, Reason.CANCELLED)
@@ -233,14 +233,14 @@ def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot
 
 def _yielding(m: GroupMachine, snap: GroupSnapshot) -> None:
     # Other members claim the group as soon as they hear Standby, so the kernel must have removed the addresses.
-    if _is_swept(m, snap, excluding=_held_for_other_groups(m, snap)):
+    if _holds_none(m, snap, excluding=_held_for_other_groups(m, snap)):
         m.released(snap.now)
 
 
 def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
     """Return the addresses that may stay in the kernel although this member has released the group ([SKEW-12]).
 
-    They belong to other groups now. If the group was removed, a member with the former configuration would add them
+    They belong to other groups now. If the group was removed, a member with the old configuration would add them
     for it, so this member reports Yielding while there may be such a member.
     """
     groups = snap.node.config.groups
@@ -248,7 +248,7 @@ def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Ad
         return snap.node.relocated
     if m.relocated or _may_be_claimed(m, snap):
         return frozenset()
-    return frozenset(v for group in groups for v in group.addresses)
+    return frozenset(address for group in groups for address in group.addresses)
 
 
 def _may_be_claimed(m: GroupMachine, snap: GroupSnapshot) -> bool:
@@ -264,15 +264,15 @@ def _suspended(m: GroupMachine, suspended: states.Suspended, snap: GroupSnapshot
         return
     # Another member may have taken over during the stall. Only frames that were sent since then can rule that out.
     node = snap.node
-    if not _is_beaten(m, snap) and node.roused and node.may_resume and (snap.linked or not node.isolated):
+    if not _is_beaten(m, snap) and node.reconfirmed and node.may_resume and (snap.linked or not node.isolated):
         m.resume(suspended, snap)
 
 
 # -- shared by several states
 
 
-def _is_swept(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Address]) -> bool:
-    """Whether the kernel holds none of the group's addresses except `excluding`, by its newest answer."""
+def _holds_none(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Address]) -> bool:
+    """Whether the kernel holds none of the group's addresses except `excluding`, by its newest report."""
     held = snap.node.maybe_held
     return held is not None and (held - excluding).isdisjoint(m.group.addresses)
 
@@ -315,7 +315,7 @@ def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | No
 
 
 def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Release the group if an address's link is down and a candidate has answered since ([LINK-1]).
+    """Release the group if an address's link is down and a candidate has replied since ([LINK-1]).
 
     An older frame proves nothing, because a switch that restarts disconnects the candidates too.
     """
@@ -367,11 +367,11 @@ def _vote(m: GroupMachine, snap: GroupSnapshot) -> None:
         return
     # After GO, the target may need this member's vote for its quorum.
     if isinstance(m.current, states.Giving) and m.current.move.go_ms is not None:
-        m.ballot.cast(snap, heir=m.current.move.target)
+        m.ballot.cast(snap, successor=m.current.move.target)
     elif m.state in OWNING:
         m.ballot.keep(snap)
     else:
-        m.ballot.cast(snap, heir=None)
+        m.ballot.cast(snap, successor=None)
 
 
 def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
@@ -382,7 +382,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
     if m.state in OWNING:
         m.force_active_until_ms = None
         # The giver removes its addresses when it hears READY, so the kernel must hold them here first ([HAND-7]).
-        if asker is None or asker.entry.handover is not Handover.GO or not m.here(snap):
+        if asker is None or asker.entry.handover is not Handover.GO or not m.holds_all(snap):
             return handover.refusal_of_unknown(snap)
         return handover.HandoverSignal(Handover.READY, asker.peer.id)
     if asker is not None:
@@ -406,7 +406,7 @@ def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
     others = (s.peer.id for s in snap.view.standings.values() if not s.entry.services_stopped)
     m.services.await_stop(snap.node.presumed_dead.union(others) if m.state in (State.OWNER, State.ASKING) else ())
     if m.state in (State.OWNER, State.ASKING):
-        if m.here(snap) and not m.services.awaited:
+        if m.holds_all(snap) and not m.services.awaited:
             m.services.want(True)
     elif isinstance(m.current, states.Listening) and (snap.node.maybe_held is None or m.current.adoption is not None):
         m.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services

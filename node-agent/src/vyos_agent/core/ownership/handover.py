@@ -23,21 +23,21 @@ from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import OWNING, Reason, State
 
-PATIENCE_KEEPALIVES = 4
-PATIENCE_MIN_MS = 500
-"""V = max(4 K, 500 ms): how long an answer may take, and how old a GO may be ([HAND-3], [HAND-6])."""
+TIMEOUT_KEEPALIVES = 4
+TIMEOUT_MIN_MS = 500
+"""The minimum of the handover timeout V, which limits the wait for a reply and the age of GO ([HAND-3], [HAND-6])."""
 RESEND_MS = 50
 """The longest time between two frames during a handover ([HAND-2])."""
 OVERLAP_MS = 20
 """How long the old owner keeps its addresses after the new owner reported them ([HAND-8])."""
-LEAVING_ANSWER_MS = 2_000
-"""How long a leaving member waits for an answer before it asks the next target. Its time is short, and the unanswered
+LEAVING_REPLY_MS = 2_000
+"""How long a leaving member waits for a reply before it asks the next target. Its time is short, and the unanswered
 request has changed nothing."""
 PREPARE_LIMIT_MS = 5_000
 """How long a group waits for a member to prepare ([HAND-20], [HAND-21]). It leaves 3 s of a leaving member's time
 (`lifecycle.STOP_LIMIT_MS`) for the rest of the handover."""
 GO_DELAY_MS = 20
-"""The time between the order to shorten the lifetimes and GO. The kernel must have carried it out by then."""
+"""How long the owner waits before it sends GO, so that the kernel has shortened the addresses' lifetimes."""
 
 ALWAYS_RELEASED = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.CHECK_FAILED})
 """Reasons for which an owner releases the group if there is no target. For all others it keeps the group. (If a failed
@@ -59,7 +59,7 @@ _REASONS = {cause: reason for reason, cause in CAUSES.items()} | {
     Cause.REMOVED: Reason.PEER_RELEASED,
 }
 _HARD_REASONS = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.SERVICE_FAILED})
-"""Reasons that are more important than the target's monitors, rank and readiness. So is a failed required check."""
+"""Reasons for which an owner hands over to any standby, even one that is unhealthy or not ready."""
 
 
 def taker_reason(giver: Standing) -> Reason:
@@ -67,9 +67,9 @@ def taker_reason(giver: Standing) -> Reason:
     return _REASONS.get(giver.entry.cause, Reason.PEER_RELEASED)
 
 
-def patience_ms(mine_ms: int, theirs_ms: int) -> int:
-    """Return V for two members. Both must calculate it from the same keepalives."""
-    return max(PATIENCE_KEEPALIVES * max(mine_ms, theirs_ms), PATIENCE_MIN_MS)
+def timeout_ms(mine_ms: int, theirs_ms: int) -> int:
+    """Return the handover timeout V for two members with these keepalive intervals."""
+    return max(TIMEOUT_KEEPALIVES * max(mine_ms, theirs_ms), TIMEOUT_MIN_MS)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -93,22 +93,20 @@ class PlannedMove:
     reason: Reason
     hard: bool
     """Whether this member must give the group away, so that the target need not be a candidate."""
-    patience_ms: int
-    """V."""
-    answer_ms: int
-    """How long the answer to ASK may take: V, or less if this member leaves."""
+    timeout_ms: int
+    """The handover timeout V for the two members."""
+    reply_ms: int
+    """How long the reply to ASK may take: the handover timeout, or less if this member leaves."""
     asked_ms: int
     ack_floor: int
-    """The newest sequence sent before ASK, and later before GO. Only a frame that acknowledges a later one is an answer
-    ([HAND-4])."""
+    """The newest sequence sent before the pending ASK or GO. A reply must acknowledge a later one ([HAND-4])."""
     preparing_ms: int | None = None
-    """When the target last answered PREPARING."""
+    """When the target last replied PREPARING."""
     given_ms: int | None = None
-    """When the target answered READY. Since then this member stops its services and shortens the lifetimes."""
+    """When the target replied READY. Since then this member stops its services and shortens the lifetimes."""
     go_ms: int | None = None
     proof: int | None = None
-    """The newest sequence sent until GO + V. A target that acknowledges a later one without a claim will not claim the
-    group."""
+    """The newest sequence sent when GO timed out. A target that acknowledges a later one can no longer claim."""
     claimed_ms: int | None = None
     """When the target's claim was heard. It owns the group, and its kernel adds the addresses."""
     taken_ms: int | None = None
@@ -120,10 +118,10 @@ class PlannedMove:
         kind = Handover.ASK if self.go_ms is None else Handover.GO
         return HandoverSignal(kind, self.target, CAUSES[self.reason], self.hard)
 
-    def answer(self, target: Standing | None, me: MemberId) -> Handover:
-        """Return PREPARING, READY or REFUSE if the target's frame answers the latest question, else NONE.
+    def reply(self, target: Standing | None, me: MemberId) -> Handover:
+        """Return PREPARING, READY or REFUSE if the target's frame answers the latest request, else NONE.
 
-        A frame that does not acknowledge the question may answer an earlier move.
+        A frame that does not acknowledge the request may answer an earlier move.
         """
         if target is None or target.peer.acked <= self.ack_floor or target.entry.target != me:
             return Handover.NONE
@@ -134,14 +132,14 @@ class PlannedMove:
         return kind if kind in (Handover.PREPARING, Handover.READY, Handover.REFUSE) else Handover.NONE
 
     @property
-    def answer_by_ms(self) -> int:
-        """When the move is cancelled unless the target answers. Each PREPARING starts the time again."""
-        return (self.preparing_ms or self.asked_ms) + self.answer_ms
+    def reply_by_ms(self) -> int:
+        """When the move is cancelled unless the target replies. Each PREPARING starts the time again."""
+        return (self.preparing_ms or self.asked_ms) + self.reply_ms
 
     def await_preparation(self, target: Standing, now: int) -> Handover:
-        """Record the answer PREPARING, and return what it counts as ([HAND-20]).
+        """Wait for a target that is preparing. Returns the reply to act on ([HAND-20]).
 
-        After the limit, an unprepared owner is better than none, but worse than one that may keep the group.
+        After the timeout, that is READY if this owner must give the group away, and REFUSE otherwise.
         """
         self.preparing_ms = max(self.asked_ms, target.peer.last_ms)
         if now < self.asked_ms + PREPARE_LIMIT_MS:
@@ -149,9 +147,10 @@ class PlannedMove:
         return Handover.READY if self.hard else Handover.REFUSE
 
     def await_copy(self, target: Standing, now: int) -> Handover:
-        """Record the answer READY of a target that is not in sync, and return what it counts as ([SYNC-3]).
+        """Wait for a ready target to get the conntrack entries. Returns the reply to act on ([SYNC-3]).
 
-        Only a failback has time. The daemon has already waited before it passed on a user's request.
+        After the timeout, a failback is cancelled and other moves proceed. A user's request does not wait, because the
+        daemon has already waited for it.
         """
         if self.reason is not Reason.HANDOVER_REQUESTED and self.await_preparation(target, now) is Handover.PREPARING:
             return Handover.PREPARING
@@ -164,7 +163,7 @@ class PlannedMove:
     def track_claim(self, epoch: int, snap: GroupSnapshot) -> bool:
         """Whether the target claims the group above this owner's epoch.
 
-        The target answers READY again when its kernel holds the addresses. Until then, this member keeps them, because
+        The target replies READY again when its kernel holds the addresses. Until then, this member keeps them, because
         otherwise no member would hold them. A target that is not heard directly gets twice the time after which it
         would have released the group.
         """
@@ -175,20 +174,20 @@ class PlannedMove:
         entry = target.entry if target is not None else None
         # A target that no longer hears this member, or that has begun its own move, reports only `ready`.
         here = entry is not None and entry.state in OWNING and (entry.ready or entry.handover is Handover.READY)
-        over = self.claimed_ms is not None and snap.now >= self.claimed_ms + 2 * self.patience_ms
+        over = self.claimed_ms is not None and snap.now >= self.claimed_ms + 2 * self.timeout_ms
         if self.taken_ms is None and claims and (here or over):
             self.taken_ms = snap.now
         return claims
 
     def not_taken(self, target: Standing | None, snap: GroupSnapshot) -> bool:
-        """After GO: whether the target is gone, refuses, has released the group, or provably will not claim it.
+        """Whether the handover failed after GO: the target is gone, declines, has released the group, or timed out.
 
-        A target acts only on a GO that is younger than V. Silence proves nothing, because its claim may have been lost.
+        The timeout counts only if the target is still heard, because otherwise its claim may have been lost.
         """
         assert self.go_ms is not None
-        if target is None or self.claimed_ms is not None or self.answer(target, snap.node.me) is Handover.REFUSE:
+        if target is None or self.claimed_ms is not None or self.reply(target, snap.node.me) is Handover.REFUSE:
             return True
-        if self.proof is None and snap.now >= self.go_ms + self.patience_ms:
+        if self.proof is None and snap.now >= self.go_ms + self.timeout_ms:
             self.proof = snap.node.sent.newest
         return self.proof is not None and target.entry.state not in OWNING and target.peer.acked > self.proof
 
@@ -197,20 +196,20 @@ class PlannedMove:
         if self.taken_ms is not None:
             return (self.taken_ms + OVERLAP_MS,)
         if self.claimed_ms is not None:
-            return (self.claimed_ms + 2 * self.patience_ms,)
+            return (self.claimed_ms + 2 * self.timeout_ms,)
         if self.go_ms is not None:
-            return (self.go_ms + self.patience_ms,)
+            return (self.go_ms + self.timeout_ms,)
         if self.given_ms is not None:
             return (self.given_ms + GO_DELAY_MS,)
-        return self.answer_by_ms, self.asked_ms + PREPARE_LIMIT_MS
+        return self.reply_by_ms, self.asked_ms + PREPARE_LIMIT_MS
 
 
 def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:
     """Start a move by asking the target."""
-    wait_ms = patience_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
-    answer_ms = min(wait_ms, LEAVING_ANSWER_MS) if reason is Reason.LEAVING else wait_ms
+    wait_ms = timeout_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
+    reply_ms = min(wait_ms, LEAVING_REPLY_MS) if reason is Reason.LEAVING else wait_ms
     hard = reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
-    return PlannedMove(target, reason, hard, wait_ms, answer_ms, snap.now, snap.node.sent.newest)
+    return PlannedMove(target, reason, hard, wait_ms, reply_ms, snap.now, snap.node.sent.newest)
 
 
 # -- the owner's choice of a target
@@ -231,7 +230,7 @@ def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> li
     standby = [s for s in able if s.entry.state is State.STANDBY and s.candidate not in ready]
     willing = [s.candidate for s in standby if s.entry.candidate]
     unwilling = [s.candidate for s in standby if not s.entry.candidate]
-    return [c for found in (ready, willing, unwilling) for c in _preferred(found, snap)]
+    return [c for tier in (ready, willing, unwilling) for c in _preferred(tier, snap)]
 
 
 def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
@@ -242,10 +241,10 @@ def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
     return _could_take(standing) and standing.peer.generation == snap.node.config.generation
 
 
-def heir(group: Group, snap: GroupSnapshot, *, tried: Iterable[MemberId]) -> Standing | None:
+def successor(group: Group, snap: GroupSnapshot, *, tried: Iterable[MemberId]) -> Standing | None:
     """Return the best other member of the group that could take it now, with any configuration."""
-    found = [s for m, s in snap.view.standings.items() if m in member_ids(group) and m not in tried and _could_take(s)]
-    ranked = _ranked([s.candidate for s in found])
+    able = [s for m, s in snap.view.standings.items() if m in member_ids(group) and m not in tried and _could_take(s)]
+    ranked = _ranked([s.candidate for s in able])
     return snap.view.standings[ranked[0].member] if ranked else None
 
 
@@ -262,7 +261,7 @@ def _could_take(standing: Standing) -> bool:
 
 
 def is_candidate(candidate: ranking.Candidate, snap: GroupSnapshot) -> bool:
-    """Whether that member reports that it is a candidate."""
+    """Whether a peer's frames say that it is a candidate."""
     return snap.view.standings[candidate.member].entry.candidate
 
 
@@ -299,13 +298,13 @@ class AcceptedHandover:
     add_by_ms: int
     """When the kernel must hold the addresses. After that this member releases the group, and the giver keeps it."""
     hard_wait_until_ms: int
-    """Until when even a hard reason to move the group again waits for the giver to release it."""
+    """Until when even an urgent move waits for the previous owner to release the group."""
 
 
 def accept(snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:
     """Return the deadlines of a handover that this member accepts now."""
-    wait_ms = patience_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
-    return AcceptedHandover(giver.peer.id, snap.now + 2 * wait_ms, snap.now + wait_ms, snap.now + PATIENCE_MIN_MS)
+    wait_ms = timeout_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
+    return AcceptedHandover(giver.peer.id, snap.now + 2 * wait_ms, snap.now + wait_ms, snap.now + TIMEOUT_MIN_MS)
 
 
 def asker(snap: GroupSnapshot) -> Standing | None:
@@ -332,5 +331,5 @@ def go_is_fresh(giver: Standing, sent: SentLog, keepalive_ms: int, now: int) -> 
     The acknowledgement dates the GO by this member's own clock. After V, the owner may take the group back.
     """
     sent_ms = sent.at_ms(giver.peer.acked)
-    fresh_ms = patience_ms(keepalive_ms, giver.peer.keepalive_ms)
+    fresh_ms = timeout_ms(keepalive_ms, giver.peer.keepalive_ms)
     return giver.entry.handover is Handover.GO and sent_ms is not None and now - sent_ms <= fresh_ms

@@ -13,11 +13,11 @@ class Services:
 
     def __init__(self) -> None:
         self.wanted: bool | None = None
-        """Whether they must run; None: not decided yet, so they are left unchanged."""
+        """Whether the services must run; None: not decided yet, so they are left unchanged."""
         self.reported: Serving | None = None
         self.message = ""
         self.awaited: frozenset[MemberId] = frozenset()
-        """Members that must stop them before this one starts them."""
+        """The members that must stop the services before this one starts them."""
 
     @property
     def shown(self) -> object:
@@ -33,7 +33,7 @@ class Services:
         self.awaited = frozenset(members)
 
     def want(self, wanted: bool | None) -> None:
-        """Change the wanted state. An earlier report does not count for it."""
+        """Set whether the services must run. A change discards their last reported state."""
         if wanted != self.wanted:
             self.wanted = wanted
             if self.reported is not Serving.ABSENT:

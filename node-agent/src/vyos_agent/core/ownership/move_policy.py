@@ -19,18 +19,18 @@ from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
 MONITORS_KEEPALIVES = 2
-"""Another member must reach more monitors for twice the larger keepalive ([MOVE-1])."""
+"""For how many keepalive intervals another member must be healthier before the group moves to it ([MOVE-1])."""
 CARRIER_MS = 200
-"""The limit of that wait if only checks of links fail here ([CHECK-7]). If a switch fails, all its members notice that
-together, and each sends a frame at once."""
+"""The longest wait before a move if only link checks fail ([CHECK-7]). It can be short, because all members of a failed
+switch notice the failure together, and each sends a frame at once."""
 FAVORED_MS = 5_000
-"""The least wait for a member that is only favored, because this one may be about to be favored, too ([FAVOR-1])."""
+"""The shortest wait before a move to a member whose only advantage is that its Node is Ready ([FAVOR-1])."""
 
 _CONFIGURED = frozenset({Reason.MAINTENANCE, Reason.REMOVED})
 
 YIELDED_MS = 2_000
 """How long an owner that must release the group waits for a member that has just given it away and will soon stand by
-([HAND-17]). This owner may be leaving, so it waits no longer than for an answer (`handover.LEAVING_ANSWER_MS`)."""
+([HAND-17]). This owner may be leaving, so it waits no longer than for a reply (`handover.LEAVING_REPLY_MS`)."""
 _STANDS_BY_SOON = frozenset({State.GIVING, State.YIELDING})
 
 
@@ -46,10 +46,10 @@ class MovePolicy:
     """The reasons to move one group away from this node. Only an owner uses them."""
 
     def __init__(self) -> None:
-        self.going: Reason | None = None
-        """Leaving or Removed: this member must no longer own the group."""
+        self.leave_reason: Reason | None = None
+        """Why this member must no longer own the group: Leaving or Removed; None: it may own it."""
         self.forced = False
-        """A user ordered this owner to stand by."""
+        """A user asked this owner to stand by."""
         self.failed_here = False
         """A host service failed on this owner."""
         self.damper = FailureBackoff()
@@ -93,8 +93,8 @@ class MovePolicy:
 
     def hard(self, group: Group, me: str, snap: GroupSnapshot) -> Reason | None:
         """Return the hard reason to move the group, if there is one."""
-        if self.going is not None:
-            return self.going
+        if self.leave_reason is not None:
+            return self.leave_reason
         if me in group.maintenance:
             return Reason.MAINTENANCE
         if snap.healthy is False:
@@ -105,18 +105,18 @@ class MovePolicy:
         """Return the move that should begin now; None: keep the group."""
         self._due_ms = [self.damper.until_ms, self._refused.until_ms]
         hard = self.hard(group, me, snap)
-        if hard in _CONFIGURED and not self._heir_knows(group, snap):
+        if hard in _CONFIGURED and not self._successor_has_config(group, snap):
             return None
         if hard is Reason.SERVICE_FAILED:
             return self._to_a_candidate(snap)
         if hard is not None:
-            found = handover.targets(snap, hard=True, tried=self._tried)
-            return None if not found and self._target_comes_soon(snap) else _to_best(hard, found)
+            targets = handover.targets(snap, hard=True, tried=self._tried)
+            return None if not targets and self._target_comes_soon(snap) else _to_best(hard, targets)
         ready = handover.targets(snap, hard=False, tried=())
-        self._monitors.update((c.member for c in ready if c.reaches_more(snap.mine)), snap.now)
+        self._monitors.update((c.member for c in ready if c.is_healthier(snap.mine)), snap.now)
         outranking = [c for c in ready if group.auto_failback and c.outranks(snap.mine) and _may_be_on_lans(c, snap)]
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
-        lasting = (c.member for c in outranking if not any(other.reaches_more(c) for other in ready))
+        lasting = (c.member for c in outranking if not any(other.is_healthier(c) for other in ready))
         self._ranks.update(lasting, snap.now)
         if self.forced:
             return _to_best(Reason.HANDOVER_REQUESTED, ready)
@@ -125,21 +125,21 @@ class MovePolicy:
             return ProposedMove(Reason.HANDOVER_REQUESTED, wanting.peer.id)
         if self.damper.active(snap.now):
             return None
-        if snap.node.config.standby and ready and self._heir_knows(group, snap):
+        if snap.node.config.standby and ready and self._successor_has_config(group, snap):
             return ProposedMove(Reason.CORDONED, ready[0].member)
         return self._better(group, ready, snap)
 
-    def _heir_knows(self, group: Group, snap: GroupSnapshot) -> bool:
-        """Whether the best member of the new configuration has it, or has had a dead interval to get it ([MOVE-10]).
+    def _successor_has_config(self, group: Group, snap: GroupSnapshot) -> bool:
+        """Whether the best successor has the new configuration, or has had a dead interval to get it ([MOVE-10]).
 
-        The first member to have it may not be the best one. With autoFailback off, the group would stay there.
+        Without this wait, the group would go to the first member that gets it, and stay there if autoFailback is off.
         """
         limit_ms = snap.node.configured_ms + snap.node.config.dead_ms
         self._due_ms.append(limit_ms)
         if snap.node.same_generation or snap.now >= limit_ms:
             return True
-        heir = handover.heir(group, snap, tried=self._tried)
-        return heir is not None and heir.peer.generation >= snap.node.config.generation
+        successor = handover.successor(group, snap, tried=self._tried)
+        return successor is not None and successor.peer.generation >= snap.node.config.generation
 
     def _to_a_candidate(self, snap: GroupSnapshot) -> ProposedMove | None:
         """Propose a move away from a failed service.
@@ -148,11 +148,11 @@ class MovePolicy:
         a candidate the addresses stay, and the services are started again ([MOVE-9]).
         """
         tried = self._tried if self._refused.active(snap.now) else ()
-        found = [c for c in handover.targets(snap, hard=True, tried=tried) if handover.is_candidate(c, snap)]
-        if not found and self._kept:
+        targets = [c for c in handover.targets(snap, hard=True, tried=tried) if handover.is_candidate(c, snap)]
+        if not targets and self._kept:
             return None
-        self._kept = not found
-        return _to_best(Reason.SERVICE_FAILED, found)
+        self._kept = not targets
+        return _to_best(Reason.SERVICE_FAILED, targets)
 
     def _target_comes_soon(self, snap: GroupSnapshot) -> bool:
         """Whether a member that has just given this group away will soon stand by and can take it back."""
@@ -212,7 +212,7 @@ class MovePolicy:
         if move.reason is Reason.CORDONED:
             return snap.node.config.standby
         if move.reason in (Reason.MONITORS_LOST, Reason.CHECK_FAILED):
-            return target is not None and target.candidate.reaches_more(snap.mine)
+            return target is not None and target.candidate.is_healthier(snap.mine)
         if move.reason is Reason.FAILBACK:
             return target is not None and group.auto_failback and target.candidate.outranks(snap.mine)
         return True
@@ -233,5 +233,5 @@ def _may_be_on_lans(candidate: Candidate, snap: GroupSnapshot) -> bool:
     return snap.on_lans(candidate.member) or (UNICAST in links and peer.is_heard_on(links.index(UNICAST)))
 
 
-def _to_best(reason: Reason, found: list[Candidate]) -> ProposedMove:
-    return ProposedMove(reason, found[0].member if found else None)
+def _to_best(reason: Reason, targets: list[Candidate]) -> ProposedMove:
+    return ProposedMove(reason, targets[0].member if targets else None)

@@ -20,7 +20,7 @@ class PendingConfig:
         self.addresses: dict[Address, int] = {}
         """The new addresses, and since when each one waits."""
         self.contested: set[Address] = set()
-        """Those that wait in any case, because a newer configuration has brought their former group back."""
+        """The new addresses that wait without a timeout, because a newer configuration restores their old group."""
 
     def learn(self, known: Iterable[Address], now_named: Iterable[Address], now: int | None) -> None:
         """Apply a change of the group's addresses. Added ones are new if `now` is given.
@@ -28,22 +28,24 @@ class PendingConfig:
         An address whose prefix, broadcast or interface changes is not new, because no other member can hold it
         ([SKEW-11]).
         """
-        old = {v.scoped for v in known}
+        old = {address.scoped for address in known}
         named = tuple(now_named)
         if now is not None:
-            self.addresses.update({v: now for v in named if v.scoped not in old})
-        self.addresses = {v: since_ms for v, since_ms in self.addresses.items() if v in named}
+            self.addresses.update({address: now for address in named if address.scoped not in old})
+        self.addresses = {address: since_ms for address, since_ms in self.addresses.items() if address in named}
 
-    def ripen(self, now: int, init_dead_ms: int, *, same_generation: bool) -> None:
-        """Accept everything when all members have the configuration, or after the initial dead interval."""
+    def end_waits(self, now: int, init_dead_ms: int, *, same_generation: bool) -> None:
+        """End the wait of new groups and addresses once all members have them, or after the initial dead interval."""
         limit_ms = now if same_generation else now - init_dead_ms
         self.addresses = {
-            v: since_ms for v, since_ms in self.addresses.items() if since_ms > limit_ms or v in self.contested
+            address: since_ms
+            for address, since_ms in self.addresses.items()
+            if since_ms > limit_ms or address in self.contested
         }
         if self.since_ms is not None and self.since_ms <= limit_ms:
             self.since_ms = None
 
     def due_ms(self, init_dead_ms: int) -> list[int]:
-        """When each part is accepted at the latest."""
+        """When the waits of the new group and of the new addresses time out."""
         since = [*self.addresses.values(), *([] if self.since_ms is None else [self.since_ms])]
         return [since_ms + init_dead_ms for since_ms in since]

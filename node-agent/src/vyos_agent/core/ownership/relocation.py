@@ -30,7 +30,7 @@ class Relocated:
     generation: int
     """The generation of the configuration that moved it. The new owner may not have a newer one yet."""
     numbered: bool
-    """Whether that generation is higher than the one before."""
+    """Whether the edit that moved the address has increased the generation."""
     there_ms: int | None = None
     """When the new group's owner reported that it holds its addresses."""
 
@@ -49,8 +49,8 @@ class Relocated:
         if owner is None:  # a neighbor's report of the claim may arrive before the owner's own frame
             return claim.owner not in reachable
         knows = owner.peer.generation >= self.generation
-        ripe = self.numbered or now >= self.since_ms + UNNUMBERED_MS
-        if self.there_ms is None and knows and ripe and owner.entry.ready:
+        loaded = self.numbered or now >= self.since_ms + UNNUMBERED_MS
+        if self.there_ms is None and knows and loaded and owner.entry.ready:
             self.there_ms = now
         return self.there_ms is not None and now >= self.there_ms + handover.OVERLAP_MS
 
@@ -62,5 +62,5 @@ class Relocated:
 
 def relocated(held: Iterable[Address], group: str, config: Config) -> dict[Address, str]:
     """Return the addresses of a group that the configuration names in another group, with the name of that group."""
-    groups: Mapping[str, str] = {v.scoped: g.name for g in config.groups for v in g.addresses}
+    groups: Mapping[str, str] = {address.scoped: g.name for g in config.groups for address in g.addresses}
     return {address: groups[address.scoped] for address in held if groups.get(address.scoped, group) != group}

@@ -22,7 +22,7 @@ member may have died during the partition."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class StatusClaim:
+class ReportedClaim:
     """Another member's claim from the status, with an epoch that is not below the highest one known from frames."""
 
     owner: MemberId
@@ -31,11 +31,11 @@ class StatusClaim:
     """When this node learned of it."""
 
 
-class StatusClaims:
+class ReportedClaims:
     """The highest claim of another member in the status, and the members that know of this owner's claim."""
 
     def __init__(self) -> None:
-        self.pending: StatusClaim | None = None
+        self.pending: ReportedClaim | None = None
         self._aware: frozenset[MemberId] = frozenset()
 
     @property
@@ -51,7 +51,7 @@ class StatusClaims:
         """Record a claim of another member. A repeated or lower one changes nothing."""
         pending = self.pending
         if pending is None or epoch > pending.epoch or (epoch == pending.epoch and owner != pending.owner):
-            self.pending = StatusClaim(owner, epoch, now)
+            self.pending = ReportedClaim(owner, epoch, now)
 
     def track_aware(self, snap: GroupSnapshot, epoch: int) -> None:
         """Record the members that know of this owner's claim, by the epoch that they state."""
@@ -69,7 +69,7 @@ class StatusClaims:
             return None
         if any(claim.owner == pending.owner for claim in snap.view.claims):
             return None
-        if not self._is_heard_without_claim(pending, snap) and snap.now < self._patience_end_ms(pending, snap):
+        if not self._is_heard_without_claim(pending, snap) and snap.now < self._wait_end_ms(pending, snap):
             return None
         self.pending = None
         self._aware |= {pending.owner}  # if it raises its epoch above this owner's again, it is alive
@@ -82,14 +82,14 @@ class StatusClaims:
             return []
         standing = snap.view.standings.get(pending.owner)
         heard = [] if standing is None else [pending.at_ms + HEARD_KEEPALIVES * standing.peer.keepalive_ms]
-        return [self._patience_end_ms(pending, snap), *heard]
+        return [self._wait_end_ms(pending, snap), *heard]
 
-    def _patience_end_ms(self, pending: StatusClaim, snap: GroupSnapshot) -> int:
+    def _wait_end_ms(self, pending: ReportedClaim, snap: GroupSnapshot) -> int:
         deads = AWARE_DEADS if pending.owner in self._aware else 1
         return pending.at_ms + deads * snap.node.config.dead_ms
 
     @staticmethod
-    def _is_heard_without_claim(pending: StatusClaim, snap: GroupSnapshot) -> bool:
+    def _is_heard_without_claim(pending: ReportedClaim, snap: GroupSnapshot) -> bool:
         standing = snap.view.standings.get(pending.owner)
         if standing is None or standing.peer.last_ms < pending.at_ms:
             return False

@@ -1,4 +1,4 @@
-"""The facts about all groups that each heartbeat needs, computed once after a change instead of for every frame."""
+"""Cached facts about all groups, which would otherwise be computed for every heartbeat."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ def releasable(groups: Iterable[tuple[GroupMachine, GroupSnapshot]]) -> Releasab
 
 
 class Summary:
-    """Valid until a group changes. `Groups.summarize` then replaces it."""
+    """Cached facts about all groups. `Groups.summarize` recomputes them when a group changes."""
 
     def __init__(self, pairs: Sequence[tuple[GroupMachine, GroupSnapshot]]) -> None:
         self._pairs = pairs
         self.renews = False
         """Whether this node renews any address."""
-        self.wants_answer = False
+        self.wants_reply = False
         self.fast_frames = False
         self.announce_ms = {NEVER_MS}
         """When announcements are due."""
         for machine, _ in pairs:
             self.renews = self.renews or bool(machine.renewed)
-            self.wants_answer |= machine.wants_answer
+            self.wants_reply |= machine.wants_reply
             self.fast_frames |= machine.fast_frames
             self.announce_ms.add(machine.announcements.due_ms)
 

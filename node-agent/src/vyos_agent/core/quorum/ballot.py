@@ -39,7 +39,7 @@ class Ballot:
         binds.
         """
         if self._group not in peer.groups:
-            return peer.promises.former_until_ms
+            return peer.promises.previous_until_ms
         heard_ms = peer.listed.at_ms + peer.dead_ms if peer.listed is not None else 0
         return max(peer.promises.kept_until_ms, heard_ms)
 
@@ -47,15 +47,15 @@ class Ballot:
         """When the vote expires if no more frames of the claimant arrive."""
         return [] if self._peer is None else [self._end_ms(self._peer)]
 
-    def cast(self, snap: GroupSnapshot, *, heir: MemberId | None) -> None:
+    def cast(self, snap: GroupSnapshot, *, successor: MemberId | None) -> None:
         """Support the strongest claim that is heard, unless an earlier vote binds this member.
 
-        `heir`: the member to which this one gives the group. If it is set, only its claim can be supported.
+        `successor`: the member to which this one gives the group. If it is set, only its claim can be supported.
         """
         claims = {
             member: Claim(member, standing.entry.epoch, standing.entry.rank)
             for member, standing in snap.view.standings.items()
-            if standing.entry.state in OWNING and member in snap.node.names and heir in (None, member)
+            if standing.entry.state in OWNING and member in snap.node.names and successor in (None, member)
             if snap.now < self._end_ms(standing.peer)  # else only others hear it, and its entry is out of date
         }
         bound = self._peer if self.binds(snap.now) else None

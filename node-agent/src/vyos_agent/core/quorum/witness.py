@@ -1,6 +1,6 @@
 """The vote of the Kubernetes API: when this member asks for it, and until when it has it.
 
-The answer comes through kube-sync. A grant starts when the question was sent, so that no clocks are compared.
+The reply comes through kube-sync. A grant starts when the request was sent, so that no clocks are compared.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from vyos_api.states_and_reasons import WitnessAnswer, WitnessState
 GRANT_MIN_MS = 10_000
 """The shortest time for which the vote is granted. Each renewal is a write to the API server."""
 RETRY_MS = 1_000
-"""How long to wait before the next question if the vote was not granted."""
+"""How long to wait before the next request if the vote was not granted."""
 _STATES = {
     WitnessAnswer.GRANTED: WitnessState.GRANTED,
     WitnessAnswer.REFUSED: WitnessState.REFUSED,
@@ -30,8 +30,8 @@ def grant_ms(dead_ms: int) -> int:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Question:
-    """A question that has not been answered yet."""
+class WitnessRequest:
+    """A request to the witness that has no reply yet."""
 
     request: str
     asked_ms: int
@@ -39,7 +39,7 @@ class Question:
 
 
 class WitnessVote:
-    """This member's questions to the witness, and its grant."""
+    """This member's requests to the witness, and its grant."""
 
     def __init__(self, incarnation: int) -> None:
         self.until_ms = 0
@@ -47,23 +47,23 @@ class WitnessVote:
         self.state = WitnessState.UNUSED
         self._incarnation = incarnation
         self._count = 0
-        self._question: Question | None = None
+        self._question: WitnessRequest | None = None
         self._next_ms = 0
 
     def ask(self, now: int, config: Config) -> AskWitness | None:
-        """Return the next question, if it is due. Called while the vote is needed."""
+        """Return the next request, if it is due. Called while the vote is needed."""
         if now < self._next_ms:
             return None
         self._count += 1
         w_ms = grant_ms(config.dead_ms)
-        self._question = Question(f"{self._incarnation:016x}-{self._count}", now, w_ms)
+        self._question = WitnessRequest(f"{self._incarnation:016x}-{self._count}", now, w_ms)
         self._next_ms = now + w_ms // 3
         if now >= self.until_ms:
             self.state = WitnessState.ASKED
         return AskWitness(self._question.request, w_ms, config.generation)
 
     def answered(self, event: WitnessAnswered, now: int) -> None:
-        """Record an answer. One to an earlier question is ignored, because its grant may be over ([QUORUM-11])."""
+        """Record the witness's reply. A reply to an earlier request is ignored: its grant may be over ([QUORUM-11])."""
         question = self._question
         if question is None or event.request != question.request:
             return
@@ -84,14 +84,14 @@ class WitnessVote:
         return AskWitness(f"{self._incarnation:016x}-{self._count}", 0, generation)
 
     def rest(self) -> None:
-        """Ask nothing, because the vote would make no difference now. A grant expires by itself."""
+        """Mark the witness as unused, because its vote would make no difference now. A grant expires by itself."""
         if self._question is None:
             self.state = WitnessState.UNUSED
 
     def void(self) -> None:
-        """Discard the grant and any unanswered question."""
+        """Discard the grant and any unanswered request."""
         self.until_ms, self._question = 0, None
 
     def due_ms(self) -> int:
-        """When the next question is due, if the vote is needed."""
+        """When the next request is due, if the vote is needed."""
         return self._next_ms
