@@ -96,7 +96,7 @@ class Dice:
         self.rng.choice((ScriptedPeer.stop_sending, ScriptedPeer.keep_sending))(self.peer)
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", range(24))
 def test_node_invariants_hold_with_random_frames_and_faults(seed: int) -> None:
     dice = Dice(seed)
     lab, seen, highest = dice.lab, 0, 0

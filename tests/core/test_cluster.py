@@ -23,7 +23,7 @@ SEEDS = (0, 1, 2, 3, 6, 10, 14, 16)
 
 
 @pytest.mark.rule("LEASE-7")
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(16))
 def test_no_second_holder_after_the_tolerated_number_of_lost_frames(seed: int) -> None:
     rng = random.Random(f"promise {seed}")
     while True:

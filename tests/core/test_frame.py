@@ -205,14 +205,9 @@ def test_tag_covers_every_bit(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_member_ids_are_hashes_and_must_differ() -> None:
     assert wire_id("node1") == 0xCA12F31B
     assert wire_id("") == 0xE3B0C442  # the SHA-256 of the empty string
-    seen: dict[int, str] = {}
-    for name in (f"n{i}" for i in range(400_000)):
-        other = seen.setdefault(wire_id(name), name)
-        if other != name:
-            break
-    else:
-        pytest.fail("no two names with one identity")
-    with pytest.raises(ConfigError, match="same identity"):
+    other, name = "n18622", "n41826"
+    assert wire_id(other) == wire_id(name)
+    with pytest.raises(ConfigError, match=name):
         configs.resolve(values.config("x", values.group(members=(other, "x", name))), values.desired("r1").keys)
 
 

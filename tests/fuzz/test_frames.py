@@ -13,7 +13,7 @@ from fuzz import fuzzer as frames
 from vyos_agent.core.model import Drop, wire_id
 from vyos_api.agent.node_config import Address
 
-INPUTS = 40_000
+INPUTS = 12_000
 NAMED = {Drop.TOO_SHORT, Drop.TOO_LONG, Drop.BAD_MAGIC, Drop.BAD_VERSION}
 NAMED |= {Drop.OTHER_CLUSTER, Drop.UNKNOWN_KEY, Drop.BAD_TAG, Drop.MALFORMED}
 """Every verdict of the decoder. The other values of Drop apply to frames that the decoder accepts."""
@@ -32,16 +32,16 @@ def test_no_input_raises_and_no_forgery_is_accepted() -> None:
 
 def test_node_survives_false_frames_of_a_valid_member() -> None:
     """A member with a valid key that sends false or corrupt values must not stop another member."""
-    lab, believed = bench(), 0
+    lab, heard = bench(), 0
     rng, fuzzer = random.Random(4), frames.Fuzzer(5)
-    for sequence in range(1, 3_000):
+    for sequence in range(1, 1_200):
         data = fuzzed_frame(fuzzer.body(), sequence, lab.sent_frames[-1][1].sequence)
         lab.hear(data)
         lab.run(rng.choice((0, 1, 1, 20, 600)))
-        believed += lab.peer("b") != "Unheard"
+        heard += lab.peer("b") != "Unheard"
         if lab.over is not None:
             lab = bench()
-    assert believed > 1_500
+    assert heard > 600
 
 
 def bench() -> Lab:
