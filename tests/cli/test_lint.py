@@ -118,12 +118,12 @@ def test_golden_lint_errors(golden: Golden) -> None:
     golden("".join(lines))
 
 
-@pytest.mark.parametrize("case", [c for c in cases.REFUSED if c.model and not c.about_status][::10], ids=str)
+@pytest.mark.parametrize("case", [c for c in cases.REFUSED if c.fields and not c.about_status][::10], ids=str)
 def test_lint_and_api_refuse_the_same_objects(case: cases.Case) -> None:
     """lint and the API use the same models, so a sample of the cases in tests/api is enough."""
     lines = [f.line() for f in lint(yaml.safe_dump(case.object(objects.cluster()))) if f.level == manifest_lint.ERROR]
-    assert len(lines) == len(case.model)
-    for problem in case.model:
+    assert len(lines) == len(case.fields)
+    for problem in map(": ".join, case.model_errors()):
         assert any(printable(problem) in line for line in lines), lines
 
 
