@@ -157,10 +157,12 @@ class Scenario:
 
     def _with(self, feature: str, drawn: tuple[Fault, ...], rng: random.Random) -> tuple[Fault, ...]:
         """Add faults of a feature at random places."""
-        found = list(drawn)
+        extended = list(drawn)
         for _ in range(rng.choice((0, 0, 1, 1, 2, 3))):
-            found.insert(rng.randint(0, len(found)), faults.draw_of(feature, rng, self.shape, rng.randint(0, 500)))
-        return tuple(found)
+            extended.insert(
+                rng.randint(0, len(extended)), faults.draw_of(feature, rng, self.shape, rng.randint(0, 500))
+            )
+        return tuple(extended)
 
     def driver(self) -> Driver:
         """Return a driver for a new cluster whose hosts are about to start."""

@@ -42,7 +42,7 @@ def reported(world: World) -> list[list[tuple[str, str | None]]]:
     return [[(g.name, g.owner) for g in node.report().groups] for node in nodes if node is not None]
 
 
-@pytest.mark.parametrize("order", ["abc", "bca", "cab", "acb"])
+@pytest.mark.parametrize("order", sampled(["abc", "cab", "acb", "bca"]))
 @pytest.mark.parametrize("late_ms", [0, K, D - K])
 @pytest.mark.parametrize("numbered", [True, False])
 def test_address_moves_to_a_group_of_another_owner_without_a_gap(order: str, late_ms: int, numbered: bool) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.network import Recorded
+from sim.schedules import sampled
 from vyos_agent.core.model import Drop
 from vyos_api.states_and_reasons import Reason
 
@@ -147,7 +148,7 @@ def test_copied_frame_can_make_another_link_look_healthy() -> None:
     assert Reason.LINK_LOST not in reasons(world, "a", since), transcript(world)
 
 
-@pytest.mark.parametrize("rate_ms", [3, 50])
+@pytest.mark.parametrize("rate_ms", sampled([50, 3]))
 def test_replayed_frames_change_no_decision_and_delay_it_by_at_most_one_dead_interval(rate_ms: int) -> None:
     """With replayed frames the cluster makes the same decisions as without: docs/protocol.md [BELIEF-11]."""
 

@@ -174,19 +174,19 @@ def test_first_claim_does_not_take_the_address_of_a_member_that_is_not_heard() -
     assert world.holders() == {"a"}, transcript(world)
 
 
-def test_owner_is_reported_if_the_kernel_answers_before_the_lan() -> None:
+@pytest.mark.parametrize("down_ms", sampled(range(0, D, 100)))
+def test_owner_is_reported_if_the_kernel_answers_before_the_lan(down_ms: int) -> None:
     """The restarted owner is too late to adopt its address, but knows that it had it, and adds it without asking."""
-    for down_ms in range(0, D, 100):
-        world = pair()
-        world.run(2 * D + INIT)
-        world.hosts["a"].kill()
-        world.run(down_ms)
-        world.hosts["a"].start()
-        world.run(2 * D)
-        (owner,) = world.owners()
-        node = world.hosts[owner].node
-        assert node is not None
-        assert node.report().groups[0].owner == owner, transcript(world)
+    world = pair()
+    world.run(2 * D + INIT)
+    world.hosts["a"].kill()
+    world.run(down_ms)
+    world.hosts["a"].start()
+    world.run(2 * D)
+    (owner,) = world.owners()
+    node = world.hosts[owner].node
+    assert node is not None
+    assert node.report().groups[0].owner == owner, transcript(world)
 
 
 def test_owner_stays_reported_when_its_only_address_becomes_free() -> None:

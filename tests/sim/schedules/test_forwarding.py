@@ -42,7 +42,9 @@ def test_failing_owner_hands_over_and_gets_the_group_back_only_from_a_worse_one(
 
 
 @pytest.mark.rule("GATEWAY-4", "GATEWAY-5")
-@pytest.mark.parametrize(("members", "round_trip"), [("ab", "ba"), ("abc", "bca")])
+@pytest.mark.parametrize(
+    ("members", "round_trip"), [("ab", "ba"), pytest.param("abc", "bca", marks=pytest.mark.e2e_long)]
+)
 def test_outage_of_the_provider_causes_one_round_in_ten_minutes(members: str, round_trip: str) -> None:
     world = gateway(members)
     assert drop(world, members, 10 * MINUTE_MS) == round_trip

@@ -12,6 +12,7 @@ import pytest
 from sim.build import CLUSTER_ID, KEYRING, group
 from sim.cluster import cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
+from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core import wire
 from vyos_api.states_and_reasons import Quorum, Reason, State
@@ -82,7 +83,7 @@ def test_frozen_owner_that_continues_on_the_smaller_side_holds_nothing() -> None
     assert world.overlap_ms(since) == 0
 
 
-@pytest.mark.parametrize("lost", range(1, 9))
+@pytest.mark.parametrize("lost", sampled(range(1, 9)))
 def test_no_second_holder_with_any_number_of_lost_frames(lost: int) -> None:
     """No member hears the owner, which hears all others. It is killed, and its addresses expire in time."""
     world = voting("abc", Quorum.MAJORITY)
@@ -99,7 +100,7 @@ def test_no_second_holder_with_any_number_of_lost_frames(lost: int) -> None:
 
 
 @pytest.mark.rule("QUORUM-10")
-@pytest.mark.parametrize("members", ["ab", "abcd"])
+@pytest.mark.parametrize("members", sampled(["ab", "abcd"]))
 def test_witness_is_not_asked_while_members_are_in_contact(members: str) -> None:
     world = voting(members, groups=[group("x", members=members), group("y", members=members[::-1], address=SECOND)])
     world.run(120_000)

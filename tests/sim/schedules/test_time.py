@@ -39,7 +39,7 @@ def test_member_that_lost_the_newest_frames_claims_nothing() -> None:
 
 
 @pytest.mark.rule("SLEEP-8")
-@pytest.mark.parametrize("by_ms", [-3_600_000, -1_000, 60, 1_000, 3_600_000])
+@pytest.mark.parametrize("by_ms", sampled([-3_600_000, -1_000, 60, 1_000, 3_600_000]))
 @pytest.mark.parametrize("frozen_ms", [0, 700, 10_000])
 def test_wall_clock_step_marks_no_member_as_dead(by_ms: int, frozen_ms: int) -> None:
     """NTP steps the clock, which is common after a resume: docs/protocol.md [SLEEP-8]."""
@@ -77,7 +77,7 @@ def test_expired_address_does_not_stay_when_a_frozen_daemon_continues(seed: int)
 
 
 @pytest.mark.parametrize("effect", ["Send", "Hold", "Announce", "Persist", "Decided", "Serve"])
-@pytest.mark.parametrize("frozen_ms", [900, 1_500, 2_900, 8_000])
+@pytest.mark.parametrize("frozen_ms", sampled([900, 1_500, 2_900, 8_000]))
 def test_freeze_between_a_decision_and_its_effect(effect: str, frozen_ms: int) -> None:
     """The node may lose the right to hold an address in between: docs/protocol.md [LEASE-5]."""
     world = cluster("abc", units=("ssh.service",))
