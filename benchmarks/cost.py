@@ -29,12 +29,12 @@ def memory_kib(pids: Iterable[int]) -> int:
 
 def cpu_ns(pids: Iterable[int]) -> dict[str, int]:
     """Return the CPU time so far, by thread."""
-    found = {}
+    times_ns = {}
     for pid in pids:
         with contextlib.suppress(OSError):
             for task in Path(f"/proc/{pid}/task").iterdir():
-                found[task.name] = int((task / "schedstat").read_text().split()[0])
-    return found
+                times_ns[task.name] = int((task / "schedstat").read_text().split()[0])
+    return times_ns
 
 
 def used_ns(before: dict[str, int], after: dict[str, int]) -> int:

@@ -50,12 +50,12 @@ def _phase(name: str, minutes: float, busy_cpus: int) -> bool:
         watchers = {}
         daemons: dict[tuple[str, str], list[int]] = {}
         for setting in SETTINGS:
-            wires = stack.enter_context(lan(setting))
-            prober = stack.enter_context(contextlib.closing(Prober(wires.places["c"])))
-            pair = stack.enter_context(session(wires, prober, directory / setting, SYSTEM, setting, groups=GROUPS))
+            network = stack.enter_context(lan(setting))
+            prober = stack.enter_context(contextlib.closing(Prober(network.places["c"])))
+            pair = stack.enter_context(session(network, prober, directory / setting, SYSTEM, setting, groups=GROUPS))
             pair.steady()
-            watchers[setting] = wires.watcher
-            wires.watcher.counts = dict.fromkeys(NODES, 0)
+            watchers[setting] = network.watcher
+            network.watcher.counts = dict.fromkeys(NODES, 0)
             daemons |= {(setting, node): pair.pids(node) for node in NODES}
         for _ in range(busy_cpus):
             busy = subprocess.Popen([sys.executable, "-c", "while True: pass"], preexec_fn=cage.die_with_parent)

@@ -481,7 +481,7 @@ def _opening(connections: Connections | None) -> Iterator[None]:
 
 def _suffer(r: Round, name: str) -> None:
     """Cause one event, and wait for its end. Raises AssertionError."""
-    routers, found = r.gateway, EVENTS[name]
+    routers, definition = r.gateway, EVENTS[name]
     r.owner = next(router for router in routers.routers if router.state() == "Owner")
     r.standby = r.rng.choice([router for router in routers.routers if router is not r.owner])
     if r.timeout_s:
@@ -491,15 +491,15 @@ def _suffer(r: Round, name: str) -> None:
     begun_s, before = time.monotonic(), routers.lan.watcher.changes()
     new = r.connections and routers.connect(0, FAR, 7000 + len(r.timeline))
     with _opening(new):
-        bound_s = found.cause(r) or 0.0
+        bound_s = definition.cause(r) or 0.0
         routers.settle(timeout_s=2 * r.takeover_s + SLACK_S)
     wait(lambda: all(_is_well(router) for router in routers.routers), "reports without problems", REPORT_S)
     time.sleep(ANSWER_S + r.rng.uniform(0, 2 * r.keepalive_s))
     routers.settle(timeout_s=SLACK_S)
     outage_s = routers.traffic.outage_s(begun_s)
     r.note(f"traffic was interrupted for {outage_s:.2f} s")
-    assert outage_s <= bound_s + SLACK_S * (not found.harmless), f"the limit is {bound_s:.2f} s"
-    assert found.moves or routers.lan.watcher.changes() == before, "the holders of an address have changed"
+    assert outage_s <= bound_s + SLACK_S * (not definition.harmless), f"the limit is {bound_s:.2f} s"
+    assert definition.moves or routers.lan.watcher.changes() == before, "the holders of an address have changed"
     if r.connections is not None:
         survival = r.connections.check()
         assert not survival.lost_s, survival
@@ -513,8 +513,8 @@ def _suffer(r: Round, name: str) -> None:
 
 def _is_well(router: Router) -> bool:
     """Return whether a member reports no problem, and all members of the group are ready for the next event."""
-    answer = router.ask("status")
-    candidates = answer["clusters"][0]["groups"][0]["candidates"] if answer else ()
+    reply = router.ask("status")
+    candidates = reply["clusters"][0]["groups"][0]["candidates"] if reply else ()
     ready = ((c["state"] == "Owner" or c["ready"]) and c["inSync"] is not False for c in candidates)
     return not router.deviations() and all(ready)
 
@@ -580,12 +580,12 @@ def main() -> int:
             passed = _round(str(seed), arguments.events or [*EVENTS, "standby_isolated"], end_s, drawn)
         failed += [] if passed else [seed]
         seed += 1
-    for name, found in EVENTS.items():
-        print(f"{drawn[name]:5}  {'harmless' if found.harmless else 'fault':9} {name.replace('_', ' ')}")
+    for name, definition in EVENTS.items():
+        print(f"{drawn[name]:5}  {'harmless' if definition.harmless else 'fault':9} {name.replace('_', ' ')}")
     for name in sorted(drawn.keys() - EVENTS.keys()):
         print(f"{drawn[name]:5}  {'harmless' if name in chaos_mistakes.HARMLESS else 'mistake':9} {name}")
-    for each in failed:
-        print(f"chaos: round {each} failed; to repeat it: make chaos SEED={each} MINUTES=3")
+    for failure in failed:
+        print(f"chaos: round {failure} failed; to repeat it: make chaos SEED={failure} MINUTES=3")
     return int(bool(failed))
 
 

@@ -83,16 +83,16 @@ def show(testbed: Testbed) -> str:
         dead_interval = product.read(NAME)["spec"]["deadInterval"]
         progress(f"cutting the power of {owner}; without fastTakeover, clients would wait about {dead_interval} ...")
         testbed.fault.power_off(owner)
-        heir = testbed.wait_holder(gateway.PUBLIC, 30, other_than=owner)
+        successor = testbed.wait_holder(gateway.PUBLIC, 30, other_than=owner)
         survival = connections.check()
-        _addresses(testbed, heir)
-        product.wait_owner(NAME, NAME, heir)
+        _addresses(testbed, successor)
+        product.wait_owner(NAME, NAME, successor)
     _run(testbed, "get", "vyosclusters")
     for event in product.events(NAME):
         progress(f"  event {event['reason']}: {event['message']}")
     if survival.lost_s:
         raise TestbedError(f"only {survival}")
-    return f"{heir} has taken over: {survival}"
+    return f"{successor} has taken over: {survival}"
 
 
 def _run(testbed: Testbed, *arguments: str) -> None:

@@ -42,10 +42,10 @@ def page(schema: Node) -> str:
     """Return the page for the structural schema of a VyosCluster."""
     whole = f"`apiVersion: {names.GROUP}/{names.VERSION}`, `kind: {names.KIND}`, and `metadata.name`."
     common = "".join(f"* {rule}\n" for rule in sorted(set(_common_rules(schema))))
-    found = [_HEAD, f"## The object\n\n{whole} These rules apply to the whole object:\n\n{_refusals(schema)}{common}"]
+    parts = [_HEAD, f"## The object\n\n{whole} These rules apply to the whole object:\n\n{_refusals(schema)}{common}"]
     for name in ("spec", "status"):
-        found += _sections(name, schema["properties"][name])
-    return "\n".join(found)
+        parts += _sections(name, schema["properties"][name])
+    return "\n".join(parts)
 
 
 def _common_rules(node: Node) -> Iterator[str]:

@@ -96,13 +96,13 @@ class ApiServer:
     def _exchange_over(self, connection: http.client.HTTPSConnection, *request: Any) -> tuple[int, bytes]:
         try:
             connection.request(*request)
-            with connection.getresponse() as answer:
-                text = answer.read()
+            with connection.getresponse() as reply:
+                text = reply.read()
         except BaseException:
             connection.close()
             raise
         self._idle.append(connection)
-        return answer.status, text
+        return reply.status, text
 
     def __del__(self) -> None:
         while self._idle:
@@ -142,8 +142,8 @@ class ApiServer:
     def ready(self) -> bool:
         """Return True if /readyz answers with ok."""
         try:
-            with self._opener.open(f"{self.url}/readyz", timeout=scaled(2)) as answer:
-                return bool(answer.status == 200)
+            with self._opener.open(f"{self.url}/readyz", timeout=scaled(2)) as reply:
+                return bool(reply.status == 200)
         except (urllib.error.URLError, OSError):
             return False
 

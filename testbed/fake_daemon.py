@@ -25,7 +25,7 @@ class Daemon:
         self.waiting: list[dict[str, Any]] = []
         """The other requests."""
         self.refuse: dict[str, str] = {}
-        """By cluster: the message with which its configuration is refused."""
+        """By cluster: the message with which its configuration is rejected."""
         self.takes = asyncio.Event()
         """While this is cleared, the daemon neither applies nor answers `configure` requests."""
         self.takes.set()
@@ -49,8 +49,8 @@ class Daemon:
             handlers.add(task)
             try:
                 while line := await reader.readline():
-                    answer = await self._answer(json.loads(line))
-                    writer.write(json.dumps(answer).encode() + b"\n")
+                    reply = await self._answer(json.loads(line))
+                    writer.write(json.dumps(reply).encode() + b"\n")
                     await writer.drain()
             except (OSError, asyncio.CancelledError):
                 pass
@@ -152,11 +152,11 @@ class Daemon:
             "refused": self._refused,
         }
 
-    def _cluster(self, found: node_config.NodeConfig) -> dict[str, Any]:
+    def _cluster(self, config: node_config.NodeConfig) -> dict[str, Any]:
         return {
-            "cluster": found.cluster,
-            "uid": found.uid,
-            "generation": found.generation,
+            "cluster": config.cluster,
+            "uid": config.uid,
+            "generation": config.generation,
             "groups": [
                 {
                     "name": g.name,
@@ -167,9 +167,9 @@ class Daemon:
                     "reason": None,
                     "addresses": [],
                     "services": [],
-                    **self.groups.get((found.cluster, g.name), {}),
+                    **self.groups.get((config.cluster, g.name), {}),
                 }
-                for g in found.groups
+                for g in config.groups
                 if self.node in g.members
             ],
             "peers": {"ready": 1, "all": 1},

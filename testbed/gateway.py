@@ -16,7 +16,7 @@ from vyos_cluster.lab.traffic import Connections
 
 EXAMPLE, FIREWALL = "examples/gateway.yaml", "examples/gateway.nft"
 NAME = "gateway"
-"""Of the cluster, and of its group."""
+"""The name of the cluster, and of its group."""
 ROUTERS = ("node1", "node2")
 INSIDE, PUBLIC, PROVIDER = "192.168.0.254", "203.0.113.2", "203.0.113.1"
 SERVER = "198.51.100.1"

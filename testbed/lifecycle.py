@@ -32,7 +32,7 @@ _ETCD_PORTS = (2379, 2380)
 # default limit of 128 is too low for several systemds.
 _INOTIFY = Path("/proc/sys/fs/inotify/max_user_instances")
 _INOTIFY_INSTANCES = "1024"
-_INOTIFY_BEFORE = STATE.with_name("vc-inotify")  # the former limit, shared by all testbeds
+_INOTIFY_BEFORE = STATE.with_name("vc-inotify")  # the previous limit, shared by all testbeds
 
 
 def is_up() -> bool:
@@ -42,16 +42,16 @@ def is_up() -> bool:
 
 def traces() -> list[str]:
     """Return everything on this machine that belongs to a testbed. After `down`, the list is empty."""
-    found = [f"network: {name}" for name in network.leftovers()]
-    found += [f"cgroup: {path}" for path in cgroups.leftovers()]
+    remains = [f"network: {name}" for name in network.leftovers()]
+    remains += [f"cgroup: {path}" for path in cgroups.leftovers()]
     places = (str(STATE), str(nodes.disks()), f"/run/netns/{netns('')}")
-    found += [f"mount: {mount}" for mount in _mounts() if any(place in mount for place in places)]
+    remains += [f"mount: {mount}" for mount in _mounts() if any(place in mount for place in places)]
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has ended in the meantime
             line = (process / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
             if str(STATE) in line or cgroups.GROUP in (process / "cgroup").read_text():
-                found.append(f"process: {process.name} {line}")
-    return found + ([f"folder: {STATE}"] if STATE.exists() else [])
+                remains.append(f"process: {process.name} {line}")
+    return remains + ([f"folder: {STATE}"] if STATE.exists() else [])
 
 
 def build_mounts() -> list[str]:

@@ -39,15 +39,15 @@ def private() -> Iterator[None]:
 @contextlib.contextmanager
 def named(*names: str) -> Iterator[tuple[str, ...]]:
     """Create named network namespaces during a `with` block."""
-    made: list[str] = []
+    created: list[str] = []
     try:
         for name in names:
             run("ip", "netns", "add", name)
-            made.append(name)
+            created.append(name)
             ip("link", "set", "lo", "up", netns=name)
         yield names
     finally:
-        for name in made:
+        for name in created:
             run("ip", "netns", "del", name)
 
 
@@ -56,7 +56,7 @@ def neighbour(near: tuple[str, str], far: tuple[str, str]) -> Iterator[str]:
     """Connect `near` to eth0 of a new namespace by a veth pair during a `with` block, and return the namespace's name.
     Both ends get an IPv4 address (/24) and an IPv6 address (/64).
     """
-    with named(f"edge-far-{secrets.token_hex(4)}") as (name,):
+    with named(f"daemon-far-{secrets.token_hex(4)}") as (name,):
         ip("link", "set", "peer0", "netns", name, "name", "eth0")
         ip("link", "set", "eth0", "up", netns=name)
         for place, (v4, v6) in ((None, near), (name, far)):
@@ -83,8 +83,8 @@ def within(name: str, work: Callable[[], T]) -> T:
 def veth(name: str = "eth0", peer: str = "peer0") -> None:
     """Create a veth pair in this thread's namespace, and set both ends up."""
     ip("link", "add", name, "type", "veth", "peer", "name", peer)
-    for one in (name, peer):
-        ip("link", "set", one, "up")
+    for end in (name, peer):
+        ip("link", "set", end, "up")
 
 
 def limit_options() -> None:

@@ -55,8 +55,8 @@ class Release:
 
     def installed(self) -> bool:
         """Return whether a namespace of the release exists."""
-        found = self._kubernetes.read("/api/v1/namespaces")["items"]
-        return any(each["metadata"]["name"] in (NAMESPACE, AGENTS_NAMESPACE) for each in found)
+        namespaces = self._kubernetes.read("/api/v1/namespaces")["items"]
+        return any(namespace["metadata"]["name"] in (NAMESPACE, AGENTS_NAMESPACE) for namespace in namespaces)
 
     def install_if_missing(self) -> None:
         """Install the chart at first use, or after a test has uninstalled it."""
@@ -121,7 +121,7 @@ class Release:
     def _restarted(self) -> bool:
         """Return whether all containers are ready, and have started since their node was switched on.
 
-        After a short power failure, Kubernetes still shows the former containers as ready.
+        After a short power failure, Kubernetes still shows the old containers as ready.
         """
         for namespace in (NAMESPACE, AGENTS_NAMESPACE):
             for pod in self._kubernetes.read(f"/api/v1/namespaces/{namespace}/pods")["items"]:
@@ -204,9 +204,9 @@ class Release:
         """
 
         def met() -> Manifest | None:
-            found = self.read(name)
-            for condition in found.get("status", {}).get("conditions", ()):
-                new = condition.get("observedGeneration") == found["metadata"]["generation"]
+            cluster = self.read(name)
+            for condition in cluster.get("status", {}).get("conditions", ()):
+                new = condition.get("observedGeneration") == cluster["metadata"]["generation"]
                 fits = condition["status"] == status and reason in (None, condition["reason"])
                 if condition["type"] == kind and new and fits and says in condition["message"]:
                     return dict(condition)
@@ -215,8 +215,8 @@ class Release:
         try:
             return self._kubernetes.wait(met, timeout_s, f"{kind}={status} ({reason or 'any reason'}) of {name}")
         except TestbedError as error:
-            found = self.status(name).get("conditions", ())
-            texts = (f"{c['type']}={c['status']} ({c['reason']}): {c['message']}" for c in found)
+            conditions = self.status(name).get("conditions", ())
+            texts = (f"{c['type']}={c['status']} ({c['reason']}): {c['message']}" for c in conditions)
             raise TestbedError("\n".join((str(error), *texts))) from None
 
     def deviation_states(self, name: str, node: str) -> set[str]:
@@ -235,8 +235,8 @@ class Release:
     def events(self, name: str) -> list[Manifest]:
         """Return all Events of a cluster, oldest first."""
         path = "/api/v1/namespaces/default/events"
-        found = self._kubernetes.read(path, fieldSelector=f"involvedObject.name={name}")["items"]
-        return sorted(found, key=lambda e: e.get("eventTime") or e.get("firstTimestamp") or "")
+        events = self._kubernetes.read(path, fieldSelector=f"involvedObject.name={name}")["items"]
+        return sorted(events, key=lambda e: e.get("eventTime") or e.get("firstTimestamp") or "")
 
 
 class Product(Release):

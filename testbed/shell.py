@@ -84,11 +84,11 @@ def quiet(*command: str) -> bool:
 
 def children(pid: int) -> list[int]:
     """Return the child processes of a process; none if it has ended."""
-    found: list[int] = []
+    pids: list[int] = []
     with contextlib.suppress(OSError):
         for task in Path(f"/proc/{pid}/task").iterdir():
-            found += map(int, (task / "children").read_text().split())
-    return found
+            pids += map(int, (task / "children").read_text().split())
+    return pids
 
 
 def in_parallel(*functions: Callable[[], object]) -> None:
@@ -127,11 +127,11 @@ def wait(condition: Callable[[], T | None], timeout_s: float, what: str, every_s
     timeout_s = scaled(timeout_s)
     end = time.monotonic() + timeout_s
     while True:
-        answer = condition()
-        if answer:
-            return answer
+        reply = condition()
+        if reply:
+            return reply
         if time.monotonic() >= end:
-            raise TestbedError(f"timeout after {timeout_s:g} s: {what} (last result: {answer!r})")
+            raise TestbedError(f"timeout after {timeout_s:g} s: {what} (last result: {reply!r})")
         time.sleep(every_s)
 
 

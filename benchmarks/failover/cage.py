@@ -58,8 +58,8 @@ class Cage:
                 )
             os.close(writer)
             writer = -1
-            with os.fdopen(os.dup(ready), "rb") as answer:
-                if answer.readline() != b"ready\n":
+            with os.fdopen(os.dup(ready), "rb") as reply:
+                if reply.readline() != b"ready\n":
                     self._process.wait()
                     raise CageError(f"{node}: the cage did not start; see {log}")
         finally:
@@ -70,14 +70,14 @@ class Cage:
 
     def pids(self) -> list[int]:
         """Return the daemon's processes, without the cage's first process, by their PIDs on the machine."""
-        found: list[int] = []
+        pids: list[int] = []
         todo = children(self._init)
         while todo:
             pid = todo.pop(0)
             todo += children(pid)
             if _state(pid) not in ("Z", ""):
-                found.append(pid)
-        return sorted(found)
+                pids.append(pid)
+        return sorted(pids)
 
     def named(self, word: bytes) -> int:
         """Return the process whose command line contains the word, else the first process, or 0 if there is none."""

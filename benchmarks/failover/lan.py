@@ -109,22 +109,22 @@ class Lan:
 
     def sent(self, node: str) -> tuple[int, int]:
         """Return how many bytes and frames a router has sent."""
-        found = [0, 0]
+        totals = [0, 0]
         for port in _ports(node):
             words = netns.run(
                 *("ip", "netns", "exec", self.places["lan"], "cat"),
                 *(f"/sys/class/net/{port}/statistics/rx_{what}" for what in ("bytes", "packets")),
             ).split()
-            found = [a + int(b) for a, b in zip(found, words, strict=True)]
-        return found[0], found[1]
+            totals = [a + int(b) for a, b in zip(totals, words, strict=True)]
+        return totals[0], totals[1]
 
     def close(self) -> None:
         self._switch.close()
 
     def _change(self, request: bytes) -> None:
-        (refusal,) = self._switch.change([request])
-        if refusal is not None:
-            raise refusal
+        (error,) = self._switch.change([request])
+        if error is not None:
+            raise error
 
 
 @contextlib.contextmanager
@@ -158,13 +158,13 @@ def mac(host: str, link: int = 0) -> str:
 
 def sweep_stale() -> list[str]:
     """Remove the namespaces of killed runs, and return their names."""
-    found = []
+    removed = []
     for name in os.listdir("/run/netns") if Path("/run/netns").is_dir() else ():
         owner = name.split("-")
         if owner[0] == PREFIX and len(owner) > 1 and not Path(f"/proc/{owner[1]}").exists():
             netns.run("ip", "netns", "del", name)
-            found.append(name)
-    return found
+            removed.append(name)
+    return removed
 
 
 def _ports(host: str) -> tuple[str, ...]:

@@ -104,15 +104,15 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
     try:
         with (
             tempfile.TemporaryDirectory(prefix=f"{PREFIX}-") as directory,
-            lan(f"l{number}") as wires,
-            contextlib.closing(Prober(wires.places["c"])) as prober,
+            lan(f"l{number}") as network,
+            contextlib.closing(Prober(network.places["c"])) as prober,
         ):
             while True:
                 send("next", None)
                 job = pipe.recv()
                 if job is None:
                     return
-                _carry_out(job, wires, prober, Path(directory), deadline_s, send)
+                _carry_out(job, network, prober, Path(directory), deadline_s, send)
     except (BrokenPipeError, EOFError):
         sys.exit(1)
     except Exception:
@@ -120,12 +120,12 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
         sys.exit(1)
 
 
-def _carry_out(job: Job, wires: Lan, prober: Prober, directory: Path, deadline_s: float, send: Send) -> None:
+def _carry_out(job: Job, network: Lan, prober: Prober, directory: Path, deadline_s: float, send: Send) -> None:
     at_s = time.monotonic()
     try:
-        with session(wires, prober, directory, job.system, job.setting, links=job.links, groups=job.groups) as pair:
+        with session(network, prober, directory, job.system, job.setting, links=job.links, groups=job.groups) as pair:
             if not job.wanted:
-                for row in rest.measure(pair, wires):
+                for row in rest.measure(pair, network):
                     send("rest", row)
             for trial in pair.trials(Counter(job.wanted)):
                 send("trial", trial)

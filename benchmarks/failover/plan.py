@@ -41,18 +41,18 @@ class Job:
 
 def failovers(n: int, systems: Sequence[str], settings: Sequence[str], faults: Sequence[Fault]) -> list[Job]:
     """Return the jobs for n trials of each fault. An empty sequence selects what the page shows."""
-    found: list[Job] = []
+    plan: list[Job] = []
     for done in range(0, n, ROUND):
         jobs, count = [], min(ROUND, n - done)
         for setting in settings or SETTINGS:
             wanted = faults or (list(Fault) if settings or setting == MAIN_SETTING else [Fault.POWER_OFF])
             for system in _stable(systems or COMPARED, setting):
                 two = tuple(f for f in wanted if f is Fault.LINK_CUT and SYSTEMS[system].second_link)
-                one = tuple(f for f in wanted if f not in two)
-                jobs += [Job(system, setting, part * count, links) for links, part in ((1, one), (2, two)) if part]
+                one_link = tuple(f for f in wanted if f not in two)
+                jobs += [Job(system, setting, part * count, links) for links, part in ((1, one_link), (2, two)) if part]
         random.shuffle(jobs)
-        found += sorted(jobs, key=lambda job: -len(job.wanted))  # no lane should begin a long job last
-    return found
+        plan += sorted(jobs, key=lambda job: -len(job.wanted))  # no lane should begin a long job last
+    return plan
 
 
 def rests(n: int, systems: Sequence[str], settings: Sequence[str]) -> list[Job]:

@@ -111,10 +111,10 @@ class Prober:
         while pipe.recv():
             try:
                 # Only the sockets are created in another thread, which would not inherit the priority
-                answer: object = netns.within(place, _Sockets).probe(self._shared)
+                reply: object = netns.within(place, _Sockets).probe(self._shared)
             except OSError as error:
-                answer = repr(error)
-            pipe.send(answer)
+                reply = repr(error)
+            pipe.send(reply)
 
 
 class _Sockets:

@@ -39,7 +39,7 @@ def rows(trials: Iterable[Trial]) -> list[Row]:
 
 def _spread(name: str, values: Iterable[float | None], unit: str = "_ms") -> Row:
     """Return the median, smallest and largest value, or an empty dict if there are no values."""
-    known = sorted(v for v in values if v is not None)
+    known = sorted(sample for sample in values if sample is not None)
     if not known:
         return {}
     figures = {"median": statistics.median(known), "min": known[0], "max": known[-1]}

@@ -287,11 +287,11 @@ def session(
     lan: Lan, prober: Prober, directory: Path, name: str, setting: str, *, links: int = 1, groups: int = 1
 ) -> Iterator[Session]:
     """Run a session during a `with` block."""
-    found = Session(lan, prober, SYSTEMS[name](SETTINGS[setting], directory, links=links, groups=groups))
+    pair = Session(lan, prober, SYSTEMS[name](SETTINGS[setting], directory, links=links, groups=groups))
     try:
-        yield found
+        yield pair
     finally:
-        found.close()
+        pair.close()
 
 
 def _tail(path: Path) -> str:

@@ -52,7 +52,7 @@ def measure(course: Course) -> dict[str, float | int | None]:
         changes = [c for c in changes if c.node != course.old]
     added_ns = next((c.at_ns for c in changes if c.node == course.new and c.holds and c.at_ns >= since), None)
     both, nobody = spans(held, changes, since, end)
-    found: dict[str, float | int | None] = {
+    figures: dict[str, float | int | None] = {
         "outage_ms": _ms(longest_gap(answers, since - EARLY_NS, end)),
         "lost": lost(seen, since, end),
         "took_ms": None if added_ns is None else _ms(added_ns - since),
@@ -63,10 +63,10 @@ def measure(course: Course) -> dict[str, float | int | None]:
     }
     last_ns = last_frame(seen, course.old, since)
     if course.fault in JUDGED and added_ns is not None and last_ns is not None:
-        found["over_dead_ms"] = round(_ms(added_ns - last_ns) - course.dead_ms, 2)
+        figures["over_dead_ms"] = round(_ms(added_ns - last_ns) - course.dead_ms, 2)
     if course.heal_ns is not None:
-        found |= _healing(course, answers, held, changes, course.heal_ns)
-    return found
+        figures |= _healing(course, answers, held, changes, course.heal_ns)
+    return figures
 
 
 def longest_gap(answers: Sequence[int], since: int, until: int) -> int:
@@ -112,11 +112,11 @@ def _healing(
     after = [c for c in changes if c.at_ns >= heal_ns]
     end = course.seen.end_ns
     both, nobody = spans(owners, after, heal_ns, end)
-    found: dict[str, float | int | None] = {}
+    figures: dict[str, float | int | None] = {}
     if course.fault is Fault.FREEZE:
         # count only the time directly after the thaw; in a later failback, both have the address by design
-        found["thaw_both_ms"] = _ms(spans(owners, after, heal_ns, min(end, heal_ns + round(course.dead_ms * MS)))[0])
-    return found | {
+        figures["thaw_both_ms"] = _ms(spans(owners, after, heal_ns, min(end, heal_ns + round(course.dead_ms * MS)))[0])
+    return figures | {
         "heal_outage_ms": _ms(longest_gap(answers, heal_ns, end)),
         "heal_lost": lost(course.seen, heal_ns, end),
         "heal_both_ms": _ms(both),

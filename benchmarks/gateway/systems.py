@@ -184,7 +184,7 @@ class Keepalived(System):
     def start(self) -> None:
         routers = self.routers
         for router, other in zip(routers.routers, reversed(routers.routers), strict=True):
-            own, peer = (routers.own_address(each).partition("/")[0] for each in (router, other))
+            own, peer = (routers.own_address(end).partition("/")[0] for end in (router, other))
             path = router.directory / "conntrackd.conf"
             path.write_text(CONNTRACKD.format(own=own, other=peer, directory=router.directory))
             for state, options in SCRIPTS.items():
@@ -202,8 +202,8 @@ class Keepalived(System):
 
     def move_to(self, router: Router) -> None:
         self._prefer(router)
-        for each in self.routers.routers:
-            os.kill(int((each.directory / "pid").read_text()), signal.SIGHUP)
+        for member in self.routers.routers:
+            os.kill(int((member.directory / "pid").read_text()), signal.SIGHUP)
         self._await(router)
 
     def await_standby(self) -> None:

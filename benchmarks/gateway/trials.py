@@ -58,7 +58,7 @@ VIRTUAL_MAC_FAULTS = {"silent power-off": _silent_power_off} | {
 @contextlib.contextmanager
 def running(name: str, **spec: Any) -> Iterator[System]:
     """Run a system on a new network. `spec` replaces fields of our spec, whose intervals apply to all systems."""
-    # keepalived refuses scripts below a directory that others can write
+    # keepalived rejects scripts below a directory that others can write
     with (
         tempfile.TemporaryDirectory(prefix="vcb-", dir="/run") as directory,
         gateway(Path(directory), **{"keepaliveInterval": 100, "deadInterval": 300, **spec}) as routers,
@@ -83,14 +83,14 @@ def survival(name: str, fault: str) -> Row:
         time.sleep(REST_S)
         FAULTS[fault](system)
         time.sleep(1)  # the takeover must be over before the connections are asked
-        found = opened.check()
-    stall_ms = round(1000 * statistics.median(found.stalls_s)) if found.stalls_s else None
+        result = opened.check()
+    stall_ms = round(1000 * statistics.median(result.stalls_s)) if result.stalls_s else None
     return {
         "trial": "survival",
         "system": name,
         "fault": fault,
         "opened": before.survived,
-        "survived": found.survived,
+        "survived": result.survived,
         "stall_ms": stall_ms,
     }
 
@@ -105,8 +105,8 @@ def outage(name: str, fault: str) -> Row:
         begun_s, traffic.duplicates = time.monotonic(), 0
         VIRTUAL_MAC_FAULTS[fault](system)
         time.sleep(1.5)  # the takeover, and the time for the last answers
-        found = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
-    return {"trial": "outage", "system": name, "fault": fault, **found}
+        row = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
+    return {"trial": "outage", "system": name, "fault": fault, **row}
 
 
 def _await_heartbeat() -> None:
@@ -132,8 +132,8 @@ def opening(name: str, fault: str, *, distant: bool = False) -> Row:
         # `power_off` stops only our processes before it unplugs the router, which would forward without copying.
         system.routers.port(system.routers.routers[0], "down")
         FAULTS[fault](system)
-        found = opened.check()
-    return {"trial": "distant" if distant else "opening", "system": name, "fault": fault, "lost": len(found.lost_s)}
+        result = opened.check()
+    return {"trial": "distant" if distant else "opening", "system": name, "fault": fault, "lost": len(result.lost_s)}
 
 
 def copying(name: str) -> Row:

@@ -85,20 +85,20 @@ def behind(comparisons: Iterable[Comparison]) -> Iterator[str]:
 
 def systems(comparisons: Iterable[Comparison]) -> list[str]:
     """Return the systems that have a value, ours first."""
-    found = {name for comparison in comparisons for case in comparison.cases.values() for name in case}
-    return [name for name in dict.fromkeys(NAMES.values()) if name in found]
+    measured = {name for comparison in comparisons for case in comparison.cases.values() for name in case}
+    return [name for name in dict.fromkeys(NAMES.values()) if name in measured]
 
 
 def sections(results: Results) -> dict[str, list[Comparison]]:
     """Return the comparisons of each plot, without the cases that were not measured."""
-    found = {
+    by_section = {
         "failover": _failover(results.failover),
         "connections": _connections(results.gateway),
         "takeover": _takeover(results.takeover),
         "rest": _rest(results.rest),
         "sync": _sync(results.gateway),
     }
-    return {name: list(_measured(comparisons)) for name, comparisons in found.items()}
+    return {name: list(_measured(comparisons)) for name, comparisons in by_section.items()}
 
 
 def _measured(comparisons: Iterable[Comparison]) -> Iterator[Comparison]:
@@ -200,9 +200,12 @@ def _case(rows: Sequence[Row], value: Callable[[Row], float | None], **match: ob
     """Return the spreads of rows that are single trials."""
     values: dict[str, list[float]] = {}
     for row in _matching(rows, **match):
-        if (found := value(row)) is not None:
-            values.setdefault(NAMES[row["system"]], []).append(found)
-    return {name: Spread(statistics.median(v), min(v), max(v), len(v)) for name, v in values.items()}
+        if (sample := value(row)) is not None:
+            values.setdefault(NAMES[row["system"]], []).append(sample)
+    return {
+        name: Spread(statistics.median(samples), min(samples), max(samples), len(samples))
+        for name, samples in values.items()
+    }
 
 
 def _matching(rows: Sequence[Row], **match: object) -> list[Row]:

@@ -24,7 +24,7 @@ HEADINGS = {
 
 def write(results: Results, directory: Path) -> Path:
     """Write benchmarks.md, and its plots in benchmarks/. Return the path of the page."""
-    run, found = results.run, sections(results)
+    run, by_section = results.run, sections(results)
     (directory / "benchmarks").mkdir(parents=True, exist_ok=True)
     versions = {NAMES.get(name, name): version for name, version in run["versions"].items()}
     shown = [name for name in dict.fromkeys(NAMES.values()) if name in versions]
@@ -35,11 +35,11 @@ def write(results: Results, directory: Path) -> Path:
         "steal": f"{run['steal']:.1%}",
         "floor": number(statistics.median([row["floor_ms"] for row in results.trials] or [math.nan])),
         "versions": ", ".join(f"{name} {versions[name]}" for name in shown),
-        "behind": "\n".join(behind(c for section in found.values() for c in section)) or "Nowhere in this run.",
+        "behind": "\n".join(behind(c for section in by_section.values() for c in section)) or "Nowhere in this run.",
         "tables": tables(results),
         "problems": "".join(f"* {problem}\n" for problem in _problems(results)),
     }
-    for name, comparisons in found.items():
+    for name, comparisons in by_section.items():
         fields[name] = "Not measured in this run."
         if plotted := [comparison for comparison in comparisons if comparison.plotted]:
             plots.draw(plotted, directory / f"benchmarks/{name}.svg")
@@ -51,7 +51,9 @@ def write(results: Results, directory: Path) -> Path:
 
 def tables(results: Results) -> str:
     """Return a Markdown table for each plot."""
-    return "\n\n".join(_table(HEADINGS[name], found) for name, found in sections(results).items() if found)
+    return "\n\n".join(
+        _table(HEADINGS[name], comparisons) for name, comparisons in sections(results).items() if comparisons
+    )
 
 
 def _table(heading: str, comparisons: Sequence[Comparison]) -> str:

@@ -100,8 +100,8 @@ async def _run(server: ApiServer, folder: Path, options: argparse.Namespace) -> 
                 rows |= await _moves(http, fleet, daemon, options.moves)
                 rows["processor seconds while editing and moving"] = machine.since(before, processes)
                 rows |= await installation.count_idle_writes(http, options.quiet_minutes, processes)
-                rows |= {f"operator {k}": v for k, v in machine.memory_mib(operator.pid).items()}
-                rows |= {f"kube-sync {k}": v for k, v in machine.memory_mib(sync.pid).items()}
+                rows |= {f"operator {k}": mib for k, mib in machine.memory_mib(operator.pid).items()}
+                rows |= {f"kube-sync {k}": mib for k, mib in machine.memory_mib(sync.pid).items()}
                 for process, name in ((operator, "operator"), (sync, "kube-sync")):
                     if process.poll() is not None:
                         raise RuntimeError(f"{name} ended unexpectedly: {(folder / f'{name}.log').read_text()[-2000:]}")

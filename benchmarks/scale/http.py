@@ -40,12 +40,12 @@ class Http:
     async def request(self, method: str, path: str, body: object = None, kind: str = "application/json") -> Json:
         """Send a request and return the JSON response. Raises RuntimeError with the API server's message."""
         data = None if body is None else json.dumps(body).encode()
-        async with self._session.request(method, path, data=data, headers={"Content-Type": kind}) as answer:
-            text = await answer.text()
-            if answer.status >= 300:
-                raise RuntimeError(f"{method} {path}: {answer.status} {text[:500]}")
-            found: Json = json.loads(text)
-            return found
+        async with self._session.request(method, path, data=data, headers={"Content-Type": kind}) as reply:
+            text = await reply.text()
+            if reply.status >= 300:
+                raise RuntimeError(f"{method} {path}: {reply.status} {text[:500]}")
+            parsed: Json = json.loads(text)
+            return parsed
 
     async def apply(self, path: str, body: Json, manager: str) -> Json:
         """Send a server-side apply request."""
@@ -53,9 +53,9 @@ class Http:
 
     async def watch(self, path: str, version: str) -> AsyncIterator[tuple[str, Json]]:
         """Yield the events of a kind since a resource version, until cancelled."""
-        async with self._session.get(f"{path}?watch=1&resourceVersion={version}") as answer:
+        async with self._session.get(f"{path}?watch=1&resourceVersion={version}") as reply:
             buffer = b""
-            async for chunk, _ in answer.content.iter_chunks():
+            async for chunk, _ in reply.content.iter_chunks():
                 *lines, buffer = (buffer + chunk).split(b"\n")
                 for line in lines:
                     event = json.loads(line)
@@ -63,11 +63,11 @@ class Http:
 
     async def writes(self) -> dict[str, int]:
         """Return how many writes of the kinds in OURS the API server has executed, by kind."""
-        async with self._session.get("/metrics") as answer:
-            text = await answer.text()
-        found = dict.fromkeys(OURS, 0)
+        async with self._session.get("/metrics") as reply:
+            text = await reply.text()
+        counts = dict.fromkeys(OURS, 0)
         for line in text.splitlines():
             match = WRITES.match(line)
-            if match and match["resource"] in found and match["code"].startswith("2"):
-                found[match["resource"]] += int(float(match["count"]))
-        return found
+            if match and match["resource"] in counts and match["code"].startswith("2"):
+                counts[match["resource"]] += int(float(match["count"]))
+        return counts

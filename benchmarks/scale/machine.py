@@ -15,17 +15,19 @@ from testbed.shell import children
 def memory_mib(pid: int) -> dict[str, float]:
     """Return the current and the highest resident memory in MiB (VmRSS and VmHWM of proc(5))."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    found = {line.split(":")[0]: int(line.split()[1]) / 1024 for line in lines if line.startswith(("VmRSS", "VmHWM"))}
-    return {"RSS, MiB": round(found["VmRSS"], 1), "RSS at most, MiB": round(found["VmHWM"], 1)}
+    sizes_mib = {
+        line.split(":")[0]: int(line.split()[1]) / 1024 for line in lines if line.startswith(("VmRSS", "VmHWM"))
+    }
+    return {"RSS, MiB": round(sizes_mib["VmRSS"], 1), "RSS at most, MiB": round(sizes_mib["VmHWM"], 1)}
 
 
 def processor_s(processes: Mapping[str, int]) -> dict[str, float]:
     """Return the CPU seconds that each process (PID by name) has used (utime and stime of /proc/PID/stat)."""
-    found = {}
+    times_s = {}
     for name, pid in processes.items():
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        found[name] = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-    return found
+        times_s[name] = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return times_s
 
 
 def since(before: Mapping[str, float], processes: Mapping[str, int]) -> dict[str, float]:

@@ -27,5 +27,5 @@ def behind(field: str, ours: list[int], theirs: list[int]) -> str:
     ],
 )
 def test_a_case_is_listed_if_their_median_beats_our_best_trial(field: str, theirs: list[int], listed: bool) -> None:
-    found = behind(field, [40, 50, 60], theirs)
-    assert f"50 against {theirs[1]} (keepalived)" in found if listed else not found
+    text = behind(field, [40, 50, 60], theirs)
+    assert f"50 against {theirs[1]} (keepalived)" in text if listed else not text

@@ -28,11 +28,11 @@ def test_it_runs_twice_and_leaves_nothing(tmp_path: Path) -> None:
             f"--out={out}",
         ]
         assert scale.main(small) == 0
-        found = json.loads(out.read_text())
-        assert set(scale.TARGETS) <= set(found)
-        assert found["writes while quiet"] == 0
+        results = json.loads(out.read_text())
+        assert set(scale.TARGETS) <= set(results)
+        assert results["writes while quiet"] == 0
         # six clusters, each with entries of three members and of its groups: writes to the status are counted
-        assert found["writes while cold"]["vyosclusters"] >= 6 * 5
+        assert results["writes while cold"]["vyosclusters"] >= 6 * 5
         assert set(machine.processes().values()) == before
         assert _folders() == folders
 

@@ -18,22 +18,22 @@ pytestmark = pytest.mark.netns
 
 
 @pytest.fixture
-def wires() -> Iterator[Lan]:
-    with lan("t") as found:
-        yield found
+def network() -> Iterator[Lan]:
+    with lan("t") as network:
+        yield network
 
 
 @pytest.fixture
-def pair(wires: Lan, tmp_path: Path) -> Iterator[Session]:
-    prober = Prober(wires.places["c"])
+def pair(network: Lan, tmp_path: Path) -> Iterator[Session]:
+    prober = Prober(network.places["c"])
     try:
-        with session(wires, prober, tmp_path, "vyoscluster", "B") as found:
-            yield found
+        with session(network, prober, tmp_path, "vyoscluster", "B") as running:
+            yield running
     finally:
         prober.close()
 
 
-def test_a_power_off_and_the_failback_after_it(pair: Session, wires: Lan) -> None:
+def test_a_power_off_and_the_failback_after_it(pair: Session, network: Lan) -> None:
     trials = list(pair.trials(Counter({Fault.POWER_OFF: 1, Fault.FAILBACK: 1})))
     assert [t["fault"] for t in trials] == ["power-off", "failback"]
     assert all(t["ok"] and t["valid"] for t in trials), trials
@@ -42,15 +42,15 @@ def test_a_power_off_and_the_failback_after_it(pair: Session, wires: Lan) -> Non
     assert power_off["lost_median"] > 100
     assert 0 < power_off["over_dead_median_ms"] + power_off["dead_ms"] < 2_000
     assert failback["median_ms"] < power_off["median_ms"] + 500
-    assert wires.watcher.owners() == {"r1"}
+    assert network.watcher.owners() == {"r1"}
 
 
 @pytest.mark.e2e_long
-def test_the_cost_of_a_pair_at_rest(pair: Session, wires: Lan) -> None:
-    owner, standby = rest.measure(pair, wires, seconds=1.0, calm_s=2.0)
+def test_the_cost_of_a_pair_at_rest(pair: Session, network: Lan) -> None:
+    owner, standby = rest.measure(pair, network, seconds=1.0, calm_s=2.0)
     assert (owner["role"], standby["role"]) == ("owner", "standby")
-    for one in (owner, standby):
-        assert one["processes"] == 2, "the daemon and its guardian"
-        assert 5 * 1024 < one["memory_kib"] < 100 * 1024
-        assert one["cpu_ms_per_s"] > 0
-        assert 5 < one["frames_per_s"] < 40, "there must be ten heartbeats per second, and a few other frames"
+    for row in (owner, standby):
+        assert row["processes"] == 2, "the daemon and its guardian"
+        assert 5 * 1024 < row["memory_kib"] < 100 * 1024
+        assert row["cpu_ms_per_s"] > 0
+        assert 5 < row["frames_per_s"] < 40, "there must be ten heartbeats per second, and a few other frames"

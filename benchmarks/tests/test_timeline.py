@@ -39,15 +39,15 @@ def at(ms: int, node: str, holds: bool) -> Change:
 
 
 def test_a_power_off() -> None:
-    found = timeline.measure(course(Fault.POWER_OFF, [at(BACK, "r2", True)], seen(range(FAULT, BACK))))
-    assert found["outage_ms"] == pytest.approx(301, abs=0.01)
-    assert found["lost"] == 300
-    assert found["took_ms"] == 300
-    assert found["over_dead_ms"] == 1_300 - 950 - 300
-    assert found["both_ms"] == 0, "an address in the kernel of a dead machine must not count as held"
-    assert found["nobody_ms"] == 300
-    assert found["floor_ms"] == 1
-    assert "heal_lost" not in found
+    figures = timeline.measure(course(Fault.POWER_OFF, [at(BACK, "r2", True)], seen(range(FAULT, BACK))))
+    assert figures["outage_ms"] == pytest.approx(301, abs=0.01)
+    assert figures["lost"] == 300
+    assert figures["took_ms"] == 300
+    assert figures["over_dead_ms"] == 1_300 - 950 - 300
+    assert figures["both_ms"] == 0, "an address in the kernel of a dead machine must not count as held"
+    assert figures["nobody_ms"] == 300
+    assert figures["floor_ms"] == 1
+    assert "heal_lost" not in figures
 
 
 def test_a_late_answer_is_not_lost_but_is_a_gap() -> None:
@@ -55,54 +55,54 @@ def test_a_late_answer_is_not_lost_but_is_a_gap() -> None:
     watched.answers = [
         (max(when, 1_200 * MS) if when > FAULT * MS else when, n, who) for when, n, who in watched.answers
     ]
-    found = timeline.measure(course(Fault.STOP, [at(1_001, "r1", False), at(1_002, "r2", True)], watched))
-    assert found["lost"] == 0
-    assert found["outage_ms"] == pytest.approx(201, abs=1)
-    assert (found["nobody_ms"], found["both_ms"]) == (1, 0)
-    assert "over_dead_ms" not in found, "a clean stop is announced, so there is no detection time"
+    figures = timeline.measure(course(Fault.STOP, [at(1_001, "r1", False), at(1_002, "r2", True)], watched))
+    assert figures["lost"] == 0
+    assert figures["outage_ms"] == pytest.approx(201, abs=1)
+    assert (figures["nobody_ms"], figures["both_ms"]) == (1, 0)
+    assert "over_dead_ms" not in figures, "a clean stop is announced, so there is no detection time"
 
 
 def test_a_kill_leaves_two_owners() -> None:
     changes = [at(BACK, "r2", True)]
-    found = timeline.measure(course(Fault.KILL, changes, seen(range(0))))
-    assert found["both_ms"] == END - BACK
+    figures = timeline.measure(course(Fault.KILL, changes, seen(range(0))))
+    assert figures["both_ms"] == END - BACK
     changes.append(at(2_000, "r1", False))
-    found = timeline.measure(course(Fault.KILL, changes, seen(range(0))))
-    assert found["both_ms"] == 700
+    figures = timeline.measure(course(Fault.KILL, changes, seen(range(0))))
+    assert figures["both_ms"] == 700
 
 
 def test_a_freeze_and_the_thaw_are_two_windows() -> None:
     changes = [at(BACK, "r2", True), at(2_050, "r2", False), at(2_080, "r1", False), at(2_180, "r1", True)]
     watched = seen(range(2_100, 2_200))
-    found = timeline.measure(course(Fault.FREEZE, changes, watched, heal=2_000))
-    assert found["lost"] == 0
-    assert found["both_ms"] == 700
-    assert found["heal_both_ms"] == found["thaw_both_ms"] == 50
-    assert found["heal_nobody_ms"] == 100
-    assert found["heal_outage_ms"] == pytest.approx(101, abs=0.01)
-    assert found["heal_lost"] == 100
-    assert found["heal_settled_ms"] == 180
+    figures = timeline.measure(course(Fault.FREEZE, changes, watched, heal=2_000))
+    assert figures["lost"] == 0
+    assert figures["both_ms"] == 700
+    assert figures["heal_both_ms"] == figures["thaw_both_ms"] == 50
+    assert figures["heal_nobody_ms"] == 100
+    assert figures["heal_outage_ms"] == pytest.approx(101, abs=0.01)
+    assert figures["heal_lost"] == 100
+    assert figures["heal_settled_ms"] == 180
 
 
 def test_no_takeover_at_all() -> None:
-    found = timeline.measure(course(Fault.POWER_OFF, [], seen(range(FAULT, END))))
-    assert found["took_ms"] is None
-    assert found["outage_ms"] == pytest.approx(END - FAULT + 1, abs=1), (
+    figures = timeline.measure(course(Fault.POWER_OFF, [], seen(range(FAULT, END))))
+    assert figures["took_ms"] is None
+    assert figures["outage_ms"] == pytest.approx(END - FAULT + 1, abs=1), (
         "the outage must last until the end of the observation"
     )
-    assert found["lost"] == END - FAULT - 500 + 1, "the last half second must not count"
-    assert "over_dead_ms" not in found
+    assert figures["lost"] == END - FAULT - 500 + 1, "the last half second must not count"
+    assert "over_dead_ms" not in figures
 
 
 def test_what_happened_before_the_fault_does_not_count() -> None:
     changes = [at(100, "r2", True), at(200, "r2", False), at(BACK, "r2", True), at(BACK + 5, "r1", False)]
-    found = timeline.measure(course(Fault.SWITCHOVER, changes, seen(range(0))))
-    assert found["took_ms"] == 300
-    assert found["both_ms"] == 5
+    figures = timeline.measure(course(Fault.SWITCHOVER, changes, seen(range(0))))
+    assert figures["took_ms"] == 300
+    assert figures["both_ms"] == 5
 
 
 def test_a_failback_after_the_thaw_is_no_fault_of_the_thaw() -> None:
     changes = [at(1_200, "r1", False), at(BACK, "r2", True), at(2_400, "r1", True), at(2_420, "r2", False)]
-    found = timeline.measure(course(Fault.FREEZE, changes, seen(range(0)), heal=2_000))
-    assert (found["both_ms"], found["thaw_both_ms"], found["heal_both_ms"]) == (0, 0, 20)
-    assert found["nobody_ms"] == 100
+    figures = timeline.measure(course(Fault.FREEZE, changes, seen(range(0)), heal=2_000))
+    assert (figures["both_ms"], figures["thaw_both_ms"], figures["heal_both_ms"]) == (0, 0, 20)
+    assert figures["nobody_ms"] == 100

@@ -131,8 +131,8 @@ def _pytest(killers: Sequence[str], source: pathlib.Path) -> subprocess.Complete
 
 
 def _first_failure(output: str) -> str:
-    found = re.search(r"^E +(\S.*)$", output, re.MULTILINE)
-    return found.group(1)[:100] if found else "no failure"
+    match = re.search(r"^E +(\S.*)$", output, re.MULTILINE)
+    return match.group(1)[:100] if match else "no failure"
 
 
 if __name__ == "__main__":

@@ -26,8 +26,8 @@ class Mutant:
     def apply(self, sources: Mapping[str, str]) -> tuple[str, str]:
         """Return the path and the new text of the changed module. `sources` has the core's modules by path."""
         every = [(module, name) for module, text in sources.items() for name in _names(text)]
-        same = [found for found in every if found[1] == self.scope]
-        same = same or [found for found in every if found[1].endswith(f".{self.scope}")]
+        same = [candidate for candidate in every if candidate[1] == self.scope]
+        same = same or [candidate for candidate in every if candidate[1].endswith(f".{self.scope}")]
         if len(same) != 1:
             raise LookupError(f"{self.name}: the core defines `{self.scope}` {len(same)} times")
         module, scope = same[0]

@@ -67,9 +67,9 @@ class Builder:
     def _pull(self, architecture: str, reference: str) -> str:
         try:
             image = self._run("pull", "-q", "--policy=always", f"--arch={architecture}", reference)
-            found = self._run("inspect", "--type=image", "--format={{.OCIv1.Architecture}}", image)
-            if found != architecture:
-                raise TestbedError(f"the image is for {found}")
+            pulled_architecture = self._run("inspect", "--type=image", "--format={{.OCIv1.Architecture}}", image)
+            if pulled_architecture != architecture:
+                raise TestbedError(f"the image is for {pulled_architecture}")
         except TestbedError as error:
             needed = " and ".join(MACHINES)
             raise TestbedError(

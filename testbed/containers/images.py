@@ -69,16 +69,16 @@ def images_of(sources: Path, tag: str) -> dict[str, Path]:
     """Build operator and agent from another version of the sources. Return the archive of each image, by image name."""
     folder = cache() / f"images-{tag}"
     folder.mkdir(exist_ok=True)
-    found: dict[str, Path] = {}
+    archives: dict[str, Path] = {}
     with locked("images"):
         for name, dockerfile in DOCKERFILES.items():
             image = f"{IMAGES[name].rpartition(':')[0]}:{tag}"
-            found[image] = folder / f"{name}.tar"
-            if not found[image].exists():
+            archives[image] = folder / f"{name}.tar"
+            if not archives[image].exists():
                 with step(f"image {image}"):
                     _build(image, dockerfile, sources)
-                    _save(image, found[image])
-    return found
+                    _save(image, archives[image])
+    return archives
 
 
 def _base_key() -> str:
@@ -97,7 +97,7 @@ def copied(dockerfile: Path) -> list[Path]:
     """Return the files and folders that a Dockerfile copies from the repository."""
     if not dockerfile.exists():
         raise TestbedError(f"{dockerfile} does not exist; the image cannot be built")
-    found: list[Path] = []
+    paths: list[Path] = []
     text = re.sub(r"\\\n", " ", dockerfile.read_text())
     for line in re.findall(r"^(?:COPY|ADD)\s+(.*)$", text, re.MULTILINE | re.IGNORECASE):
         words = line.split()
@@ -107,8 +107,8 @@ def copied(dockerfile: Path) -> list[Path]:
             matches = sorted(REPO.glob(source.strip("/")))
             if not matches:
                 raise TestbedError(f"{dockerfile} copies {source}, which is not in the repository")
-            found += matches
-    return found
+            paths += matches
+    return paths
 
 
 def labels(repository: Path = REPO) -> list[str]:

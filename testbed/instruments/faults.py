@@ -101,7 +101,7 @@ class Faults:
         daemons.end("etcd")
 
     def etcd_start(self) -> None:
-        """Start etcd with its former data. The API server is ready within 1 to 2 s."""
+        """Start etcd with its previous data. The API server is ready within 1 to 2 s."""
         lifecycle.start_etcd()
 
     def service_stop(self, node: str, unit: str) -> None:

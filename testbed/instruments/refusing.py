@@ -54,9 +54,9 @@ class Refusing:
 
     def kubeconfig(self, direct: Path) -> Path:
         """Return a copy of a kubeconfig that uses the proxy."""
-        found = direct.with_name(f"refusing-{self.port}-{direct.name}")
-        found.write_text(direct.read_text().replace(self._server.url, f"https://127.0.0.1:{self.port}"))
-        return found
+        path = direct.with_name(f"refusing-{self.port}-{direct.name}")
+        path.write_text(direct.read_text().replace(self._server.url, f"https://127.0.0.1:{self.port}"))
+        return path
 
     def refuse(self, status: int, *, only: str = "", watches: bool = True) -> None:
         """Answer all requests below the path `only` with this status. With `watches`, also close running watches."""
@@ -135,10 +135,10 @@ def _request(near: socket.socket) -> tuple[bytes, bytes]:
 
 
 def _some(source: socket.socket) -> bytes:
-    found = source.recv(65536)
-    if not found:
+    data = source.recv(65536)
+    if not data:
         raise ConnectionError("connection closed in the middle of a request")
-    return found
+    return data
 
 
 def _pump(source: socket.socket, sink: socket.socket) -> None:
@@ -153,8 +153,8 @@ def _pump(source: socket.socket, sink: socket.socket) -> None:
 @contextlib.contextmanager
 def refusing(server: ApiServer) -> Iterator[Refusing]:
     """Run a proxy during a `with` block."""
-    found = Refusing(server)
+    proxy = Refusing(server)
     try:
-        yield found
+        yield proxy
     finally:
-        found.close()
+        proxy.close()

@@ -33,15 +33,15 @@ def addresses(namespace: str) -> set[str]:
 
     Use this in loops: `ip` would need a process for each look.
     """
-    found: set[str] = set()
+    ips: set[str] = set()
     with socket_in(namespace, socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as sock:
         length = _NETLINK_HEADER.size + _ADDRESS_HEADER.size
         sock.send(_NETLINK_HEADER.pack(length, RTM_GETADDR, _NLM_F_REQUEST_DUMP, 1, 0) + bytes(_ADDRESS_HEADER.size))
         while True:
             for kind, address in address_messages(sock.recv(65536)):
                 if kind == NLMSG_DONE:
-                    return found
-                found.add(address)
+                    return ips
+                ips.add(address)
 
 
 def address_messages(data: bytes) -> Iterator[tuple[int, str]]:
@@ -59,15 +59,15 @@ def address_messages(data: bytes) -> Iterator[tuple[int, str]]:
 
 
 def _address(body: bytes) -> bytes | None:
-    found: dict[int, bytes] = {}
+    attributes: dict[int, bytes] = {}
     offset = _ADDRESS_HEADER.size
     while offset + _ATTRIBUTE.size <= len(body):
         length, kind = _ATTRIBUTE.unpack_from(body, offset)
-        found[kind] = body[offset + _ATTRIBUTE.size : offset + length]
+        attributes[kind] = body[offset + _ATTRIBUTE.size : offset + length]
         offset += max(4, (length + 3) & ~3)
-    if found.get(_IFA_LABEL) == b"kube-ipvs0\0":  # kube-proxy's copy of a Service's address, which every node has
+    if attributes.get(_IFA_LABEL) == b"kube-ipvs0\0":  # kube-proxy's copy of a Service's address, which every node has
         return None
-    return found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS)
+    return attributes.get(_IFA_LOCAL) or attributes.get(_IFA_ADDRESS)
 
 
 def be_prompt() -> None:

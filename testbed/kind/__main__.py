@@ -38,14 +38,14 @@ def show(kind: Kind) -> None:
     progress(f"{address} answers on {owner}; running `docker kill {owner}` ...")
     start = time.monotonic()
     kind.run("docker", "kill", owner)
-    heir = kind.wait_holder(address, other_than=owner)
+    successor = kind.wait_holder(address, other_than=owner)
     kind.wait(lambda: kind.answers(address), 10, f"{address} to answer")
-    progress(f"{address} answers again on {heir}, {time.monotonic() - start:.1f} s after the kill")
-    product.wait_owner("edge", "cluster", heir)
+    progress(f"{address} answers again on {successor}, {time.monotonic() - start:.1f} s after the kill")
+    product.wait_owner("edge", "cluster", successor)
     print(kind.kubectl("get", "vyosclusters"), flush=True)
     progress("deleting the VyosCluster and uninstalling the chart")
     product.delete("edge")
-    product.uninstall(wait=False)  # the former owner is still off
+    product.uninstall(wait=False)  # the previous owner is still off
 
 
 if __name__ == "__main__":

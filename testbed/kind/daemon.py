@@ -212,4 +212,4 @@ def _load_image(archive: Path) -> None:
         # `docker import` does not support STOPSIGNAL and ENTRYPOINT
         build = _entered("docker", "build", "-q", "--label", label, "-t", IMAGE, "-")
         run(*build, stdin=_DOCKERFILE, env={**environment(), "DOCKER_BUILDKIT": "0"})
-        run(*_entered("docker", "image", "prune", "--force"), env=environment())  # removes the former image
+        run(*_entered("docker", "image", "prune", "--force"), env=environment())  # removes the old image

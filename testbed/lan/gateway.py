@@ -171,9 +171,9 @@ class Gateway:
         router.process = None
 
     def move_to(self, router: Router) -> None:
-        answer = router.ask("force", to="Active")
-        assert answer is not None
-        assert answer["ok"], answer
+        reply = router.ask("force", to="Active")
+        assert reply is not None
+        assert reply["ok"], reply
         self.settle(router)
 
     def _write(self, router: Router) -> Path:
@@ -219,9 +219,9 @@ class Gateway:
         assert (opened := connections.wait()) == count, f"only {opened} are open"
         return connections
 
-    def keep(self, thing: T) -> T:
+    def keep(self, resource: T) -> T:
         """Close something when the network is removed."""
-        return self._others.enter_context(contextlib.closing(thing))
+        return self._others.enter_context(contextlib.closing(resource))
 
     def power_off(self, router: Router) -> None:
         """Disconnect a router and end its processes. Its addresses, routes and connections are forgotten."""
@@ -265,7 +265,7 @@ class Gateway:
         if states != {r.name: ("Owner" if r.name == name else "Standby", name) for r in running}:
             return f"the states and owners are {states}"
         if any(holders != {name} for holders in self.holders()):
-            return f"{name} is the owner, and the holders are {[sorted(each) for each in self.holders()]}"
+            return f"{name} is the owner, and the holders are {[sorted(names) for names in self.holders()]}"
         return "" if self.traffic.passes() else "no traffic passes"
 
     def settle(self, owner: Router | None = None, timeout_s: float = START_S) -> None:
@@ -314,9 +314,9 @@ def gateway(directory: Path, names: tuple[str, ...] = ("r1", "r2"), **spec: Any)
             host.ip("-4", "address", "flush", "dev", f"eth{link}")
             host.ip("address", "add", f"{address}/24", "dev", f"eth{link}")
             host.ip("route", "add", "default", "via", router)
-        with contextlib.closing(Gateway(network, names, directory, spec)) as found:
-            found.traffic.start()
-            yield found
+        with contextlib.closing(Gateway(network, names, directory, spec)) as routers:
+            routers.traffic.start()
+            yield routers
 
 
 def _links(spec: dict[str, Any]) -> range:

@@ -88,16 +88,16 @@ class Router:
             return None
 
     def configure(self, *clusters: Mapping[str, Any]) -> None:
-        answer = self.ask("configure", clusters=clusters)
-        assert answer is not None
-        assert answer["ok"], answer
-        assert answer["refused"] == []
+        reply = self.ask("configure", clusters=clusters)
+        assert reply is not None
+        assert reply["ok"], reply
+        assert reply["refused"] == []
 
     def cluster(self, name: str = "edge") -> dict[str, Any]:
         """Return the cluster's item in the daemon's report."""
-        answer = self.ask("report")
-        found = [c for c in answer["report"]["clusters"] if c["cluster"] == name] if answer else []
-        return found[0] if found else {"groups": [], "deviations": [], "drops": {}, "peers": {"ready": 0}}
+        reply = self.ask("report")
+        clusters = [c for c in reply["report"]["clusters"] if c["cluster"] == name] if reply else []
+        return clusters[0] if clusters else {"groups": [], "deviations": [], "drops": {}, "peers": {"ready": 0}}
 
     def state(self, group: str = "cluster") -> str:
         return next((g["state"] for g in self.cluster()["groups"] if g["name"] == group), "")
@@ -131,20 +131,22 @@ class Router:
 
     def moves(self) -> list[dict[str, Any]]:
         """Return the moves of the first cluster as the daemon recorded them, newest first."""
-        answer = self.ask("history")
-        assert answer is not None
-        recorded: list[dict[str, Any]] = answer["clusters"][0]["moves"]
+        reply = self.ask("history")
+        assert reply is not None
+        recorded: list[dict[str, Any]] = reply["clusters"][0]["moves"]
         return recorded
 
     def frames(self) -> int:
         """Return how many heartbeats the daemon has received from its peers."""
-        answer = self.ask("metrics")
-        assert answer is not None
-        return sum(sum(peer["counts"]) for c in answer["metrics"]["clusters"] for peer in c["gaps"]["peers"].values())
+        reply = self.ask("metrics")
+        assert reply is not None
+        return sum(sum(peer["counts"]) for c in reply["metrics"]["clusters"] for peer in c["gaps"]["peers"].values())
 
     def takeover_ms(self) -> int:
-        """Return the time from the former owner's last frame until this router's kernel had the addresses."""
-        steps = wait(lambda: found if "addresses" in (found := self.moves()[0]["stepsMs"]) else None, "the addresses")
+        """Return the time from the previous owner's last frame until this router's kernel had the addresses."""
+        steps = wait(
+            lambda: steps_ms if "addresses" in (steps_ms := self.moves()[0]["stepsMs"]) else None, "the addresses"
+        )
         assert steps is not None
         return int(steps["addresses"] - steps["lastBeat"])
 
@@ -246,8 +248,8 @@ def lan(directory: Path, *names: str, links: int = 1) -> Iterator[Lan]:
     `links`: the number of bridges that each router is connected to: eth0 to br0, eth1 to br1, and so on.
     """
     tag = secrets.token_hex(3)
-    places = {name: f"edge-{tag}-{name}" for name in names}
-    with netns.named(f"edge-{tag}-lan", *places.values()) as (bridge, *_):
+    places = {name: f"daemon-{tag}-{name}" for name in names}
+    with netns.named(f"daemon-{tag}-lan", *places.values()) as (bridge, *_):
         for link in range(links):
             wiring.add_bridge(bridge, f"br{link}")
         routers = {}

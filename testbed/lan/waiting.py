@@ -14,12 +14,12 @@ from typing import TypeVar
 T = TypeVar("T")
 POLL_S = 0.01
 POLL_MAX_S = 0.05
-"""Many conditions start a process or ask a daemon, so a long wait looks less often."""
+"""Many conditions start a process or ask a daemon, so a long wait polls less often."""
 TIMEOUT_S = 30.0
 
 
 def _pauses() -> Iterator[float]:
-    """Yield the times between two looks, which grow from POLL_S to POLL_MAX_S within half a second."""
+    """Yield the times between two polls, which grow from POLL_S to POLL_MAX_S within half a second."""
     pause = POLL_S
     while True:
         yield pause
@@ -32,7 +32,7 @@ async def until(condition: Callable[[], object], timeout_s: float = TIMEOUT_S, w
     pauses = _pauses()
     while not condition():
         if time.monotonic() > end:
-            raise AssertionError(f"waited {timeout_s:g} s in vain for {what or condition}")
+            raise AssertionError(f"timed out after {timeout_s:g} s waiting for {what or condition}")
         await asyncio.sleep(next(pauses))
 
 
@@ -41,9 +41,9 @@ def wait(condition: Callable[[], T], what: str, timeout_s: float = TIMEOUT_S) ->
     end = time.monotonic() + timeout_s
     pauses = _pauses()
     while True:
-        answer = condition()
-        if answer:
-            return answer
+        result = condition()
+        if result:
+            return result
         if time.monotonic() > end:
-            raise AssertionError(f"waited {timeout_s:g} s in vain for {what} (last answer: {answer!r})")
+            raise AssertionError(f"timed out after {timeout_s:g} s waiting for {what} (last result: {result!r})")
         time.sleep(next(pauses))

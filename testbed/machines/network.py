@@ -82,8 +82,8 @@ def leftovers() -> list[str]:
     """Return the testbed's namespaces and interfaces that exist."""
     names = [LAN_NETNS, *(netns(name) for name in PORTS)]
     listed = {line.split()[0] for line in run("ip", "netns", "list").splitlines() if line}
-    found = [name for name in names if name in listed]
-    return [*found, layout.ROOT_INTERFACE] if quiet("ip", "link", "show", layout.ROOT_INTERFACE) else found
+    namespaces = [name for name in names if name in listed]
+    return [*namespaces, layout.ROOT_INTERFACE] if quiet("ip", "link", "show", layout.ROOT_INTERFACE) else namespaces
 
 
 def _make(namespace: str) -> None:

@@ -30,7 +30,7 @@ def make_identities(pki: Pki) -> None:
 
 
 def write(node: str, folder: Path) -> None:
-    """Write the files of a node to a directory, and replace its former content."""
+    """Write the files of a node to a directory, and replace its previous content."""
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(HERE / "node", folder)
     values = {"NODE": node, "POD_NETWORK": layout.pod_network(node), "ALL_PODS": layout.POD_NETWORK}

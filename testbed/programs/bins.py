@@ -39,7 +39,7 @@ def version() -> str:
     wanted = os.environ.get(CHOICE)
     if not wanted:
         return KUBERNETES
-    known = {one.removeprefix("v").rpartition(".")[0]: one for one in _PACKAGES}
+    known = {release.removeprefix("v").rpartition(".")[0]: release for release in _PACKAGES}
     if wanted not in known:
         raise TestbedError(f"{CHOICE}={wanted!r}: not available; use one of {', '.join(known)}")
     return known[wanted]

@@ -11,8 +11,8 @@ import rattler
 
 async def install(folder: str, packages: list[str]) -> None:
     """Install packages, such as "kubernetes-client[sha256='1d64...']". One package must match each."""
-    found = await rattler.Gateway().query(["conda-forge"], ["linux-64"], packages, recursive=False)
-    records = [record for source in found for record in source]
+    search_results = await rattler.Gateway().query(["conda-forge"], ["linux-64"], packages, recursive=False)
+    records = [record for source in search_results for record in source]
     if len(records) != len(packages):
         sys.exit(f"conda-forge has {len(records)} packages instead of {len(packages)} for {' '.join(packages)}")
     await rattler.install(records, folder, cache_dir=f"{folder}/cache", show_progress=False)

@@ -84,20 +84,20 @@ class Client:
 
     def macs(self, since_s: float, until_s: float = float("inf")) -> set[str]:
         """Return who answered in a period."""
-        return {answer.mac for answer in [*self.answers] if since_s <= answer.at_s < until_s}
+        return {reply.mac for reply in [*self.answers] if since_s <= reply.at_s < until_s}
 
     def outage_ms(self, since_s: float) -> int:
         """Return the longest time between two answers."""
-        times = [since_s, *(answer.at_s for answer in [*self.answers] if answer.at_s > since_s)]
+        times = [since_s, *(reply.at_s for reply in [*self.answers] if reply.at_s > since_s)]
         return round(1000 * max((b - a for a, b in itertools.pairwise(times)), default=0))
 
     def first_s(self, mac: str, since_s: float) -> float | None:
         """Return when this machine first answered after a time."""
-        return next((answer.at_s for answer in [*self.answers] if answer.mac == mac and answer.at_s >= since_s), None)
+        return next((reply.at_s for reply in [*self.answers] if reply.mac == mac and reply.at_s >= since_s), None)
 
     def last_s(self, mac: str) -> float | None:
         """Return when this machine last answered."""
-        return next((answer.at_s for answer in reversed([*self.answers]) if answer.mac == mac), None)
+        return next((reply.at_s for reply in reversed([*self.answers]) if reply.mac == mac), None)
 
     def _send(self) -> None:
         be_prompt()

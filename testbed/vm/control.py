@@ -44,18 +44,18 @@ class Control:
         """Send a command and return its result. Raises TestbedError, also if there is no answer in time."""
         self._socket.sendall(json.dumps({"execute": command, "arguments": arguments}).encode() + b"\n")
         while True:
-            answer = self._line(command)
-            if "error" in answer:
-                raise TestbedError(f"{self._path.name}: {command}: {answer['error']['desc']}")
-            if "return" in answer:  # otherwise, it is QEMU's greeting or an event
-                return answer["return"]
+            reply = self._line(command)
+            if "error" in reply:
+                raise TestbedError(f"{self._path.name}: {command}: {reply['error']['desc']}")
+            if "return" in reply:  # otherwise, it is QEMU's greeting or an event
+                return reply["return"]
 
     def sync(self) -> None:
         """Skip the guest agent's answers to earlier connections, and wait until it answers this one."""
         number = next(_identifiers)
-        answer = self.ask("guest-sync", id=number)
-        while answer != number:
-            answer = self._line("guest-sync").get("return")
+        reply = self.ask("guest-sync", id=number)
+        while reply != number:
+            reply = self._line("guest-sync").get("return")
 
     def execute(self, command: tuple[str, ...], stdin: str | None) -> tuple[int, str, str]:
         """Run a program in the guest, and return its exit code, output and error output."""
@@ -82,5 +82,5 @@ class Control:
                 raise TestbedError(f"{self._path.name}: the connection ended during {command}")
             self._received += data
         line, _, self._received = self._received.partition(b"\n")
-        answer: dict[str, Any] = json.loads(line)
-        return answer
+        reply: dict[str, Any] = json.loads(line)
+        return reply

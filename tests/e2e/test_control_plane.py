@@ -157,11 +157,11 @@ def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, ho
     """A member with a wrong secret is ignored. It runs a complete daemon on the LAN, and claims to be the primary."""
     testbed = product.testbed
     with product.cluster(pair("forged", SHARED)) as name:
-        found = testbed.get("vyoscluster", name)
-        spec = found["spec"] | {"preSharedSecret": {"value": "not the secret"}}
-        metadata = {key: found["metadata"][key] for key in ("name", "uid", "generation")}
+        cluster = testbed.get("vyoscluster", name)
+        spec = cluster["spec"] | {"preSharedSecret": {"value": "not the secret"}}
+        metadata = {key: cluster["metadata"][key] for key in ("name", "uid", "generation")}
         file = tmp_path / "forged.yaml"
-        file.write_text(yaml.safe_dump({**found, "metadata": metadata, "spec": spec, "status": None}))
+        file.write_text(yaml.safe_dump({**cluster, "metadata": metadata, "spec": spec, "status": None}))
         heartbeat = str(Path(sys.executable).with_name("vyos-cluster-heartbeat"))
         command = network.inside(
             layout.netns("client"), heartbeat, "--config", str(file), "--node=node1", "--state", str(tmp_path)
@@ -211,12 +211,12 @@ def has_restarted(node: str, before: str) -> bool:
 def contents(product: Product, *which: str) -> dict[tuple[str, str], object]:
     """Return the data of some objects, by kind and name, without the encrypted keys, which differ each time."""
     return {
-        (o["kind"], o["metadata"]["name"]): {k: v for k, v in o["data"].items() if k != names.SEALED_KEYS_KEY}
+        (o["kind"], o["metadata"]["name"]): {k: text for k, text in o["data"].items() if k != names.SEALED_KEYS_KEY}
         for o in product.testbed.get(*which)["items"]
     }
 
 
 def counts_bad_tags(product: Product, node: str) -> bool:
-    """Return whether a node has refused more than three frames because of their authentication tag."""
+    """Return whether a node has rejected more than three frames because of their authentication tag."""
     clusters = product.agent_report(node)["clusters"]
     return bool(clusters) and clusters[0]["drops"].get("BadTag", 0) > 3

@@ -39,8 +39,8 @@ def test_cordon_moves_only_clusters_with_on_cordon_standby(product: Product, hol
                 time.sleep(0.5)
             assert probe.longest_gap_ms < NOTICEABLE_MS, probe
             product.wait_owner(name, "g", "node2")
-            found = next(g for g in product.status(name)["groups"] if g["name"] == "g")
-            assert found["reason"] == "Cordoned"
+            entry = next(g for g in product.status(name)["groups"] if g["name"] == "g")
+            assert entry["reason"] == "Cordoned"
         finally:
             testbed.kubectl("uncordon", "node1")
         with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:

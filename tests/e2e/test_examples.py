@@ -28,7 +28,7 @@ PAIR = ("node1", "node2")
 def applied(product: Product, example: str) -> Iterator[None]:
     """Apply an example, and wait until node1 owns its group and nothing is wrong."""
     path = ROOT / "examples" / example
-    (cluster,) = (each for each in yaml.safe_load_all(path.read_text()) if each["kind"] == "VyosCluster")
+    (cluster,) = (document for document in yaml.safe_load_all(path.read_text()) if document["kind"] == "VyosCluster")
     name = cluster["metadata"]["name"]
     product.apply(secret_for(cluster))
     product.testbed.kubectl("apply", "-f", str(path))

@@ -49,9 +49,9 @@ def converted(product: Product, tmp_path: Path) -> Iterator[Manifest]:
     try:
         testbed.wait(lambda: testbed.holders(SHARED) == {"node1"}, 30, "node1 to be the master")
         command = [str(Path(sys.executable).with_name("vyos-cluster")), "convert"]
-        found = yaml.safe_load(subprocess.check_output([*command, *(f"{n}={tmp_path / n}" for n in PRIORITIES)]))
-        found["spec"]["preSharedSecret"] = {"value": "a new secret"}
-        yield found
+        cluster = yaml.safe_load(subprocess.check_output([*command, *(f"{n}={tmp_path / n}" for n in PRIORITIES)]))
+        cluster["spec"]["preSharedSecret"] = {"value": "a new secret"}
+        yield cluster
     finally:
         for node in PRIORITIES:
             testbed.exec(node, "systemctl", "stop", "keepalived")

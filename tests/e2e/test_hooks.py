@@ -54,9 +54,7 @@ def hooks(release: Product) -> Iterator[None]:
             script = f"umask 022; mkdir -p {FOLDER}; cat > {FOLDER}/{event}; chmod 755 {FOLDER}/{event}"
             exec_(node, "sh", "-c", script, stdin=HOOK)
     for node in PAIR:
-        release.testbed.wait(
-            lambda node=node: "before-acquire" in log(release, node), 30, f"the hook to be found on {node}"
-        )  # type: ignore[misc]
+        release.testbed.wait(lambda node=node: "before-acquire" in log(release, node), 30, f"the hook on {node}")  # type: ignore[misc]
     yield
     release.testbed.mend()
     for node in PAIR:
@@ -71,12 +69,12 @@ def log(product: Product, node: str) -> str:
 def calls(product: Product, node: str, cluster: str) -> list[HookRun]:
     """Return the hooks that ran on a node for a cluster, in the order in which they ended."""
     text = product.testbed.exec(node, "sh", "-c", f"cat {LOG} 2> /dev/null || true")
-    found = []
+    runs = []
     for entry in text.split(f"{END}\n")[:-1]:  # without the entry that is being written
         argv, held, *rest = entry.removeprefix("ARGV=").splitlines()
         pairs = [line.partition("=") for line in rest]
-        found.append(HookRun(argv, int(held.removeprefix("HELD=")), {name: value for name, _, value in pairs}))
-    return [called for called in found if cluster in called.argv.split()]
+        runs.append(HookRun(argv, int(held.removeprefix("HELD=")), {name: value for name, _, value in pairs}))
+    return [called for called in runs if cluster in called.argv.split()]
 
 
 def hooks_in_journal(product: Product, node: str) -> set[str]:
@@ -103,8 +101,8 @@ def test_systemd_on_the_node_runs_hooks_in_order(
     product: Product, move: Callable[[Product], None], reason: str
 ) -> None:
     testbed = product.testbed
-    found = manifest(f"hooked-{reason.lower()}", group("g", PAIR, f"{SHARED}/24/eth0"))
-    with product.cluster(found) as name:
+    cluster = manifest(f"hooked-{reason.lower()}", group("g", PAIR, f"{SHARED}/24/eth0"))
+    with product.cluster(cluster) as name:
         product.wait_owner(name, "g", "node1")
         assert not calls(product, "node2", name)
         move(product)

@@ -43,12 +43,12 @@ def restart_ssh(product: Product) -> Iterator[None]:
 
 def serving(product: Product) -> set[str]:
     """Return the nodes on which the service runs."""
-    found = set()
+    nodes = set()
     for node in PAIR:
         state = product.testbed.exec(node, "systemctl", "show", "-P", "ActiveState", UNIT).strip()
         if state in ("active", "reloading", "deactivating"):
-            found.add(node)
-    return found
+            nodes.add(node)
+    return nodes
 
 
 def state_changed_us(product: Product, node: str, change: str) -> int:

@@ -13,11 +13,11 @@ from testbed.programs import bins
 
 @pytest.mark.apiserver
 def test_api_server_has_the_selected_version(apiserver: ApiServer) -> None:
-    found = json.loads(apiserver.kubectl("version", "-ojson"))
-    assert (found["serverVersion"]["gitVersion"], found["clientVersion"]["gitVersion"]) == (bins.version(),) * 2
+    versions = json.loads(apiserver.kubectl("version", "-ojson"))
+    assert (versions["serverVersion"]["gitVersion"], versions["clientVersion"]["gitVersion"]) == (bins.version(),) * 2
 
 
 @pytest.mark.e2e
 def test_nodes_have_the_selected_version(testbed: Testbed) -> None:
-    found = {n["status"]["nodeInfo"]["kubeletVersion"] for n in testbed.get("nodes")["items"]}
-    assert found == {bins.version()}
+    versions = {n["status"]["nodeInfo"]["kubeletVersion"] for n in testbed.get("nodes")["items"]}
+    assert versions == {bins.version()}

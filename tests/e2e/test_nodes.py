@@ -159,7 +159,7 @@ def test_members_can_be_added_and_removed_at_runtime(product: Product, holders: 
         with testbed.probe(SHARED) as probe:
             time.sleep(0.5)
             product.apply(cluster("members", ("node2", "node3")))
-            testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, 20, "the former member to give it away")
+            testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, 20, "the removed member to give it away")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, probe
         assert not any(line.endswith("node3") for line in holders.history(SHARED)), holders.history(SHARED)
@@ -217,9 +217,9 @@ def test_operator_reports_missing_agents(product: Product) -> None:
         try:
             # The DaemonSet controller may not delete the last working member, but an administrator may.
             testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "delete", "pods", "--all", "--wait=false")
-            found = product.wait_condition(name, "Available", "Unknown")
-            assert found["reason"] == "NoAgents"
-            assert all(node in found["message"] for node in PAIR)
+            condition = product.wait_condition(name, "Available", "Unknown")
+            assert condition["reason"] == "NoAgents"
+            assert all(node in condition["message"] for node in PAIR)
             testbed.wait(lambda: not testbed.holders(SHARED), 30, f"{SHARED} to go with the agents")
         finally:
             testbed.kubectl(*agents, f"-p={json.dumps([{**no_node, 'value': before}])}")
@@ -229,8 +229,8 @@ def test_operator_reports_missing_agents(product: Product) -> None:
 
 
 def _addresses(product: Product, node: str) -> list[tuple[str, str]]:
-    found = product.testbed.get("node", node)["status"]["addresses"]
-    return [(a["type"], a["address"]) for a in found]
+    addresses = product.testbed.get("node", node)["status"]["addresses"]
+    return [(a["type"], a["address"]) for a in addresses]
 
 
 def _register(product: Product, node: str) -> None:
@@ -242,5 +242,5 @@ def _register(product: Product, node: str) -> None:
 
 def _kubelet_heartbeat(product: Product, node: str) -> str:
     """Return when the kubelet last updated its Node. It does so when it starts, with the addresses that it found."""
-    found = product.testbed.get("node", node)["status"]["conditions"]
-    return next(str(c["lastHeartbeatTime"]) for c in found if c["type"] == "Ready")
+    conditions = product.testbed.get("node", node)["status"]["conditions"]
+    return next(str(c["lastHeartbeatTime"]) for c in conditions if c["type"] == "Ready")

@@ -164,10 +164,10 @@ def _fail_over_during(
 
 def _restarts(product: Product, off: str = "node1") -> dict[tuple[str, str], int]:
     """Return how often each container of the product has restarted, except on a node that is switched off."""
-    found = {}
+    counts = {}
     for namespace in (NAMESPACE, AGENTS_NAMESPACE):
         pods = product.testbed.get("pods", f"-n{namespace}")["items"]
         for pod in [p for p in pods if p["spec"]["nodeName"] != off]:
             for container in pod["status"].get("containerStatuses", ()):
-                found[str(pod["spec"]["nodeName"]), str(container["name"])] = int(container["restartCount"])
-    return found
+                counts[str(pod["spec"]["nodeName"]), str(container["name"])] = int(container["restartCount"])
+    return counts

@@ -67,14 +67,14 @@ def test_pod_follows_the_owner(product: Product, tmp_path: Path) -> None:
         wait_for_move(testbed, second, "planned move", start_s)
         set_maintenance(testbed)
         product.wait_condition(CLUSTER, "FailoverReady")
-        testbed.wait(lambda: running(testbed, terminating=True) == [second], 60, "the former pod to stop")
+        testbed.wait(lambda: running(testbed, terminating=True) == [second], 60, "the old pod to stop")
 
         start_s = time.monotonic()
         testbed.fault.power_off(second)
         wait_for_move(testbed, first, "power-off", start_s)
         testbed.mend()
         product.wait_rollout()
-        testbed.wait(lambda: running(testbed, terminating=True) == [first], 60, "the former pod to go")
+        testbed.wait(lambda: running(testbed, terminating=True) == [first], 60, "the old pod to go")
 
         product.uninstall()
         assert labeled(testbed) == []

@@ -20,14 +20,14 @@ INTERVALS = {"keepaliveInterval": "200ms", "deadInterval": "4s"}
 GRANT_S = 10
 """For how long the witness grants its vote (docs/protocol.md [QUORUM-9])."""
 SETTLE_S = 30
-"""Limit for a takeover: the dead interval, the grant of a former holder, and the delays of a busy machine."""
+"""Limit for a takeover: the dead interval, the grant of a previous holder, and the delays of a busy machine."""
 
 
 @pytest.fixture
 def edge(product: Product) -> Iterator[str]:
     """Run a cluster whose agents have known the Lease for long enough to take it."""
-    found = manifest("quorum", group("g", PAIR, f"{SHARED}/24/eth0"), quorum="Witness", **INTERVALS)
-    with product.cluster(found) as name:
+    cluster = manifest("quorum", group("g", PAIR, f"{SHARED}/24/eth0"), quorum="Witness", **INTERVALS)
+    with product.cluster(cluster) as name:
         time.sleep(GRANT_S + 2)  # until the agents have known the Lease for long enough to take it
         try:
             yield name

@@ -76,9 +76,9 @@ def test_kubectl_plugin_moves_groups(product: Product) -> None:
         product.wait_owner("remote", "g", "node1")
         text = run(product, "show", "status", "remote", "--node", "node2").stdout
         assert text.startswith("=== Status report on secondary node node2 ===")
-        refused = run(product, "force", "active", "missing", "--node", "node1")
-        assert (refused.returncode, refused.stdout) == (1, "")
-        assert "remote/g" in refused.stderr
+        rejected = run(product, "force", "active", "missing", "--node", "node1")
+        assert (rejected.returncode, rejected.stdout) == (1, "")
+        assert "remote/g" in rejected.stderr
         stranger = run(product, "force", "active", "g", "--node", "node3")
         assert (stranger.returncode, "--node" in stranger.stderr) == (1, True)
         moves = json.loads(run(product, "history", "remote", "-o", "json").stdout)
@@ -126,16 +126,16 @@ def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: 
         product.wait_owner("remote", "g", "node1")
         shell = ("exec", f"-n{AGENTS_NAMESPACE}", product.agent("node1"), "-c=heartbeat", "--", "sh", "-c", "echo in")
 
-        def refused() -> bool:
+        def rejected() -> bool:
             done = kubectl(mover, *shell)
             return done.returncode != 0 and "ValidatingAdmissionPolicy" in done.stderr and not done.stdout
 
-        product.testbed.wait(refused, 20, "the policy to be in force")
+        product.testbed.wait(rejected, 20, "the policy to be in force")
         given = run(product, "force", "standby", "g", "--wait", "20", kubeconfig=mover)
         assert given.returncode == 0, given.stderr
         assert product.testbed.wait_holder(SHARED) == "node2"
         product.wait_owner("remote", "g", "node2")
-        assert refused()
+        assert rejected()
         assert kubectl(product.testbed.kubeconfig, *shell).stdout == "in\n", (
             "an administrator must still be able to use debug shells"
         )

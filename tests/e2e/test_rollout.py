@@ -60,12 +60,12 @@ def upgrade(product: Product, *options: str) -> None:
 @contextlib.contextmanager
 def replaced(product: Product, *nodes: str) -> Iterator[None]:
     """Wait at the end of the `with` block until these nodes have new pods that are ready."""
-    former = {product.agent(node) for node in nodes}
+    previous = {product.agent(node) for node in nodes}
     yield
 
     def done() -> bool:
         pods = (pod(product, node) for node in nodes)
-        return all(has(body, "Ready") and body["metadata"]["name"] not in former for body in pods)
+        return all(has(body, "Ready") and body["metadata"]["name"] not in previous for body in pods)
 
     with product.timeline_on_failure():
         product.testbed.wait(done, 180, f"new pods on {nodes}")

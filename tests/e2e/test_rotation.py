@@ -40,7 +40,7 @@ def test_changing_the_secret_does_not_interrupt_the_cluster(product: Product, ho
             testbed.fault.kill("node2", "kube-sync")
             product.apply(cluster(SECRETS[1]))
             testbed.wait(lambda: keys() == [(2, [2])] * 3, 60, "every member to have only the new key")
-            time.sleep(4)  # longer than the dead interval: a member whose frames were refused would be dead by now
+            time.sleep(4)  # longer than the dead interval: a member whose frames were rejected would be dead by now
         assert probe.lost == 0, probe
         assert holders.history(SHARED) == ["0 ms: node1"]
         assert product.status(name)["groups"] == before, "the owner and epoch must not change"

@@ -65,9 +65,9 @@ def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product
             testbed.wait(lambda: restarts(product, "node2") > before, 60, "the kubelet to start heartbeat again")
             product.wait_rollout()
             derived = [heartbeat_key(s.encode(), "hidden") for s in SECRETS]
-            places = {**objects(product), **logs(product), **command_lines(), "node2's former log": killed.encode()}
+            places = {**objects(product), **logs(product), **command_lines(), "node2's previous log": killed.encode()}
             secrets = testbed.get("secrets", f"-n{AGENTS_NAMESPACE}")
-            data = [base64.b64decode(v) for item in secrets["items"] for v in item.get("data", {}).values()]
+            data = [base64.b64decode(encoded) for item in secrets["items"] for encoded in item.get("data", {}).values()]
             stored = b"\n".join([json.dumps(secrets).encode(), *data])
     finally:
         testbed.kubectl("delete", "secret", SECRET_NAME, f"-n{NAMESPACE}", "--ignore-not-found")
@@ -76,13 +76,13 @@ def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product
     assert base64.b64encode(derived[1]) in stored, (
         "the key must be in its Secret, which also shows that the search works"
     )
-    found = {
+    leaks = {
         (name, what)
         for what, values in (("secret", [s.encode() for s in SECRETS]), ("key", derived))
         for name, text in places.items()
         if any(spelling in text for value in values for spelling in spellings(value))
     }
-    assert found == set()
+    assert leaks == set()
     assert not any(spelling in stored for s in SECRETS for spelling in spellings(s.encode())), (
         "the agents' Secret must contain only derived keys"
     )
@@ -90,8 +90,8 @@ def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product
 
 def restarts(product: Product, node: str) -> int:
     pod = product.testbed.get("pod", product.agent(node), f"-n{AGENTS_NAMESPACE}")
-    found = {c["name"]: int(c["restartCount"]) for c in pod["status"].get("containerStatuses", ())}
-    return found.get("heartbeat", 0)
+    counts = {c["name"]: int(c["restartCount"]) for c in pod["status"].get("containerStatuses", ())}
+    return counts.get("heartbeat", 0)
 
 
 def objects(product: Product) -> dict[str, bytes]:
@@ -104,30 +104,30 @@ def objects(product: Product) -> dict[str, bytes]:
 def logs(product: Product) -> dict[str, bytes]:
     """Return the logs of the operators, all agents' containers, the routers' systems and the control plane."""
     kubectl = product.testbed.kubectl
-    found = {"operators' logs": kubectl("logs", f"-n{NAMESPACE}", OPERATORS, "--tail=-1").encode()}
+    texts = {"operators' logs": kubectl("logs", f"-n{NAMESPACE}", OPERATORS, "--tail=-1").encode()}
     for node in ROUTERS:
         pod = (f"-n{AGENTS_NAMESPACE}", product.agent(node))
-        found[f"{node}'s logs"] = kubectl("logs", *pod, "--all-containers", "--tail=-1").encode()
+        texts[f"{node}'s logs"] = kubectl("logs", *pod, "--all-containers", "--tail=-1").encode()
     for node in ROUTERS:
         journal = product.testbed.exec(node, "journalctl", "--no-pager", "--boot", timeout_s=60)
         assert journal
-        found[f"{node}'s journal"] = journal.encode()
+        texts[f"{node}'s journal"] = journal.encode()
     plane = daemons.log_file("any").parent
-    found |= {f"the control plane's {log.name}": log.read_bytes() for log in plane.glob("*.log")}
-    assert any("apiserver" in name for name in found)
-    return found
+    texts |= {f"the control plane's {log.name}": log.read_bytes() for log in plane.glob("*.log")}
+    assert any("apiserver" in name for name in texts)
+    return texts
 
 
 def command_lines() -> dict[str, bytes]:
     """Return the command line and environment of every process on every router."""
-    found = {}
+    texts = {}
     for node in ROUTERS:
         pids = cgroups.members(node)
         assert pids
         for pid in pids:
             for part in ("cmdline", "environ"):
                 try:
-                    found[f"{node}: {pid}/{part}"] = Path(f"/proc/{pid}/{part}").read_bytes()
+                    texts[f"{node}: {pid}/{part}"] = Path(f"/proc/{pid}/{part}").read_bytes()
                 except OSError:  # the process has ended
                     continue
-    return found
+    return texts

@@ -82,9 +82,9 @@ def ask(testbed: Testbed, port: int, address: str = SHARED) -> str:
         try:
             sock.connect((address, port))
             sock.sendall(f"GET / HTTP/1.0\r\nHost: {address}\r\n\r\n".encode())
-            answer = http.client.HTTPResponse(sock)
-            answer.begin()
-            return answer.read().decode().strip()
+            reply = http.client.HTTPResponse(sock)
+            reply.begin()
+            return reply.read().decode().strip()
         except (OSError, http.client.HTTPException):
             return ""
 
@@ -176,8 +176,8 @@ def move_pod(product: Product, owner: str, other: str) -> None:
     testbed = product.testbed
     place(product, owner)
     testbed.wait(lambda: testbed.holders(SHARED) == {owner}, 30, f"the group to move to {owner}")
-    answer = f"the pod on {owner}"
-    testbed.wait(lambda: ask(testbed, PORTS["web"]) == answer, 30, f"an answer of {answer}")
+    reply = f"the pod on {owner}"
+    testbed.wait(lambda: ask(testbed, PORTS["web"]) == reply, 30, f"an answer of {reply}")
     for value in ("default/web", other):
         product.wait_condition(CLUSTER, "Degraded", says=value)
     product.wait_owner(CLUSTER, "cluster", owner)

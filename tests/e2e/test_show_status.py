@@ -65,8 +65,8 @@ def socket_of(node: str) -> Path:
     network = Path("/run/netns", netns(node)).stat().st_ino
     for process in Path("/proc").glob("[0-9]*"):
         try:
-            found = b"heartbeat" in (process / "cmdline").read_bytes()
-            if found and (process / "ns/net").stat().st_ino == network and (process / "root" / SOCKET).is_socket():
+            is_daemon = b"heartbeat" in (process / "cmdline").read_bytes()
+            if is_daemon and (process / "ns/net").stat().st_ino == network and (process / "root" / SOCKET).is_socket():
                 return process / "root" / SOCKET
         except OSError:  # the process has ended
             continue

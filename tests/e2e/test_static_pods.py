@@ -43,16 +43,16 @@ def write(testbed: Testbed, node: str, path: str, text: str) -> None:
 
 def pods(product: Product, node: str) -> dict[str, bool]:
     """Return the containers of the agents' pods on a node, and whether they are ready."""
-    found = product.testbed.read(f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods", fieldSelector=f"spec.nodeName={node}")
+    listing = product.testbed.read(f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods", fieldSelector=f"spec.nodeName={node}")
     return {
         "+".join(c["name"] for c in pod["spec"]["containers"]): "deletionTimestamp" not in pod["metadata"]
         and any(c["type"] == "Ready" and c["status"] == "True" for c in pod["status"].get("conditions", ()))
-        for pod in found["items"]
+        for pod in listing["items"]
     }
 
 
 def label(product: Product, node: str) -> None:
-    """Give a node only kube-sync, and wait until its former agent has gone."""
+    """Give a node only kube-sync, and wait until its old agent has gone."""
     product.testbed.kubectl("label", "node", node, f"{LABEL_HEARTBEAT}=static")
     product.testbed.wait(lambda: "heartbeat+kube-sync" not in pods(product, node), 60, "the agent to end")
 

@@ -34,11 +34,11 @@ def service(name: str, port: int, protocol: str = "TCP", node_port: int | None =
 
 
 def own_pod(name: str, container: Manifest | None = None, **spec: object) -> Manifest:
-    found = pod(name, "node2")
-    del found["metadata"]["namespace"]
-    found["spec"] |= spec
-    found["spec"]["containers"][0] |= container or {}
-    return found
+    body = pod(name, "node2")
+    del body["metadata"]["namespace"]
+    body["spec"] |= spec
+    body["spec"]["containers"][0] |= container or {}
+    return body
 
 
 BALANCER: Manifest = {
@@ -47,7 +47,7 @@ BALANCER: Manifest = {
     "allocateLoadBalancerNodePorts": False,
 }
 SLICE = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "x"}, "addressType": "IPv4"}
-REFUSED = {
+REJECTED = {
     "spec.ports.*694": service("sync", 694, externalIPs=ROUTERS),
     "host namespaces": own_pod("host", hostNetwork=True),
     "hostPort": own_pod("port", {"ports": [{"containerPort": 8080, "hostPort": 694, "protocol": "UDP"}]}),
@@ -90,7 +90,7 @@ def test_tenant_cannot_harm_the_routers(
 
     def in_force() -> bool:
         try:
-            return not create(next(iter(REFUSED.values())), dry="server")
+            return not create(next(iter(REJECTED.values())), dry="server")
         except TestbedError:
             return True
 
@@ -98,14 +98,14 @@ def test_tenant_cannot_harm_the_routers(
     with product.cluster(cluster) as name, testbed.probe(SHARED) as probe:
         holders.watch(SHARED)
         testbed.wait(in_force, 60, "the API server to find the policy's parameters")
-        for why, thing in REFUSED.items():
+        for why, body in REJECTED.items():
             with pytest.raises(TestbedError, match=why):
-                create(thing)
+                create(body)
         create(*ACCEPTED)
         testbed.kubectl("wait", *tenant, "pod/web", "--for=condition=Ready")
         testbed.wait(lambda: MULTICAST in testbed.exec("node1", "iptables-save"), 30, "kube-proxy")
         time.sleep(8)  # two dead intervals, and the time in which a group follows a pod
-        assert not any(each["status"]["loadBalancer"] for each in testbed.get("services", *tenant)["items"])
+        assert not any(created["status"]["loadBalancer"] for created in testbed.get("services", *tenant)["items"])
         assert "namespaceSelector: {matchLabels:" in testbed.kubectl("describe", *tenant, "service/local")
         assert holders.history(SHARED) == ["0 ms: node1"]
         product.wait_condition(name, "FailoverReady")

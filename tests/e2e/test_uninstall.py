@@ -66,5 +66,7 @@ def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) 
 
 def namespaces(product: Product) -> set[str]:
     """Return which of the release's namespaces exist."""
-    found = {name.removeprefix("namespace/") for name in product.testbed.kubectl("get", "namespaces", "-oname").split()}
-    return found & {NAMESPACE, AGENTS_NAMESPACE}
+    existing = {
+        name.removeprefix("namespace/") for name in product.testbed.kubectl("get", "namespaces", "-oname").split()
+    }
+    return existing & {NAMESPACE, AGENTS_NAMESPACE}

@@ -30,11 +30,11 @@ def wait_ended(product: Product, version: str, names: Collection[str]) -> list[M
     def ended() -> list[Manifest] | None:
         changed = (event["object"] for event in product.testbed.api.changes(PODS, version))
         pods = {pod["metadata"]["name"]: pod for pod in changed}
-        found = [pods[name] for name in names if name in pods and pods[name]["status"]["phase"] != "Running"]
-        return found if len(found) == len(names) else None
+        finished = [pods[name] for name in names if name in pods and pods[name]["status"]["phase"] != "Running"]
+        return finished if len(finished) == len(names) else None
 
     with product.timeline_on_failure():
-        return product.testbed.wait(ended, 30, "the former pods to end")
+        return product.testbed.wait(ended, 30, "the old pods to end")
 
 
 def test_rolling_restart_of_agents_does_not_interrupt_clients(

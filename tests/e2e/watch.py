@@ -62,13 +62,13 @@ class Watched:
     def spans(self) -> list[tuple[float, float, frozenset[str]]]:
         """Return (from, to, holders) in order of time."""
         held, at_s = self.first, self.since_s
-        found = []
+        spans = []
         for change in sorted(self.changes, key=lambda c: c.at_s):
-            found.append((at_s, change.at_s, held))
+            spans.append((at_s, change.at_s, held))
             held = held | {change.node} if change.came else held - {change.node}
             at_s = change.at_s
-        found.append((at_s, time.monotonic(), held))
-        return found
+        spans.append((at_s, time.monotonic(), held))
+        return spans
 
 
 class Holders:

@@ -79,8 +79,8 @@ class Gateway:
 
     def connect(self, count: int) -> traffic.Result:
         """Open more connections. Assert that they, all earlier ones and the UDP flow work."""
-        answer = self.outside.exec("socat", "-t150", "-", f"UNIX-CONNECT:{traffic.SOCKET}", stdin=f"{count}\n")
-        result = traffic.Result(*json.loads(answer))
+        reply = self.outside.exec("socat", "-t150", "-", f"UNIX-CONNECT:{traffic.SOCKET}", stdin=f"{count}\n")
+        result = traffic.Result(*json.loads(reply))
         assert result.alive == result.opened
         assert math.isfinite(result.stall_s), "the UDP flow does not work"
         return result

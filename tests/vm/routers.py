@@ -24,7 +24,7 @@ QUIET_S = 3.0
 """For this long, only one router must answer."""
 _POLL_S = 2.0  # a request to the daemon costs a slow guest 0.1 s of processor time
 _ASK_AGAIN_S = 5.0
-"""An owner ignores a request while the former owner may still have the addresses."""
+"""An owner ignores a request while the previous owner may still have the addresses."""
 _SOCKET = "/run/vyos-cluster/control.sock"
 Outages = dict[tuple[str, str], str]
 """Seconds without an answer, by interface kind and fault."""
@@ -45,11 +45,11 @@ class Routers:
     def ask(machine: Machine, op: str, **fields: Any) -> dict[str, Any]:
         """Send a request to a router's daemon. Raises TestbedError if it does not run."""
         request = msgspec.json.encode({"op": op, **fields}).decode() + "\n"
-        answer: dict[str, Any] = msgspec.json.decode(
+        reply: dict[str, Any] = msgspec.json.decode(
             machine.exec("socat", "-t60", "-", f"UNIX-CONNECT:{_SOCKET}", stdin=request)
         )
-        assert answer["ok"], answer
-        return answer
+        assert reply["ok"], reply
+        return reply
 
     def configure(self) -> None:
         """Configure both daemons as kube-sync does, and wait until they hear each other on every interface."""
@@ -69,10 +69,10 @@ class Routers:
         """Configure a router's daemon. Returns whether it runs."""
         clusters = [configuration(kind.manifest(virtual_mac=self.virtual_mac), machine.name) for kind in KINDS]
         try:
-            answer = self.ask(machine, "configure", clusters=clusters)
+            reply = self.ask(machine, "configure", clusters=clusters)
         except TestbedError:
             return False
-        assert answer["refused"] == []
+        assert reply["refused"] == []
         return True
 
     def wait_contact(self) -> None:
@@ -86,7 +86,7 @@ class Routers:
             clusters = self.clusters(machine)
         except TestbedError as error:  # not started yet
             return [str(error)]
-        heard = {found["cluster"] for found in clusters if found["peers"]["ready"] == 1}
+        heard = {report["cluster"] for report in clusters if report["peers"]["ready"] == 1}
         return [kind.cluster for kind in KINDS if kind.cluster not in heard]
 
     def give(self, owner: Machine) -> None:
@@ -97,15 +97,15 @@ class Routers:
 
     def _owns_all(self, machine: Machine) -> bool:
         """Return whether a router owns all groups, and request them if not."""
-        owned = all(found["groups"][0]["state"] == "Owner" for found in self.clusters(machine))
+        owned = all(report["groups"][0]["state"] == "Owner" for report in self.clusters(machine))
         if not owned:
             self.ask(machine, "force", to="Active")
         return owned
 
     def clusters(self, machine: Machine) -> list[dict[str, Any]]:
         """Return the report of a router about each cluster. Raises TestbedError if its daemon does not run."""
-        found: list[dict[str, Any]] = self.ask(machine, "report")["report"]["clusters"]
-        return found
+        reports: list[dict[str, Any]] = self.ask(machine, "report")["report"]["clusters"]
+        return reports
 
     def wait_owner(self, owner: Machine) -> None:
         """Wait until only this router answers for each address."""

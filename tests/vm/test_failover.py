@@ -23,8 +23,8 @@ def test_first_claim(routers: Routers) -> None:
     """The preferred router claims every group, with all of its addresses."""
     routers.wait_owner(routers.r1)
     reports = routers.clusters(routers.r1)
-    found = {c["cluster"]: (c["groups"][0]["state"], len(c["groups"][0]["addresses"])) for c in reports}
-    assert found == {kind.cluster: ("Owner", 1 + kind.ipv4) for kind in KINDS}
+    states = {c["cluster"]: (c["groups"][0]["state"], len(c["groups"][0]["addresses"])) for c in reports}
+    assert states == {kind.cluster: ("Owner", 1 + kind.ipv4) for kind in KINDS}
 
 
 def test_scheduling_is_real_time_with_the_capabilities_of_the_chart(routers: Routers) -> None:

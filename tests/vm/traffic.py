@@ -21,7 +21,7 @@ class Result(NamedTuple):
     opened: int
     alive: int
     mss: int
-    """Of the newest connection."""
+    """The maximum segment size of the newest connection."""
     stall_s: float
     """The longest silence of the UDP flow since the previous result."""
 

@@ -42,9 +42,9 @@ class System(abc.ABC):
 
     def directory(self, node: str) -> Path:
         """Return the directory for a router's files. They remain when the daemon ends."""
-        found = self._directory / self.name / node
-        found.mkdir(parents=True, exist_ok=True)
-        return found
+        path = self._directory / self.name / node
+        path.mkdir(parents=True, exist_ok=True)
+        return path
 
     def log(self, node: str) -> Path:
         """Return the log file of a router's daemon."""

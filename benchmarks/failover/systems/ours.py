@@ -87,9 +87,9 @@ class VyosCluster(System):
         self._force("Active")
 
     def _force(self, to: str) -> None:
-        answer = control_client.request(self._socket(NODES[0]), "force", {"to": to})
-        if not answer.get("ok"):
-            raise TestbedError(f"the move to {to} was refused: {answer.get('error')}")
+        reply = control_client.request(self._socket(NODES[0]), "force", {"to": to})
+        if not reply.get("ok"):
+            raise TestbedError(f"the move to {to} was rejected: {reply.get('error')}")
 
     def _socket(self, node: str) -> Path:
         return self.directory(node) / "control.sock"

@@ -154,7 +154,7 @@ STRICT = (
     f'{RULE} forward ct state new tcp dport 21 ct helper set "ftp"',
     f"{RULE} postrouting tcp dport 82 snat ip6 to 2001:db8:2::1 fully-random",
 )
-"""Rules under which a connection survives only with its mark, label, zone, helper and translation."""
+"""Rules under which a connection survives only with its mark, label, zone, helper and NAT."""
 
 
 @pytest.mark.rule("SYNC-6")
@@ -228,14 +228,14 @@ def test_udp_stream_that_is_older_than_its_timeout_survives(tmp_path: Path) -> N
         near, far = (tcp(routers, host, kind=socket.SOCK_DGRAM) for host in (routers.client, routers.server))
         far.bind((SERVER, 5004))
         near.sendto(b"begin", (SERVER, 5004))
-        translated = far.recvfrom(8)[1]
+        nat_address = far.recvfrom(8)[1]
         for _ in range(50):
             time.sleep(0.1)
-            far.sendto(b"audio", translated)
+            far.sendto(b"audio", nat_address)
             assert near.recv(8) == b"audio"
         routers.power_off(r1)
         routers.settle(r2)
-        far.sendto(b"again", translated)
+        far.sendto(b"again", nat_address)
         assert near.recv(8) == b"again"
 
 
@@ -283,14 +283,14 @@ def test_groups_with_different_owners_and_the_standbys_own_download(tmp_path: Pa
         assert OUTSIDE + " " not in own, "the owner's entry must not replace the standby's own"
         routers.power_off(r1)
         routers.settle(r2)
-        assert [each.check().survived for each in both] == [200, 200]
+        assert [connections.check().survived for connections in both] == [200, 200]
         for link in (0, 1):
             routers.port(r1, "forwarding", link)
         routers.start(r1)
         routers.await_copies()
         routers.power_off(r2)
         routers.settle(r1)
-        assert [each.check().survived for each in both] == [200, 200]
+        assert [connections.check().survived for connections in both] == [200, 200]
 
 
 MASQUERADE = f"{RULE} postrouting oifname eth1 masquerade fully-random"

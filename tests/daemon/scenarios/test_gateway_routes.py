@@ -51,7 +51,7 @@ def objects(router: Router) -> list[str]:
     ]
 
 
-def refused(router: Router) -> list[str]:
+def rejected(router: Router) -> list[str]:
     return [deviation.name for deviation in router.reported("Routing")]
 
 
@@ -104,7 +104,7 @@ def test_routes_and_rules_follow_the_owner_and_are_restored(tmp_path: Path) -> N
         routers.settle(r1)
         r1.end()
         served_by(routers, r2)
-        assert not refused(r2)
+        assert not rejected(r2)
 
 
 def test_edits_and_restarts_leave_no_gap_and_nothing_behind(tmp_path: Path) -> None:
@@ -135,8 +135,8 @@ def test_edits_and_restarts_leave_no_gap_and_nothing_behind(tmp_path: Path) -> N
 def test_wrong_route_moves_the_group_to_a_member_that_accepts_it_and_never_in_circles(tmp_path: Path) -> None:
     with started(tmp_path, routes=[DEFAULT, WRONG], autoFailback=True, failbackDelay=0) as routers:
         r1, r2 = routers.routers
-        wait(lambda: refused(r1) and refused(r2) and r1.state() == "Owner", "both to have tried", 20)
-        assert refused(r1) == ["route 10.9.0.0/16 via 10.99.0.1"]
+        wait(lambda: rejected(r1) and rejected(r2) and r1.state() == "Owner", "both to have tried", 20)
+        assert rejected(r1) == ["route 10.9.0.0/16 via 10.99.0.1"]
         routers.settle(r1)
         since_s, changes = time.monotonic(), routers.lan.watcher.changes()
         r2.ip("link", "add", "pod", "up", "type", "veth", "peer", "name", "pod-peer")
@@ -146,7 +146,7 @@ def test_wrong_route_moves_the_group_to_a_member_that_accepts_it_and_never_in_ci
         r2.ip("address", "add", "10.99.0.2/24", "dev", "eth0")
         routers.settle(r2)
         served_by(routers, r2, 2)
-        assert (refused(r2), routers.claims(r2)[-1]) == ([], "CheckFailed")
+        assert (rejected(r2), routers.claims(r2)[-1]) == ([], "CheckFailed")
         assert routers.traffic.outage_s(since_s) == 0
 
 
@@ -158,12 +158,12 @@ def test_standby_reports_a_route_that_is_in_the_way_for_as_long_as_it_exists(tmp
         r2.ip("route", "add", "default", "via", CLIENT, "metric", "1000")
         r2.ip("route", "add", "default", "via", CLIENT)
         before = r2.ip("route")
-        wait(lambda: refused(r2), "the report, before any move", 20)
+        wait(lambda: rejected(r2), "the report, before any move", 20)
         assert (routers.claims(r2), r2.ip("route")) == ([], before)
         r2.ask("force", to="Active")
         wait(lambda: routers.claims(r1)[-1] == "CheckFailed", "the group to return")
         r2.ip("route", "del", "default", "via", CLIENT, "metric", "0")
-        wait(lambda: not refused(r2), "the former owner to notice the repair", 20)
+        wait(lambda: not rejected(r2), "the previous owner to notice the repair", 20)
         served_by(routers, r1, 1)
 
 
@@ -181,7 +181,7 @@ def test_routes_follow_an_address_to_another_interface(tmp_path: Path, mac: obje
             routers.edit(services=[service.replace("eth1", name) for service in SERVICES])
             wait(lambda: sum(f"dev {name}" in line for line in objects(r1)) == 3, "the routes")  # noqa: B023 - called here
         served_by(routers, r1, 3)
-        assert (refused(r1), routers.claims(r2)) == ([], [])
+        assert (rejected(r1), routers.claims(r2)) == ([], [])
 
 
 @pytest.mark.parametrize("mac", [None, {"vrid": 51}])
@@ -210,7 +210,7 @@ def test_group_leaves_a_member_while_another_program_overrides_its_route(tmp_pat
         r1.ip("route", verb, "default", "via", via, "proto", "dhcp")
         routers.settle(r2)
         served_by(routers, r2, 2)
-        assert len(refused(r1)) == 1
+        assert len(rejected(r1)) == 1
         r1.ip("route", "del", "default", "via", via, "proto", "dhcp")
         routers.settle(r1)
         served_by(routers, r1, 2)
@@ -230,7 +230,7 @@ def test_previous_owner_tries_again_although_it_cannot_see_the_repair(tmp_path: 
         served_by(routers, r1, 2)
 
 
-def test_route_or_rule_that_diverts_the_traffic_to_a_member_is_refused(tmp_path: Path) -> None:
+def test_route_or_rule_that_diverts_the_traffic_to_a_member_is_rejected(tmp_path: Path) -> None:
     routes = [
         DEFAULT,
         {"to": "192.168.0.0/16", "via": SERVER},
@@ -240,14 +240,14 @@ def test_route_or_rule_that_diverts_the_traffic_to_a_member_is_refused(tmp_path:
     rules = [{"from": "192.168.0.0/24", "table": 9}, {"from": "192.168.0.48/29", "table": 9}]
     with started(tmp_path, routes=routes, rules=rules, maintenance=["r2"]) as routers:
         r1 = routers.routers[0]
-        assert wait(lambda: refused(r1), "the refusals") == [
+        assert wait(lambda: rejected(r1), "the report") == [
             f"route 192.168.0.8/29 via {SERVER}",
             "rule from 192.168.0.0/24 table 9 priority 32000",
         ]
         r1.exec("ping", "-c1", "-w5", "192.168.0.12")
         served_by(routers, r1, 4)
         routers.edit(routes=[DEFAULT, routes[-1], {"to": "192.168.0.0/24", "interface": "eth0", "table": 9}])
-        wait(lambda: not refused(r1), "the rule to be accepted, because its table now leads to the LAN")
+        wait(lambda: not rejected(r1), "the rule to be accepted, because its table now leads to the LAN")
 
 
 @pytest.mark.rule("CHECK-6", "CHECK-7")

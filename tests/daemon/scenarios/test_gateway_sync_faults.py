@@ -28,9 +28,9 @@ HELLO = b'{"group": "cluster", "member": "r2", "owner": "r1", "epoch": 1}'
 
 
 def errors(router: Router) -> dict[str, int]:
-    answer = router.ask("metrics")
-    assert answer is not None
-    return {reason: count for reason, count in answer["metrics"]["syncErrors"].items() if count}
+    reply = router.ask("metrics")
+    assert reply is not None
+    return {reason: count for reason, count in reply["metrics"]["syncErrors"].items() if count}
 
 
 def flood(routers: Gateway, count: int) -> None:
@@ -54,11 +54,11 @@ def test_frozen_or_killed_sync_process_is_reported_and_moves_nothing(tmp_path: P
         os.kill(frozen := r2.sync_process, signal.SIGSTOP)
         try:
             cause = wait(lambda: r2.reported("Connections", "NotRunning"), "the report")[0].message
-            refusal = r2.ask("force", to="Active")
+            reply = r2.ask("force", to="Active")
         finally:
             os.kill(frozen, signal.SIGKILL)
-        assert refusal is not None
-        assert cause in refusal["error"]
+        assert reply is not None
+        assert cause in reply["error"]
         os.kill(r1.sync_process, signal.SIGKILL)
         wait(lambda: "NotRunning" in problems(r1), "the report")
         r1.exec("conntrack", "-D", "-p", "tcp", "--dport", "79")
@@ -94,7 +94,7 @@ def test_standby_restores_the_copies_that_another_program_deletes(tmp_path: Path
         routers.move_to(r2)
         routers.await_copies()
         r1.exec("conntrack", "-F")
-        wait(lambda: entries(r1, "-p", "tcp", "--dport", "80"), "a copy on the former owner, which is still sending")
+        wait(lambda: entries(r1, "-p", "tcp", "--dport", "80"), "a copy on the previous owner, which is still sending")
 
 
 @pytest.mark.e2e_long
@@ -133,7 +133,7 @@ def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) 
 
 
 @pytest.mark.e2e_long
-def test_owner_that_does_not_translate_or_forward_is_replaced_without_a_check(tmp_path: Path) -> None:
+def test_owner_without_nat_and_forwarding_is_replaced_without_a_check(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
         r1.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")

@@ -50,7 +50,7 @@ def test_guardian_releases_the_addresses_of_a_frozen_daemon(two: Lan) -> None:
     assert reason(two["r2"]) == "PeerLeft"
     assert took_over_at_once(two["r2"], frozen_ms)
     os.kill(frozen, signal.SIGCONT)
-    wait(lambda: two["r1"].state() == "Standby", "r1 to see that it was deposed")
+    wait(lambda: two["r1"].state() == "Standby", "r1 to see that it is no longer the owner")
     two.all_hear_all()
     assert two.watcher.most(SHARED, at) == 1
     os.kill(two["r2"].daemon, signal.SIGKILL)

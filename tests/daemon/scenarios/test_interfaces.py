@@ -33,11 +33,11 @@ KINDS: dict[str, list[str]] = {
 def routers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lan]:
     """Create two routers and a client, each with its address on an interface of the requested kind."""
     kind = str(request.param)
-    with lan(tmp_path, *ROUTERS, "client") as found:
-        for number, router in enumerate(found.routers.values(), 1):
+    with lan(tmp_path, *ROUTERS, "client") as network:
+        for number, router in enumerate(network.routers.values(), 1):
             _build(router, kind, f"192.168.0.1{number}/24", f"fd00::1{number}/64")
         for name in ROUTERS:
-            found[name].start()
+            network[name].start()
             order = values.config(
                 name,
                 values.group("cluster", f"{SHARED}/24/{NAME}", f"{SHARED6}/64/{NAME}", members=ROUTERS),
@@ -46,10 +46,10 @@ def routers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lan]:
                 dead_ms=D,
                 init_dead_ms=4000,
             )
-            found[name].configure(values.entry(order))
-        found.held_by("r1")
-        found.all_hear_all()
-        yield found
+            network[name].configure(values.entry(order))
+        network.held_by("r1")
+        network.all_hear_all()
+        yield network
 
 
 def test_address_is_claimed_announced_and_moved(routers: Lan) -> None:

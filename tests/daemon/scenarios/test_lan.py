@@ -40,24 +40,24 @@ def config(node: str, members: tuple[str, ...], **changes: object) -> NodeConfig
 
 @pytest.fixture
 def two(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "r1", "r2") as found:
-        for router in found.routers.values():
+    with lan(tmp_path, "r1", "r2") as network:
+        for router in network.routers.values():
             router.start()
             router.configure(values.entry(config(router.name, ("r1", "r2"))))
-        found.held_by("r1")
-        found.all_hear_all()
-        yield found
+        network.held_by("r1")
+        network.all_hear_all()
+        yield network
 
 
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "r1", "r2", "r3") as found:
-        for router in found.routers.values():
+    with lan(tmp_path, "r1", "r2", "r3") as network:
+        for router in network.routers.values():
             router.start()
             router.configure(values.entry(config(router.name, ("r1", "r2", "r3"))))
-        found.held_by("r1")
-        found.all_hear_all()
-        yield found
+        network.held_by("r1")
+        network.all_hear_all()
+        yield network
 
 
 def took_over_at_once(router: Router, since_ms: float) -> bool:
@@ -175,15 +175,15 @@ def test_truncated_state_file_is_reported_and_other_clusters_run(two: Lan) -> No
     two.held_by("r1")
 
 
-def test_second_daemon_for_the_same_cluster_is_refused(two: Lan) -> None:
+def test_second_daemon_for_the_same_cluster_is_rejected(two: Lan) -> None:
     place = two["r1"].place
     twin = Router("r1", place, two["r1"].directory / "twin")
     twin.directory.mkdir()
     try:
         twin.start()
-        answer = twin.ask("configure", clusters=[values.entry(config("r1", ("r1", "r2")))])
-        assert answer is not None
-        assert [entry["cluster"] for entry in answer["refused"]] == ["edge"]
+        reply = twin.ask("configure", clusters=[values.entry(config("r1", ("r1", "r2")))])
+        assert reply is not None
+        assert [entry["cluster"] for entry in reply["refused"]] == ["edge"]
         two.held_by("r1")
         assert two["r1"].end() == 0
         wait(lambda: twin.state() in ("Standby", "Owner"), "the second agent to replace the first")
@@ -191,7 +191,7 @@ def test_second_daemon_for_the_same_cluster_is_refused(two: Lan) -> None:
         twin.end()
 
 
-def test_second_daemon_on_the_same_socket_is_refused(two: Lan) -> None:
+def test_second_daemon_on_the_same_socket_is_rejected(two: Lan) -> None:
     rival = Router("r1", two["r1"].place, two["r1"].directory)
     rival.start()
     assert rival.process is not None
@@ -203,12 +203,12 @@ def test_second_daemon_on_the_same_socket_is_refused(two: Lan) -> None:
 def test_kube_sync_can_parse_the_daemons_report(two: Lan) -> None:
     """kube-sync can read the daemon's report, and the kubelet's probe succeeds."""
     for router in two.routers.values():
-        answer = router.ask("report")
-        assert answer is not None
-        found = msgspec.convert(answer["report"], Report)
-        assert found.node == router.name
-        assert found.clusters[0].groups[0].owner == "r1"
-        assert found.clusters[0].peers.text == "1/1"
+        reply = router.ask("report")
+        assert reply is not None
+        report = msgspec.convert(reply["report"], Report)
+        assert report.node == router.name
+        assert report.clusters[0].groups[0].owner == "r1"
+        assert report.clusters[0].peers.text == "1/1"
         probe = [sys.executable, "-I", "-m", "vyos_agent.kube_sync.probe", str(router.socket)]
         assert subprocess.run(probe, check=False).returncode == 0
 
@@ -228,12 +228,12 @@ def test_daemon_needs_only_three_capabilities(tmp_path: Path) -> None:
     The control socket's group is a supplementary one.
     """
     given = "-all,+net_admin,+net_raw,+net_bind_service"
-    with lan(tmp_path, "r1") as found:
-        router = found["r1"]
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
         router.under = ("setpriv", "--groups=65532", f"--bounding-set={given}", "--inh-caps=-all", "--no-new-privs")
         router.start("--control-gid", "65532")
         router.configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
-        found.held_by("r1")
+        network.held_by("r1")
         status = router.socket.stat()
         assert (status.st_mode & 0o777, status.st_gid) == (0o660, 65532)
         assert list((router.directory / "state").glob("*.config"))
@@ -264,41 +264,41 @@ def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
     """Two routers run from the same file over IPv6. The file is edited at runtime, once with an error."""
     file = tmp_path / "cluster.yaml"
     file.write_text(MANIFEST)
-    with lan(tmp_path, "r1", "r2") as found:
-        for router in found.routers.values():
+    with lan(tmp_path, "r1", "r2") as network:
+        for router in network.routers.values():
             router.start("--config", str(file))
-        found.held_by("r1")
-        assert found.watcher.holders(SHARED6) == frozenset()
-        answer = found["r1"].ask("configure", clusters=[])
-        assert answer is not None
-        assert str(file) in answer["error"]
+        network.held_by("r1")
+        assert network.watcher.holders(SHARED6) == frozenset()
+        reply = network["r1"].ask("configure", clusters=[])
+        assert reply is not None
+        assert str(file) in reply["error"]
         at = time.monotonic()
         file.write_text(MANIFEST.replace("services: [", f"services: [{SERVICES[1]}, "))
-        for router in found.routers.values():
+        for router in network.routers.values():
             router.send(signal.SIGHUP)
-        found.held_by("r1", address=SHARED6)
+        network.held_by("r1", address=SHARED6)
         file.write_text(MANIFEST.replace("primary: r1", "primary: r2"))
-        found["r1"].send(signal.SIGHUP)
-        found["r1"].logged("spec.groups[0]")
-        assert "S3cr#t" not in found["r1"].log
-        found.held_by("r1")
-        found.held_by("r1", address=SHARED6)
-        assert found.watcher.without_holder_s(SHARED, at) == 0, "an edit at runtime must not interrupt the address"
-        assert not list((found["r1"].directory / "state").glob("*.config")), (
+        network["r1"].send(signal.SIGHUP)
+        network["r1"].logged("spec.groups[0]")
+        assert "S3cr#t" not in network["r1"].log
+        network.held_by("r1")
+        network.held_by("r1", address=SHARED6)
+        assert network.watcher.without_holder_s(SHARED, at) == 0, "an edit at runtime must not interrupt the address"
+        assert not list((network["r1"].directory / "state").glob("*.config")), (
             "no configuration may be saved in the state directory: the file is the configuration"
         )
-        assert found["r1"].end() == 0
-        found.held_by("r2")
+        assert network["r1"].end() == 0
+        network.held_by("r2")
 
 
 def test_json_lines_in_the_log(tmp_path: Path) -> None:
-    with lan(tmp_path, "r1") as found:
-        found["r1"].start("--log-format", "json", "--log-level", "DEBUG")
-        found["r1"].configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
-        found.held_by("r1")
-        assert found["r1"].deviations() == [("Peer", "r2", "Unheard")]
-        assert found["r1"].end() == 0  # the daemon writes its log in a separate thread, and completes it when it ends
-        lines = [json.loads(line) for line in found["r1"].log.splitlines()]
+    with lan(tmp_path, "r1") as network:
+        network["r1"].start("--log-format", "json", "--log-level", "DEBUG")
+        network["r1"].configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
+        network.held_by("r1")
+        assert network["r1"].deviations() == [("Peer", "r2", "Unheard")]
+        assert network["r1"].end() == 0  # the daemon writes its log in a separate thread, and completes it when it ends
+        lines = [json.loads(line) for line in network["r1"].log.splitlines()]
         assert any("FirstClaim" in line["message"] for line in lines)
 
 

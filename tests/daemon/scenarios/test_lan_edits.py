@@ -165,7 +165,7 @@ GROUPS = [
     Edit("a group less, its owner late", lambda spec: spec["groups"].pop(), late="r2"),
     Edit("name of a group", of_group(0, name="renamed")),
     Edit("name of a group, its owner late", of_group(0, name="renamed"), late="r1"),
-    Edit("group of an address, the former owner late", move_to_g, late="r2", moves=True),
+    Edit("group of an address, the previous owner late", move_to_g, late="r2", moves=True),
     Edit("group of an address, the next owner late", move_to_g, late="r1", moves=True),
 ]
 MEMBERS = [
@@ -220,17 +220,17 @@ def text_of(spec: Spec, **metadata: Any) -> str:
 class Members:
     """Three nodes and the configuration that each received last."""
 
-    def __init__(self, found: Lan, machines: Mapping[str, Host]) -> None:
-        self.lan = found
+    def __init__(self, network: Lan, machines: Mapping[str, Host]) -> None:
+        self.lan = network
         self.machines = machines
         self.generation = 0
         self.published = Published()
 
     def config(self, spec: Spec, node: str) -> NodeConfig:
-        """Return the node's configuration as the operator renders it. That of a former member has no group with it."""
+        """Return the node's configuration as the operator renders it. That of a removed member has no group with it."""
         cluster = manifest_file.read(text_of(spec, generation=self.generation)).cluster
-        found = node_config_render.render(cluster, node, NODES, departing=self.lan.routers)
-        return msgspec.structs.replace(found, uid=values.UID)
+        config = node_config_render.render(cluster, node, NODES, departing=self.lan.routers)
+        return msgspec.structs.replace(config, uid=values.UID)
 
     def configure(self, name: str, spec: Spec) -> None:
         secret = manifest_file.read(text_of(spec)).secret
@@ -263,7 +263,7 @@ class Members:
         """Update the status from the members' current reports."""
         answers = {name: router.ask("report") for name, router in self.lan.routers.items()}
         cluster = manifest(spec, uid=values.UID, generation=self.generation, resourceVersion="1")
-        self.published.update(cluster, {name: answer["report"] for name, answer in answers.items() if answer})
+        self.published.update(cluster, {name: reply["report"] for name, reply in answers.items() if reply})
 
     def problems(self, spec: Spec) -> list[str]:
         """Return the differences between the spec and the kernels, reports and status."""
@@ -271,50 +271,52 @@ class Members:
         self.publish(spec)
         self.published.prune(config)
         status = self.published.status()
-        found = self._status_problems(config)
+        problems = self._status_problems(config)
         for node in status["nodes"]:
             if node.get("configGeneration") != self.generation or node["deviations"]:
-                found.append(f"status.nodes: {node}")
+                problems.append(f"status.nodes: {node}")
         recorded = {group["name"]: group for group in status["groups"]}
         for group in config.groups:
             entry = recorded.get(group.name)
             if entry is None:
-                found.append(f"status.groups has no {group.name}")
+                problems.append(f"status.groups has no {group.name}")
                 continue
             owner = entry["owner"]
             seen = {self.lan[name].owner(group.name) for name in group.members}
             if seen != {owner}:
-                found.append(f"{group.name}: the status names {owner}, the reports {seen}")
+                problems.append(f"{group.name}: the status names {owner}, the reports {seen}")
             if sorted(entry["addresses"]) != sorted(a.text for a in group.addresses):
-                found.append(f"{group.name}: the status has {entry['addresses']}")
+                problems.append(f"{group.name}: the status has {entry['addresses']}")
             if sorted(entry["services"]) != sorted(group.units):
-                found.append(f"{group.name}: the status has {entry['services']}")
+                problems.append(f"{group.name}: the status has {entry['services']}")
             for name, router in self.lan.routers.items():
                 wanted = set(map(form, group.addresses)) if name == owner else set()
                 if (held := in_kernel(router, group.addresses)) != wanted:
-                    found.append(f"{group.name}: the kernel of {name} holds {held}, not {wanted}")
+                    problems.append(f"{group.name}: the kernel of {name} holds {held}, not {wanted}")
             for unit in ("web.service", "mail.service"):
                 running = {name for name, machine in self.machines.items() if machine.active(unit) == "active"}
                 wanted_at = {owner} if unit in group.units else set()
                 if group.name == "g" and running != wanted_at:
-                    found.append(f"{unit} runs on {running}, not on {wanted_at}")
+                    problems.append(f"{unit} runs on {running}, not on {wanted_at}")
         for name in config.members if self.machines else ():
             fenced = self.lan[name].has_fence()
             if fenced is not (config.fence == "Nftables"):
-                found.append(f"{name} {'has a' if fenced else 'has no'} fence")
-        return found
+                problems.append(f"{name} {'has a' if fenced else 'has no'} fence")
+        return problems
 
     def _status_problems(self, config: NodeConfig) -> list[str]:
         expected = {"Accepted": "True", "Programmed": "True", "Available": "True", "Degraded": "False"}
         shown = self.published.conditions(config)
-        found = [f"{kind} is {shown[kind]}" for kind, wanted in expected.items() if not shown[kind].startswith(wanted)]
-        return found + ([shown["Verified"]] if shown["Verified"].startswith("False") else [])
+        problems = [
+            f"{kind} is {shown[kind]}" for kind, wanted in expected.items() if not shown[kind].startswith(wanted)
+        ]
+        return problems + ([shown["Verified"]] if shown["Verified"].startswith("False") else [])
 
     def settle(self, spec: Spec, name: str, timeout_s: float = 30.0) -> None:
         """Wait until kernels, reports and status agree with the spec."""
         end = time.monotonic() + timeout_s
-        while found := self.problems(spec):
-            assert time.monotonic() < end, f"{name}: {found}"
+        while problems := self.problems(spec):
+            assert time.monotonic() < end, f"{name}: {problems}"
             time.sleep(POLL_S)
 
 
@@ -331,10 +333,10 @@ def in_kernel(router: Router, addresses: tuple[Address, ...]) -> set[tuple[str, 
     """Return which of the addresses the router holds, in any form."""
     wanted_addresses = {address.ip for address in addresses}
     return {
-        (found["local"], found["prefixlen"], link["ifname"], found.get("broadcast", ""))
+        (entry["local"], entry["prefixlen"], link["ifname"], entry.get("broadcast", ""))
         for link in json.loads(router.ip("-j", "address"))
-        for found in link["addr_info"]
-        if found["local"] in wanted_addresses
+        for entry in link["addr_info"]
+        if entry["local"] in wanted_addresses
     }
 
 
@@ -343,23 +345,23 @@ def addresses(spec: Spec) -> set[str]:
 
 
 @contextlib.contextmanager
-def started(found: Lan, machines: Mapping[str, Host]) -> Iterator[Members]:
+def started(network: Lan, machines: Mapping[str, Host]) -> Iterator[Members]:
     """Start members that run SPEC."""
-    made = Members(found, machines)
-    made.generation = 1
-    for router in found.routers.values():
+    members = Members(network, machines)
+    members.generation = 1
+    for router in network.routers.values():
         router.exec("sysctl", "-qw", "net.ipv4.ip_forward=1")  # connectionSync reports an owner without it
         router.start()
-    for name in found.routers:
-        made.configure(name, SPEC)
-    made.settle(SPEC, "the beginning")
-    yield made
+    for name in network.routers:
+        members.configure(name, SPEC)
+    members.settle(SPEC, "the beginning")
+    yield members
 
 
 @pytest.fixture
 def members(tmp_path: Path) -> Iterator[Members]:
-    with lan(tmp_path, *NODES, links=2) as found, started(found, {}) as made:
-        yield made
+    with lan(tmp_path, *NODES, links=2) as network, started(network, {}) as running:
+        yield running
 
 
 @pytest.fixture
@@ -368,15 +370,15 @@ def members_on_hosts(tmp_path: Path) -> Iterator[Members]:
     if reason := hosts.possible():
         pytest.skip(reason)
     with contextlib.ExitStack() as stack:
-        found = stack.enter_context(lan(tmp_path, *NODES, links=2))
+        network = stack.enter_context(lan(tmp_path, *NODES, links=2))
         machines = {}
-        for name, router in found.routers.items():
+        for name, router in network.routers.items():
             (router.directory / "host").mkdir()
             machines[name] = stack.enter_context(hosts.host(router.directory / "host", router.place))
             router.environment["DBUS_SYSTEM_BUS_ADDRESS"] = machines[name].address
             for unit in ("web", "mail"):
                 machines[name].service(unit, "ExecStart=/bin/sleep 1000")
-        yield stack.enter_context(started(found, machines))
+        yield stack.enter_context(started(network, machines))
 
 
 def apply(members: Members, rows: list[Edit]) -> None:
@@ -412,7 +414,7 @@ def test_every_field_has_an_edit() -> None:
 
 @pytest.mark.netns
 def test_edits_of_endpoints_and_secrets(members: Members) -> None:
-    """Members stay in contact as long as one still has the former endpoints. Then the former endpoints are closed."""
+    """Members stay in contact as long as one still has the old endpoints. Then the old endpoints are closed."""
     apply(members, ENDPOINTS)
     for router in members.lan.routers.values():
         router.await_old_endpoints_closed()
@@ -452,7 +454,7 @@ def test_edits_of_fence_and_host_services(members_on_hosts: Members) -> None:
 
 @pytest.mark.netns
 def test_restart_of_a_member_during_an_edit(members: Members) -> None:
-    """A member that restarts during a change remembers the former endpoints, and the change continues."""
+    """A member that restarts during a change remembers the old endpoints, and the change continues."""
     spec = {**copy.deepcopy(SPEC), "port": 7000}
     since = time.monotonic()
     members.generation += 1
@@ -472,19 +474,19 @@ def test_restart_of_a_member_during_an_edit(members: Members) -> None:
 @pytest.mark.e2e_long
 @pytest.mark.netns
 def test_file_edited_while_the_daemon_was_stopped(tmp_path: Path) -> None:
-    """If the file was edited while the daemon was stopped, the daemon still uses the former endpoints, too."""
-    with lan(tmp_path, "r1", "r2") as found:
-        for name, router in found.routers.items():
+    """If the file was edited while the daemon was stopped, the daemon still uses the old endpoints, too."""
+    with lan(tmp_path, "r1", "r2") as network:
+        for name, router in network.routers.items():
             (tmp_path / f"{name}.yaml").write_text(text_of(SPEC))
             router.start("--config", str(tmp_path / f"{name}.yaml"))
         for address in ("192.168.0.123", "192.168.0.124"):
-            wait(lambda: len(found.watcher.holders(address)) == 1, "an owner")  # noqa: B023 (called within this iteration)
-        found.all_hear_all()
-        found["r2"].end()
+            wait(lambda: len(network.watcher.holders(address)) == 1, "an owner")  # noqa: B023 (called within this iteration)
+        network.all_hear_all()
+        network["r2"].end()
         since = time.monotonic()
         (tmp_path / "r2.yaml").write_text(text_of({**SPEC, "preSharedSecret": {"value": "two"}, "port": 7000}))
-        found["r2"].start("--config", str(tmp_path / "r2.yaml"))
-        found.all_hear_all()
+        network["r2"].start("--config", str(tmp_path / "r2.yaml"))
+        network.all_hear_all()
         time.sleep(SPEC_INIT_S)
-        assert found.watcher.most("192.168.0.123", since) == found.watcher.most("192.168.0.124", since) == 1
-        assert found.watcher.without_holder_s("192.168.0.123", since) == 0
+        assert network.watcher.most("192.168.0.123", since) == network.watcher.most("192.168.0.124", since) == 1
+        assert network.watcher.without_holder_s("192.168.0.123", since) == 0

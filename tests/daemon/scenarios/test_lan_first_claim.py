@@ -31,23 +31,23 @@ MEMBERS = ("r1", "r2")
 @contextlib.contextmanager
 def routers(directory: Path, **changes: Any) -> Iterator[Lan]:
     """Start two routers with their daemons, which are not configured yet."""
-    with lan(directory, *MEMBERS) as found:
+    with lan(directory, *MEMBERS) as network:
         for name in MEMBERS:
-            found[name].start()
-        yield found
+            network[name].start()
+        yield network
 
 
-def configure(found: Lan, *names: str, addresses: tuple[str, ...] = (f"{SHARED}/24/eth0",), **changes: Any) -> None:
+def configure(network: Lan, *names: str, addresses: tuple[str, ...] = (f"{SHARED}/24/eth0",), **changes: Any) -> None:
     group = values.group("cluster", *addresses, members=MEMBERS)
     for name in names or MEMBERS:
         times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": INIT}
-        found[name].configure(values.entry(values.config(name, group, **{**times, **changes})))
+        network[name].configure(values.entry(values.config(name, group, **{**times, **changes})))
 
 
-def stays_unclaimed(found: Lan, address: str = SHARED) -> None:
+def stays_unclaimed(network: Lan, address: str = SHARED) -> None:
     time.sleep(QUIET_S)
-    assert found.watcher.holders(address) == frozenset()
-    assert [r.owner() for r in found.routers.values()] == [None, None]
+    assert network.watcher.holders(address) == frozenset()
+    assert [r.owner() for r in network.routers.values()] == [None, None]
 
 
 def heartbeat(router: Router) -> list[tuple[str, str]]:
@@ -55,63 +55,63 @@ def heartbeat(router: Router) -> list[tuple[str, str]]:
 
 
 def why(router: Router) -> list[str]:
-    answer = router.ask("status")
-    assert answer is not None
-    return list(answer["clusters"][0]["groups"][0]["waits"])
+    reply = router.ask("status")
+    assert reply is not None
+    return list(reply["clusters"][0]["groups"][0]["waits"])
 
 
 # -- without a link
 
 
 def test_no_first_claim_without_the_heartbeat_interface(tmp_path: Path) -> None:
-    with routers(tmp_path) as found:
-        configure(found, interfaces=("eth9",))
-        stays_unclaimed(found)
-        for router in found.routers.values():
+    with routers(tmp_path) as network:
+        configure(network, interfaces=("eth9",))
+        stays_unclaimed(network)
+        for router in network.routers.values():
             assert heartbeat(router) == [("eth9", "Missing")]
             assert "eth9" in why(router)[-1]
-        configure(found, generation=2)
-        found.held_by("r1")
-        found.all_hear_all()
-        wait(lambda: all(r.deviations() == [] for r in found.routers.values()), "all deviations to go")
-        assert why(found["r2"]) == []
+        configure(network, generation=2)
+        network.held_by("r1")
+        network.all_hear_all()
+        wait(lambda: all(r.deviations() == [] for r in network.routers.values()), "all deviations to go")
+        assert why(network["r2"]) == []
 
 
 @pytest.mark.e2e_long
 def test_no_first_claim_with_ipv4_multicast_on_an_ipv6_only_lan(tmp_path: Path) -> None:
-    with routers(tmp_path) as found:
-        for router in found.routers.values():
+    with routers(tmp_path) as network:
+        for router in network.routers.values():
             router.ip("-4", "addr", "flush", "dev", "eth0")
-        configure(found, addresses=(f"{SHARED6}/64/eth0",))
-        stays_unclaimed(found, SHARED6)
-        for router in found.routers.values():
+        configure(network, addresses=(f"{SHARED6}/64/eth0",))
+        stays_unclaimed(network, SHARED6)
+        for router in network.routers.values():
             assert heartbeat(router) == [("eth0", "NoAddress")]
         for number, name in enumerate(MEMBERS, 1):
-            found[name].ip("addr", "add", f"192.168.0.1{number}/24", "dev", "eth0")
-        found.held_by("r1", address=SHARED6)
-        found.all_hear_all()
-        wait(lambda: all(r.deviations() == [] for r in found.routers.values()), "all deviations to go")
-        assert found.watcher.most(SHARED6, 0) == 1
+            network[name].ip("addr", "add", f"192.168.0.1{number}/24", "dev", "eth0")
+        network.held_by("r1", address=SHARED6)
+        network.all_hear_all()
+        wait(lambda: all(r.deviations() == [] for r in network.routers.values()), "all deviations to go")
+        assert network.watcher.most(SHARED6, 0) == 1
 
 
 def test_first_claim_with_ipv6_multicast_on_an_ipv6_only_lan(tmp_path: Path) -> None:
-    with routers(tmp_path) as found:
-        for router in found.routers.values():
+    with routers(tmp_path) as network:
+        for router in network.routers.values():
             router.ip("-4", "addr", "flush", "dev", "eth0")
-        configure(found, addresses=(f"{SHARED6}/64/eth0",), mcast_group="ff05::4:2")
-        found.held_by("r1", address=SHARED6)
-        found.all_hear_all()
+        configure(network, addresses=(f"{SHARED6}/64/eth0",), mcast_group="ff05::4:2")
+        network.held_by("r1", address=SHARED6)
+        network.all_hear_all()
 
 
 def test_single_member_waits_for_its_carrier_and_then_listens(tmp_path: Path) -> None:
-    with routers(tmp_path) as found:
-        found.cable("r1", plugged=False)
-        configure(found, "r1")
-        stays_unclaimed(found)
-        assert heartbeat(found["r1"]) == [("eth0", "Down")]
+    with routers(tmp_path) as network:
+        network.cable("r1", plugged=False)
+        configure(network, "r1")
+        stays_unclaimed(network)
+        assert heartbeat(network["r1"]) == [("eth0", "Down")]
         plugged = time.monotonic()
-        found.cable("r1", plugged=True)
-        found.held_by("r1")
+        network.cable("r1", plugged=True)
+        network.held_by("r1")
         assert time.monotonic() - plugged > 0.9 * INIT / 1000, (
             "after its carrier is up, the member must listen for initDeadInterval"
         )
@@ -123,17 +123,17 @@ def test_heartbeats_rejected_by_a_firewall_are_reported(tmp_path: Path) -> None:
 
     An nftables rule rejects each frame at once.
     """
-    with routers(tmp_path) as found:
-        for router in found.routers.values():
+    with routers(tmp_path) as network:
+        for router in network.routers.values():
             router.exec("nft", "add table ip t; add chain ip t o { type filter hook output priority 0; }")
             router.exec("nft", "add rule ip t o ip daddr 239.251.252.253 reject")
-        configure(found)
-        stays_unclaimed(found)
-        for router in found.routers.values():
+        configure(network)
+        stays_unclaimed(network)
+        for router in network.routers.values():
             assert heartbeat(router) == [("eth0", "Refused")]
             router.exec("nft", "delete table ip t")
-        found.held_by("r1")
-        assert found.watcher.most(SHARED, 0) == 1
+        network.held_by("r1")
+        assert network.watcher.most(SHARED, 0) == 1
 
 
 # -- a member's own address
@@ -150,47 +150,49 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(
     tmp_path: Path, address: str, prefix: int, member: str, device: str
 ) -> None:
     text = f"{address}/{prefix}/eth0"
-    with routers(tmp_path) as found:
-        found[member].ip("addr", "add", f"{address}/{prefix}", "dev", device)
-        other = found["r1" if member == "r2" else "r2"]
-        configure(found, member, other.name, addresses=(text,))  # alone, the other member would claim after INIT
-        stays_unclaimed(found, address)
-        assert occupied(found[member]) == [(text, device)]
+    with routers(tmp_path) as network:
+        network[member].ip("addr", "add", f"{address}/{prefix}", "dev", device)
+        other = network["r1" if member == "r2" else "r2"]
+        configure(network, member, other.name, addresses=(text,))  # alone, the other member would claim after INIT
+        stays_unclaimed(network, address)
+        assert occupied(network[member]) == [(text, device)]
         assert occupied(other) == []
-        for router in found.routers.values():
+        for router in network.routers.values():
             assert [member in cause for cause in why(router)] == [True]
-        assert f"{address}/{prefix}" in found[member].ip("addr", "show", "dev", device), (
+        assert f"{address}/{prefix}" in network[member].ip("addr", "show", "dev", device), (
             "the permanent address must stay"
         )
-        found[member].ip("addr", "del", f"{address}/{prefix}", "dev", device)
-        found.held_by("r1", address=address)
-        wait(lambda: not occupied(found[member]), "the deviation to go")
+        network[member].ip("addr", "del", f"{address}/{prefix}", "dev", device)
+        network.held_by("r1", address=address)
+        wait(lambda: not occupied(network[member]), "the deviation to go")
 
 
 @pytest.mark.e2e_long
 @pytest.mark.parametrize(("prefix", "device"), [(32, "lo"), (24, "eth0")])
 def test_address_configured_permanently_at_runtime(tmp_path: Path, prefix: int, device: str) -> None:
     """The owner keeps its group. The standby reports the address, and is no longer a candidate until it is removed."""
-    with routers(tmp_path) as found:
-        configure(found)
-        found.held_by("r1")
-        found.all_hear_all()
+    with routers(tmp_path) as network:
+        configure(network)
+        network.held_by("r1")
+        network.all_hear_all()
         since = time.monotonic()
-        found["r2"].ip("addr", "add", f"{SHARED}/32", "dev", "eth0")
-        wait(lambda: occupied(found["r2"]), "r2 to report it")
-        found["r1"].ip("addr", "add", f"{SHARED}/{prefix}", "dev", device)
-        wait(lambda: occupied(found["r1"]), "the owner to report it")
+        network["r2"].ip("addr", "add", f"{SHARED}/32", "dev", "eth0")
+        wait(lambda: occupied(network["r2"]), "r2 to report it")
+        network["r1"].ip("addr", "add", f"{SHARED}/{prefix}", "dev", device)
+        wait(lambda: occupied(network["r1"]), "the owner to report it")
         time.sleep(QUIET_S)
-        assert found["r1"].state() == "Owner"
-        assert found.watcher.holders(SHARED) == {"r1"}
-        assert found.watcher.without_holder_s(SHARED, since) == 0
-        found["r1"].end()
-        assert f"{SHARED}/{prefix}" in found["r1"].ip("addr", "show", "dev", device), "the permanent address must stay"
+        assert network["r1"].state() == "Owner"
+        assert network.watcher.holders(SHARED) == {"r1"}
+        assert network.watcher.without_holder_s(SHARED, since) == 0
+        network["r1"].end()
+        assert f"{SHARED}/{prefix}" in network["r1"].ip("addr", "show", "dev", device), (
+            "the permanent address must stay"
+        )
         time.sleep(QUIET_S)
-        assert found["r2"].state() == "Standby"
-        assert f"{SHARED}/32" in found["r2"].ip("addr", "show", "dev", "eth0"), "the permanent address must stay"
-        found["r2"].ip("addr", "del", f"{SHARED}/32", "dev", "eth0")
-        found.held_by("r2")
+        assert network["r2"].state() == "Standby"
+        assert f"{SHARED}/32" in network["r2"].ip("addr", "show", "dev", "eth0"), "the permanent address must stay"
+        network["r2"].ip("addr", "del", f"{SHARED}/32", "dev", "eth0")
+        network.held_by("r2")
 
 
 def imitate_ipvs(router: Router, address: str, *, strict_arp: bool) -> None:
@@ -204,25 +206,25 @@ def imitate_ipvs(router: Router, address: str, *, strict_arp: bool) -> None:
 def test_address_that_kube_proxy_has_added_to_every_node_is_claimed_and_moves(
     tmp_path: Path, address: str, prefix: int, strict_arp: bool
 ) -> None:
-    with routers(tmp_path) as found:
-        for router in found.routers.values():
+    with routers(tmp_path) as network:
+        for router in network.routers.values():
             imitate_ipvs(router, address, strict_arp=strict_arp)
-        configure(found, addresses=(f"{address}/{prefix}/eth0",), conflict_policy="Refuse")
-        found.held_by("r1", address=address)
-        found.all_hear_all()
-        found["r1"].end()
-        found.held_by("r2", address=address)
-        assert occupied(found["r2"]) == []
-        assert address in found["r1"].ip("addr", "show", "dev", "kube-ipvs0"), "kube-proxy's copy must stay"
+        configure(network, addresses=(f"{address}/{prefix}/eth0",), conflict_policy="Refuse")
+        network.held_by("r1", address=address)
+        network.all_hear_all()
+        network["r1"].end()
+        network.held_by("r2", address=address)
+        assert occupied(network["r2"]) == []
+        assert address in network["r1"].ip("addr", "show", "dev", "kube-ipvs0"), "kube-proxy's copy must stay"
 
 
 @pytest.mark.e2e_long
 def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
-    with routers(tmp_path) as found:
-        imitate_ipvs(found["r2"], SHARED, strict_arp=False)
-        configure(found, "r2", "r1")  # alone, r1 would claim after INIT
-        stays_unclaimed(found)
-        assert "strictARP" in found["r2"].reported("Address", "Occupied")[0].message
+    with routers(tmp_path) as network:
+        imitate_ipvs(network["r2"], SHARED, strict_arp=False)
+        configure(network, "r2", "r1")  # alone, r1 would claim after INIT
+        stays_unclaimed(network)
+        assert "strictARP" in network["r2"].reported("Address", "Occupied")[0].message
 
 
 # -- an address of another host
@@ -236,38 +238,38 @@ def in_use(router: Router) -> list[tuple[str, str]]:
 def test_address_in_use_by_another_host_is_not_added(tmp_path: Path, address: str, prefix: int) -> None:
     """The group's other address is served, also by the next owner. The last one gets the address when it is free."""
     texts = (f"{address}/{prefix}/eth0", f"{OTHER}/24/eth0")
-    with lan(tmp_path, *MEMBERS, "stranger") as found:
-        stranger = found["stranger"]
+    with lan(tmp_path, *MEMBERS, "stranger") as network:
+        stranger = network["stranger"]
         stranger.ip("addr", "add", f"{address}/{prefix}", "dev", "eth0", *(["nodad"] if ":" in address else []))
         mac = stranger.exec("cat", "/sys/class/net/eth0/address").strip()
         for name in MEMBERS:
-            found[name].start()
-        configure(found, addresses=texts, conflict_policy="Refuse")
-        found.held_by("r1", address=OTHER)
-        found.all_hear_all()
-        wait(lambda: in_use(found["r1"]) == [(texts[0], mac)], "r1 to report it")
-        assert in_use(found["r2"]) == []
-        found["r1"].send(signal.SIGKILL)
-        found.held_by("r2", address=OTHER)
-        wait(lambda: in_use(found["r2"]) == [(texts[0], mac)], "r2 to report it")
-        assert address not in found.watcher.spans, "no member may have added the address"
+            network[name].start()
+        configure(network, addresses=texts, conflict_policy="Refuse")
+        network.held_by("r1", address=OTHER)
+        network.all_hear_all()
+        wait(lambda: in_use(network["r1"]) == [(texts[0], mac)], "r1 to report it")
+        assert in_use(network["r2"]) == []
+        network["r1"].send(signal.SIGKILL)
+        network.held_by("r2", address=OTHER)
+        wait(lambda: in_use(network["r2"]) == [(texts[0], mac)], "r2 to report it")
+        assert address not in network.watcher.spans, "no member may have added the address"
         stranger.ip("addr", "del", f"{address}/{prefix}", "dev", "eth0")
-        found.held_by("r2", address=address)
-        wait(lambda: in_use(found["r2"]) == [], "the deviation to go")
+        network.held_by("r2", address=address)
+        wait(lambda: in_use(network["r2"]) == [], "the deviation to go")
 
 
 def test_only_a_first_claim_probes_the_address(tmp_path: Path) -> None:
     """Between its claim and its address, the first owner asks the LAN three times. The next owner does not ask."""
-    with routers(tmp_path) as found, wire.listening(found["r2"].place) as ear:
-        configure(found, conflict_policy="Refuse")
-        found.held_by("r1")
-        found.all_hear_all()
-        asked = questions(found["r1"], list(ear.frames()))
+    with routers(tmp_path) as network, wire.listening(network["r2"].place) as capture:
+        configure(network, conflict_policy="Refuse")
+        network.held_by("r1")
+        network.all_hear_all()
+        asked = questions(network["r1"], list(capture.frames()))
         assert len(asked) == prober.PROBES
         assert asked[-1] - asked[0] > (prober.PROBES - 1) * prober.PROBE_GAP_MS / 2000
-        found["r1"].send(signal.SIGKILL)
-        found.held_by("r2")
-        assert questions(found["r2"], list(ear.frames())) == []
+        network["r1"].send(signal.SIGKILL)
+        network.held_by("r2")
+        assert questions(network["r2"], list(capture.frames())) == []
 
 
 def questions(router: Router, frames: list[tuple[float, bytes]]) -> list[float]:
@@ -286,12 +288,12 @@ def questions(router: Router, frames: list[tuple[float, bytes]]) -> list[float]:
 @pytest.mark.e2e_long
 def test_unicast_heartbeats_work_without_the_configured_interface(tmp_path: Path) -> None:
     nodes = {"r1": ("192.168.0.11",), "r2": ("192.168.0.12",)}
-    with routers(tmp_path) as found:
-        configure(found, "r1", interfaces=("eth9",), unicast=True, nodes=nodes)
-        found.held_by("r1")
-        assert heartbeat(found["r1"]) == [], "a member that is alone and can send its frames must report no problem"
-        configure(found, "r2", interfaces=("eth9",), unicast=True, nodes=nodes)
-        found.all_hear_all()
+    with routers(tmp_path) as network:
+        configure(network, "r1", interfaces=("eth9",), unicast=True, nodes=nodes)
+        network.held_by("r1")
+        assert heartbeat(network["r1"]) == [], "a member that is alone and can send its frames must report no problem"
+        configure(network, "r2", interfaces=("eth9",), unicast=True, nodes=nodes)
+        network.all_hear_all()
         time.sleep(QUIET_S)
-        assert found.watcher.holders(SHARED) == {"r1"}
-        assert found.watcher.most(SHARED, 0) == 1
+        assert network.watcher.holders(SHARED) == {"r1"}
+        assert network.watcher.most(SHARED, 0) == 1

@@ -27,34 +27,34 @@ SLOW_MS = 5_000
 
 @pytest.fixture
 def routers(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "r1", "r2") as found:
+    with lan(tmp_path, "r1", "r2") as network:
         for name in ("r1", "r2"):
-            start(found, name)
-        found.held_by("r1")
-        found.all_hear_all()
-        yield found
+            start(network, name)
+        network.held_by("r1")
+        network.all_hear_all()
+        yield network
 
 
-def start(found: Lan, name: str, dead_ms: int = D) -> None:
-    found[name].start()
+def start(network: Lan, name: str, dead_ms: int = D) -> None:
+    network[name].start()
     group = values.group("cluster", "192.168.0.123/24/eth0", "fd00::123/64/eth0")
     config = values.config(name, group, keepalive_ms=K, dead_ms=dead_ms, init_dead_ms=max(4000, dead_ms))
-    found[name].configure(values.entry(config))
+    network[name].configure(values.entry(config))
 
 
-def moves(found: Lan, name: str) -> list[dict[str, Any]]:
-    answer = found[name].ask("history", group="cluster")
-    assert answer is not None
-    assert answer["ok"], answer
-    ((recorded),) = [c["moves"] for c in answer["clusters"]]
+def moves(network: Lan, name: str) -> list[dict[str, Any]]:
+    reply = network[name].ask("history", group="cluster")
+    assert reply is not None
+    assert reply["ok"], reply
+    ((recorded),) = [c["moves"] for c in reply["clusters"]]
     return list(recorded)
 
 
-def newest(found: Lan, name: str, kind: str, step: str) -> dict[str, Any]:
+def newest(network: Lan, name: str, kind: str, step: str) -> dict[str, Any]:
     """Wait until the newest move is of this kind and has this step, and return it."""
 
     def look() -> dict[str, Any] | None:
-        recorded = moves(found, name)
+        recorded = moves(network, name)
         return recorded[0] if recorded and recorded[0]["kind"] == kind and step in recorded[0]["stepsMs"] else None
 
     move = wait(look, f"{name} to report {kind} with {step}")

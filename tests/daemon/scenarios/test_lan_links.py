@@ -25,35 +25,35 @@ pytestmark = pytest.mark.netns
 COUNT, INTERVAL_MS = 3, 50
 
 
-def run(found: Lan, *names: str, **changes: object) -> None:
+def run(network: Lan, *names: str, **changes: object) -> None:
     for name in names:
         config = values.config(name, keepalive_ms=K, dead_ms=D, init_dead_ms=4000)
-        found[name].start()
-        found[name].configure(values.entry(msgspec.structs.replace(config, **changes)))  # type: ignore[arg-type]
-    found.held_by("r1")
-    found.all_hear_all()
+        network[name].start()
+        network[name].configure(values.entry(msgspec.structs.replace(config, **changes)))  # type: ignore[arg-type]
+    network.held_by("r1")
+    network.all_hear_all()
 
 
 def test_carrier_loss_on_the_address_interface_moves_the_group(tmp_path: Path) -> None:
-    with lan(tmp_path, "r1", "r2", links=2) as found:
-        run(found, "r1", "r2", interfaces=("eth0", "eth1"))
-        wait(lambda: links(found, "r2") == ["eth0", "eth1"], "both links to carry frames")
+    with lan(tmp_path, "r1", "r2", links=2) as network:
+        run(network, "r1", "r2", interfaces=("eth0", "eth1"))
+        wait(lambda: links(network, "r2") == ["eth0", "eth1"], "both links to carry frames")
         cut_ms = time.time() * 1000
-        found.cable("r1", plugged=False)
-        found.held_by("r2")
-        assert took_over_at_once(found["r2"], cut_ms)
-        wait(lambda: links(found, "r2") == ["eth1"], "r1 to be heard over eth1 only")
-        assert found["r2"].cluster()["peers"] == {"ready": 1, "all": 1}, "the peer must still be alive"
-        assert found["r1"].deviations() == [("Interface", "eth0", "Down")]
-        assert found["r1"].owner() == "r2"
+        network.cable("r1", plugged=False)
+        network.held_by("r2")
+        assert took_over_at_once(network["r2"], cut_ms)
+        wait(lambda: links(network, "r2") == ["eth1"], "r1 to be heard over eth1 only")
+        assert network["r2"].cluster()["peers"] == {"ready": 1, "all": 1}, "the peer must still be alive"
+        assert network["r1"].deviations() == [("Interface", "eth0", "Down")]
+        assert network["r1"].owner() == "r2"
         plugged = time.monotonic()
-        found.cable("r1", plugged=True)
-        wait(lambda: links(found, "r2") == ["eth0", "eth1"], "eth0 to carry frames again")
-        wait(lambda: all(r.deviations() == [] for r in found.routers.values()), "all deviations to go")
-        assert found.watcher.holders(SHARED) == {"r2"}
-        assert [r.owner() for r in found.routers.values()] == ["r2", "r2"]
-        assert found.watcher.most(SHARED, plugged) == 1
-        assert found.watcher.without_holder_s(SHARED, plugged) == 0
+        network.cable("r1", plugged=True)
+        wait(lambda: links(network, "r2") == ["eth0", "eth1"], "eth0 to carry frames again")
+        wait(lambda: all(r.deviations() == [] for r in network.routers.values()), "all deviations to go")
+        assert network.watcher.holders(SHARED) == {"r2"}
+        assert [r.owner() for r in network.routers.values()] == ["r2", "r2"]
+        assert network.watcher.most(SHARED, plugged) == 1
+        assert network.watcher.without_holder_s(SHARED, plugged) == 0
 
 
 def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -> None:
@@ -61,16 +61,16 @@ def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -
 
     Each announcement is a pair of an ARP request and an ARP reply, because some neighbours accept only one of them.
     """
-    with lan(tmp_path, "r1", "r2", "peer") as found:
-        run(found, "r1", "r2", announcements=Announcements(count=COUNT, interval_ms=INTERVAL_MS))
-        mac = bytes.fromhex(found["r2"].exec("cat", "/sys/class/net/eth0/address").strip().replace(":", ""))
+    with lan(tmp_path, "r1", "r2", "peer") as network:
+        run(network, "r1", "r2", announcements=Announcements(count=COUNT, interval_ms=INTERVAL_MS))
+        mac = bytes.fromhex(network["r2"].exec("cat", "/sys/class/net/eth0/address").strip().replace(":", ""))
         sent: list[tuple[float, bytes]] = []
-        with wire.listening(found["peer"].place) as ear:
-            found["r1"].end(signal.SIGKILL)
-            found.held_by("r2")
+        with wire.listening(network["peer"].place) as capture:
+            network["r1"].end(signal.SIGKILL)
+            network.held_by("r2")
 
             def hear() -> int:
-                sent.extend((at, data) for at, data in ear.frames() if is_about(data, mac))
+                sent.extend((at, data) for at, data in capture.frames() if is_about(data, mac))
                 return len(sent)
 
             wait(lambda: hear() >= 2 * COUNT, "the announcements")
@@ -98,23 +98,23 @@ def test_link_local_address_on_two_interfaces_can_have_two_owners(tmp_path: Path
     )
 
     def held() -> list[list[str]]:
-        shown = {r.name: r.ip("-o", "addr", "show", "to", "fe80::1") for r in found.routers.values()}
+        shown = {r.name: r.ip("-o", "addr", "show", "to", "fe80::1") for r in network.routers.values()}
         return [[name for name, text in shown.items() if f" {link} " in text] for link in ("eth0", "eth1")]
 
-    with lan(tmp_path, "r1", "r2", links=2) as found:
+    with lan(tmp_path, "r1", "r2", links=2) as network:
         times = {"keepalive_ms": K, "dead_ms": D, "init_dead_ms": values.UNTIL_ALL_ARE_HEARD_MS}
-        for router in found.routers.values():
+        for router in network.routers.values():
             router.start()
             router.configure(values.entry(values.config(router.name, *groups, fence="Nftables", **times)))
         wait(lambda: held() == [["r1"], ["r2"]], "one owner on each interface")
-        found.all_hear_all()
-        os.kill(found["r2"].daemon, signal.SIGKILL)
+        network.all_hear_all()
+        os.kill(network["r2"].daemon, signal.SIGKILL)
         wait(lambda: held() == [["r1"], ["r1"]], "r1 to have both")
-        process, found["r2"].process = found["r2"].process, None
+        process, network["r2"].process = network["r2"].process, None
         assert process is not None
         process.wait(START_S)
-        found["r2"].start()
-        found["r2"].configure(values.entry(values.config("r2", *groups, **times)))
-        found.all_hear_all()
-        found["r1"].ask("force", to="Standby", group="a")
+        network["r2"].start()
+        network["r2"].configure(values.entry(values.config("r2", *groups, **times)))
+        network.all_hear_all()
+        network["r1"].ask("force", to="Standby", group="a")
         wait(lambda: held() == [["r2"], ["r1"]], "group a to move alone")

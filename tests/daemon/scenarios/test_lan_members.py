@@ -33,8 +33,8 @@ spec:
 
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "r1", "r2", "r3") as found:
-        yield found
+    with lan(tmp_path, "r1", "r2", "r3") as network:
+        yield network
 
 
 def manifest(path: Path, generation: int, *members: str) -> Path:

@@ -45,25 +45,25 @@ def config(node: str, *, group: dict[str, object] | None = None, **changes: obje
     return msgspec.structs.replace(built, **changes)  # type: ignore[arg-type]
 
 
-def reason(found: Lan, name: str) -> str:
-    (group,) = found[name].cluster()["groups"]
+def reason(network: Lan, name: str) -> str:
+    (group,) = network[name].cluster()["groups"]
     return str(group["reason"])
 
 
 @pytest.fixture
 def routers(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "r1", "r2") as found:
+    with lan(tmp_path, "r1", "r2") as network:
         for address in (f"{GATEWAY}/24", f"{GATEWAY6}/64"):
-            found.bridge("addr", "add", address, "dev", "br0", *(["nodad"] if ":" in address else []))
-        yield found
+            network.bridge("addr", "add", address, "dev", "br0", *(["nodad"] if ":" in address else []))
+        yield network
 
 
-def run(found: Lan, **changes: object) -> None:
-    for router in found.routers.values():
+def run(network: Lan, **changes: object) -> None:
+    for router in network.routers.values():
         router.start()
         router.configure(values.entry(config(router.name, **changes)))  # type: ignore[arg-type]
-    found.held_by("r1")
-    found.all_hear_all()
+    network.held_by("r1")
+    network.all_hear_all()
 
 
 def test_lost_monitor_moves_the_group_without_interruption(routers: Lan) -> None:
@@ -85,9 +85,9 @@ def test_force_moves_the_group_without_interruption(routers: Lan) -> None:
     run(routers)
     at = time.monotonic()
     for name, to, other in (("r1", "Standby", "r2"), ("r1", "Active", "r1"), ("r2", "Active", "r2")):
-        answer = routers[name].ask("force", to=to, group="cluster")
-        assert answer is not None
-        assert answer["clusters"] == ["edge"]
+        reply = routers[name].ask("force", to=to, group="cluster")
+        assert reply is not None
+        assert reply["clusters"] == ["edge"]
         routers.held_by(other)
         assert reason(routers, other) == "HandoverRequested"
     assert routers.watcher.without_holder_s(SHARED, at) == 0
@@ -129,17 +129,17 @@ def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, 
 NODES = {"r1": ("192.168.0.11", "fd00::11"), "r2": ("192.168.0.12",)}
 
 
-def links(found: Lan, name: str) -> list[str]:
+def links(network: Lan, name: str) -> list[str]:
     """Return the links over which the router hears its only peer."""
-    answer = found[name].ask("status")
-    assert answer is not None
-    ((peer,),) = [c["peers"] for c in answer["clusters"]]
+    reply = network[name].ask("status")
+    assert reply is not None
+    ((peer,),) = [c["peers"] for c in reply["clusters"]]
     return list(peer["links"])
 
 
-def multicast(found: Lan, *, passes: bool) -> None:
-    for name in found.routers:
-        found.bridge_port(name, "mcast_flood", "on" if passes else "off")
+def multicast(network: Lan, *, passes: bool) -> None:
+    for name in network.routers:
+        network.bridge_port(name, "mcast_flood", "on" if passes else "off")
 
 
 def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> None:
@@ -230,7 +230,7 @@ def test_host_service_never_runs_on_two_members(
     assert machines["r1"].stopped_s(UNIT) < machines["r2"].started_s(UNIT)
     if number is signal.SIGSTOP:
         serving["r1"].send(signal.SIGCONT)
-        wait(lambda: serving["r1"].state() == "Standby", "r1 to see that it was deposed")
+        wait(lambda: serving["r1"].state() == "Standby", "r1 to see that it is no longer the owner")
         time.sleep(1)
         assert running(machines) == {"r2"}
 
@@ -327,10 +327,10 @@ def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
     answers: list[float] = []
 
     def hear() -> int:
-        answers.extend(at for at, data in ear.frames() if is_answer(data))
+        answers.extend(at for at, data in capture.frames() if is_answer(data))
         return len(answers)
 
-    with wire.listening(routers["r1"].place) as ear, Probe(SHARED, interval_ms=5, place=routers.place):
+    with wire.listening(routers["r1"].place) as capture, Probe(SHARED, interval_ms=5, place=routers.place):
         wait(lambda: hear() > 10, "r1 to answer")
         at = time.monotonic()
         routers["r1"].send(signal.SIGSTOP)

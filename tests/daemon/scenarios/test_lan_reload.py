@@ -49,18 +49,18 @@ def file(tmp_path: Path) -> Path:
 @pytest.fixture
 def alone(tmp_path: Path, file: Path) -> Iterator[Lan]:
     """Start one router, which owns the group."""
-    with lan(tmp_path, "r1") as found:
-        found.bridge("addr", "add", f"{GATEWAY}/24", "dev", "br0")
-        found["r1"].start("--config", str(file))
-        found.held_by("r1")
-        yield found
+    with lan(tmp_path, "r1") as network:
+        network.bridge("addr", "add", f"{GATEWAY}/24", "dev", "br0")
+        network["r1"].start("--config", str(file))
+        network.held_by("r1")
+        yield network
 
 
-def edit(found: Lan, file: Path, old: str, new: str) -> None:
+def edit(network: Lan, file: Path, old: str, new: str) -> None:
     """Edit the manifest, and signal the daemon."""
     assert MANIFEST.count(old) == 1
     file.write_text(MANIFEST.replace(old, new))
-    found["r1"].send(signal.SIGHUP)
+    network["r1"].send(signal.SIGHUP)
 
 
 @pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")

@@ -103,8 +103,8 @@ SHAPES = {
 class Converted:
     """The agents, on their LAN."""
 
-    def __init__(self, found: Lan, directory: Path) -> None:
-        self.lan = found
+    def __init__(self, network: Lan, directory: Path) -> None:
+        self.lan = network
         self.directory = directory
 
     def start(self, router: Router) -> None:
@@ -115,7 +115,7 @@ class Converted:
 
     def holders(self) -> Holders:
         """Return the routers that have each address, the route, and the state MASTER that a script has recorded."""
-        found: Holders = {}
+        holders: Holders = {}
         for name, router in self.lan.routers.items():
             held = [ROUTE] if router.ip("route", "show", ROUTE).strip() else []
             held += ["MASTER"] if "alias MASTER" in router.ip("link", "show", "lo") else []
@@ -123,16 +123,16 @@ class Converted:
                 mac = f" at {link['address']}" if link["address"].startswith("00:00:5e") else ""
                 if "LOWER_UP" in link["flags"]:  # without a carrier, an address answers nobody
                     held += [a["local"] + mac for a in link["addr_info"] if re.search(r"[.:]10\d$", a["local"])]
-            for each in held:
-                found.setdefault(each, []).append(name)
-        return found
+            for resource in held:
+                holders.setdefault(resource, []).append(name)
+        return holders
 
 
 class Original(Converted):
     """keepalived, on its LAN."""
 
-    def __init__(self, found: Lan, directory: Path) -> None:
-        super().__init__(found, directory)
+    def __init__(self, network: Lan, directory: Path) -> None:
+        super().__init__(network, directory)
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self, router: Router) -> None:
@@ -232,7 +232,7 @@ def test_holders_are_the_same_or_a_note_names_the_difference(name: str, table: l
             (tmp_path / side).mkdir()
             lans.append(stack.enter_context(lan(tmp_path / side, *shape.routers, links=2)))
         original, converted = Original(lans[0], tmp_path), Converted(lans[1], tmp_path)
-        for router in (router for found in lans for router in found.routers.values()):
+        for router in (router for network in lans for router in network.routers.values()):
             set_health(router, passes=True)
         list(threads.map(converted.start, converted.lan.routers.values()))
         first = wait(converted.holders, "a first owner", START_S)

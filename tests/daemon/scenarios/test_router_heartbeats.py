@@ -92,7 +92,7 @@ def test_nat_rules_do_not_apply_to_heartbeats_even_after_a_reload(tmp_path: Path
 
 
 @pytest.mark.e2e_long
-def test_saved_copy_of_a_former_fence_is_removed(tmp_path: Path) -> None:
+def test_saved_copy_of_an_old_fence_is_removed(tmp_path: Path) -> None:
     """Nothing renews such a table, so it would drop the packets for the addresses."""
     with gateway(tmp_path, fence="Nftables") as routers:
         routers.start_all()
@@ -113,17 +113,17 @@ def test_heartbeats_of_daemon_and_guardian_are_network_control(tmp_path: Path) -
     count = (
         "table ip seen { chain c { type filter hook output priority 0; udp dport 694 meta priority != 0:7 counter; }; }"
     )
-    with gateway(tmp_path, unicast=True) as routers, wire.listening(routers.routers[1].place) as ear:
+    with gateway(tmp_path, unicast=True) as routers, wire.listening(routers.routers[1].place) as capture:
         routers.routers[0].exec("nft", count)
         routers.start_all()
         routers.kill_daemon(routers.routers[0])
         routers.settle(routers.routers[1])
-        assert {data[15] >> 2 for _, data in ear.frames() if data[42:46] == b"VYCB"} == {48}
+        assert {data[15] >> 2 for _, data in capture.frames() if data[42:46] == b"VYCB"} == {48}
         assert "packets 0" in routers.routers[0].exec("nft", "list", "table", "seen")
 
 
 def fill_conntrack_table(router: Router) -> None:
-    """Add connections that the kernel does not evict, until it refuses one."""
+    """Add connections that the kernel does not evict, until it rejects one."""
     marker = socket.inet_aton("10.255.255.254")
     there = {"saddr": "10.255.255.254", "daddr": "198.51.100.1", "proto": 17, "sport": 1, "dport": 2}
     tuples = NFCTAttrTuple(**there), NFCTAttrTuple(**there).reverse()
@@ -136,8 +136,8 @@ def fill_conntrack_table(router: Router) -> None:
     with contextlib.closing(netns.within(router.place, lambda: NetlinkSocket(NETLINK_NETFILTER))) as sock:
         for first in range(0, limit + BATCH_MAX, BATCH_MAX):
             sources = (struct.pack("!I", (10 << 24) + number) for number in range(first, first + BATCH_MAX))
-            if refusal := next(filter(None, sock.change([request.replace(marker, each) for each in sources])), None):
-                assert refusal.errno == errno.ENOMEM, refusal
+            if error := next(filter(None, sock.change([request.replace(marker, source) for source in sources])), None):
+                assert error.errno == errno.ENOMEM, error
                 return
     raise AssertionError("the table takes more than its limit")
 
@@ -230,7 +230,7 @@ def test_replugged_standby_waits_for_its_blocked_port(tmp_path: Path) -> None:
         stays(routers, since_s, 0.5)
 
 
-def test_owner_whose_firewall_refuses_heartbeats_leaves_before_the_takeover(tmp_path: Path) -> None:
+def test_owner_whose_firewall_rejects_heartbeats_leaves_before_the_takeover(tmp_path: Path) -> None:
     with gateway(tmp_path) as routers:
         routers.start_all()
         r1, since_s = routers.routers[0], time.monotonic()

@@ -1,4 +1,4 @@
-"""Real daemons whose configuration comes from a file, the state directory and kube-sync, and what weakens them."""
+"""Real daemons whose configuration comes from a file, the state directory and kube-sync, and their self-checks."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ def report(router: Router) -> Report:
 
 
 def served(router: Router) -> dict[str, str]:
-    return {each.cluster: each.uid for each in report(router).clusters}
+    return {report_entry.cluster: report_entry.uid for report_entry in report(router).clusters}
 
 
 def test_kubernetes_takes_over_from_a_file_one_member_at_a_time(tmp_path: Path) -> None:
-    """The same then happens with a restored backup, which has another UID and key number, and a lower generation."""
+    """Afterwards, a restored backup takes over. It has another UID and key number, and a lower generation."""
     (file := tmp_path / "cluster.yaml").write_text(
         json.dumps(manifest("edge", group("cluster", ("r1", "r2"), f"{SHARED}/24/eth0")))
     )
@@ -47,14 +47,14 @@ def test_kubernetes_takes_over_from_a_file_one_member_at_a_time(tmp_path: Path) 
         assert served(routers[0]) == {"edge": "file"}, "kube-sync does not know the cluster yet"
         for uid, generation, number in (("first", 7, 3), ("restored", 1, 1)):
             for router in routers:
-                found = standalone_config.load(file, router.name)
-                config = msgspec.structs.replace(found.config, uid=uid, generation=generation)
+                loaded = standalone_config.load(file, router.name)
+                config = msgspec.structs.replace(loaded.config, uid=uid, generation=generation)
                 router.configure({"config": {"cluster": "edge", "uid": uid}, "keys": None})
                 router.configure(
-                    values.entry(config, KeySet(uid, (msgspec.structs.replace(found.keys.send, id=number),)))
+                    values.entry(config, KeySet(uid, (msgspec.structs.replace(loaded.keys.send, id=number),)))
                 )
-                heard = [each.frames() for each in routers]
-                wait(lambda: all(each.frames() > n + 5 for each, n in zip(routers, heard, strict=True)), "frames")  # noqa: B023 - it is called here
+                heard = [member.frames() for member in routers]
+                wait(lambda: all(member.frames() > n + 5 for member, n in zip(routers, heard, strict=True)), "frames")  # noqa: B023 - it is called here
         assert (served(routers[0]), network.watcher.changes()) == ({"edge": "restored"}, changes)
         assert (routers[1].ask("force", to="Active") or {})["ok"]
         network.held_by("r2", address=SHARED)
@@ -103,7 +103,7 @@ def cpu_limit(pid: int) -> Iterator[None]:
         own.rmdir()
 
 
-def test_weaknesses_are_reported(tmp_path: Path) -> None:
+def test_agent_problems_are_reported(tmp_path: Path) -> None:
     with lan(tmp_path, "r1") as network:
         router = network["r1"]
         # `ip netns exec` hides /sys/fs/cgroup

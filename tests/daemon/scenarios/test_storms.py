@@ -23,13 +23,13 @@ STORM_S = (D + 2 * K) / 1000
 
 @pytest.fixture
 def routers(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "r1", "r2", "stranger") as found:
-        for router in (found["r1"], found["r2"]):
+    with lan(tmp_path, "r1", "r2", "stranger") as network:
+        for router in (network["r1"], network["r2"]):
             router.start()
             router.configure(values.entry(config(router.name, ("r1", "r2"))))
-        found.held_by("r1")
-        found.all_hear_all()
-        yield found
+        network.held_by("r1")
+        network.all_hear_all()
+        yield network
 
 
 @pytest.mark.parametrize(
@@ -67,8 +67,8 @@ def test_failover_during_a_broadcast_storm(routers: Lan, kind: Kind, drop: str |
 
 
 def _mac(router: Router) -> str:
-    (found,) = json.loads(router.ip("-j", "link", "show", "eth0"))
-    return str(found["address"])
+    (link,) = json.loads(router.ip("-j", "link", "show", "eth0"))
+    return str(link["address"])
 
 
 def _epoch(router: Router) -> int:

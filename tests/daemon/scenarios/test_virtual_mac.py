@@ -82,14 +82,14 @@ class Port:
 
     def frames_s(self) -> list[float]:
         """Return the wall-clock times of those since the last call."""
-        found = []
+        times_s = []
         with contextlib.suppress(BlockingIOError):
             while True:
                 data, ((_, _, stamp),), _, _ = self._sock.recvmsg(14, 64)
                 if data[6:12].hex(":") in (MAC4, MAC6):
                     seconds, nanoseconds = struct.unpack("=qq", stamp)
-                    found.append(seconds + nanoseconds / 1e9)
-        return found
+                    times_s.append(seconds + nanoseconds / 1e9)
+        return times_s
 
 
 def test_clients_with_permanent_entries_keep_their_connections(tmp_path: Path) -> None:
@@ -99,7 +99,7 @@ def test_clients_with_permanent_entries_keep_their_connections(tmp_path: Path) -
         routers.load_firewall()
         routers.start_all()
         pairs = [pair(routers, routers.client, routers.server, (server, 80)) for server in (SERVER, SERVER6)]
-        for fault, owner, former in (
+        for fault, owner, previous in (
             (lambda: routers.move_to(r2), r2, r1),
             (lambda: routers.kill_daemon(r2), r1, r2),
             (lambda: routers.power_off(r1), r2, None),
@@ -111,7 +111,7 @@ def test_clients_with_permanent_entries_keep_their_connections(tmp_path: Path) -
             routers.settle(owner)
             talk(*pairs)
             assert owner.macvlans() == UP
-            assert former is None or former.macvlans() == DOWN
+            assert previous is None or previous.macvlans() == DOWN
 
 
 @pytest.mark.rule("ARP-8")
@@ -371,7 +371,7 @@ def test_many_macvlans_move_together(tmp_path: Path) -> None:
         del first["virtualMAC"]
         routers.start(r2)
         wait(lambda: r2.macvlans() == {}, "the sweep")
-        wait(lambda: r2.exec(*ARP_SETTINGS).split() == ["0", "0"], "the former settings of the real interface")
+        wait(lambda: r2.exec(*ARP_SETTINGS).split() == ["0", "0"], "the previous settings of the real interface")
 
 
 @pytest.mark.e2e_long
