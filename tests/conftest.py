@@ -42,9 +42,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     """Add --keep-testbed, for work on end-to-end tests, and --rewrite-transcripts, for golden files."""
     text = "use the testbed that is up (or bring it up), with images as they are now, and leave it up"
     parser.addoption("--keep-testbed", action="store_true", help=text)
-    parser.addoption(
-        "--rewrite-transcripts", action="store_true", help="rewrite golden files in tests/sim and tests/cli"
-    )
+    parser.addoption("--rewrite-transcripts", action="store_true", help="rewrite the golden files")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
+import yaml
 
 from testbed.apiserver import ApiServer
 
@@ -14,20 +15,39 @@ from . import harness
 from .harness import Agents, Api, Json, Operator, Refused
 
 ROOT = Path(__file__).parents[2]
+MESSAGES = Path(__file__).with_name("messages.yaml")
+
+
+@pytest.fixture(scope="session")
+def recorded_messages(pytestconfig: pytest.Config) -> Iterator[dict[str, list[str]]]:
+    by_test = yaml.safe_load(MESSAGES.read_text())
+    yield by_test
+    if pytestconfig.getoption("--rewrite-transcripts"):
+        MESSAGES.write_text(yaml.safe_dump(by_test, width=10_000))
+
+
+@pytest.fixture
+def golden(request: pytest.FixtureRequest, recorded_messages: dict[str, list[str]]) -> Iterator[Callable[..., None]]:
+    """Return a function that collects messages. After the test, they must equal its entry in messages.yaml."""
+    messages: list[str] = []
+    yield lambda *texts: messages.extend(texts)
+    if request.config.getoption("--rewrite-transcripts"):
+        recorded_messages[request.node.name] = messages
+    assert messages == recorded_messages.get(request.node.name), "if intended, run with -n 0 --rewrite-transcripts"
 
 
 @pytest.fixture(scope="module")
 def api(apiserver: ApiServer) -> Api:
     """Return the API server with everything that the operator needs. Other modules may have deleted a part of it."""
     apiserver.kubectl("apply", "-f", str(ROOT / "crds/vyosclusters.cluster.vyos.io.yaml"))
-    found = Api(apiserver)
-    harness.until(lambda: found.get(harness.CLUSTERS), "VyosClusters to be served")
+    admin = Api(apiserver)
+    harness.until(lambda: admin.get(harness.CLUSTERS), "VyosClusters to be served")
     apiserver.kubectl("apply", "-f", "-", stdin=harness.RBAC)
     for node in harness.NODES:
-        found.apply(f"/api/v1/nodes/{node}", {"apiVersion": "v1", "kind": "Node", "metadata": {"name": node}})
-        found.agent(node)
-    found.psk("psk", secret=harness.SECRET)
-    return found
+        admin.apply(f"/api/v1/nodes/{node}", {"apiVersion": "v1", "kind": "Node", "metadata": {"name": node}})
+        admin.agent(node)
+    admin.psk("psk", secret=harness.SECRET)
+    return admin
 
 
 @pytest.fixture(scope="module")
@@ -46,8 +66,8 @@ def run_operator(account: Path, tmp_path: Path) -> Callable[..., AbstractContext
 @pytest.fixture(scope="module")
 def running(account: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     """Run an operator for all tests of a module."""
-    with harness.operator(account, tmp_path_factory.mktemp("operator")) as found:
-        yield found
+    with harness.operator(account, tmp_path_factory.mktemp("operator")) as operator:
+        yield operator
 
 
 @pytest.fixture

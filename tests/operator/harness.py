@@ -99,8 +99,8 @@ class Api:
         self.server = server
 
     def request(self, method: str, path: str, body: object = None, content_type: str = "application/json") -> Json:
-        found: Json = json.loads(self.server.request(method, path, body, content_type))
-        return found
+        response: Json = json.loads(self.server.request(method, path, body, content_type))
+        return response
 
     def get(self, path: str) -> Json | None:
         try:
@@ -131,21 +131,21 @@ class Api:
 
     def says(self, name: str, kind: str, status: str, reason: str) -> str:
         """Wait until a condition has this status and reason for the present generation, and return its message."""
-        found: Json = {}
+        condition: Json = {}
 
         def there() -> bool:
-            nonlocal found
+            nonlocal condition
             body = self.cluster(name)
-            found = next((c for c in body.get("status", {}).get("conditions", []) if c["type"] == kind), {})
-            return (found.get("status"), found.get("reason")) == (status, reason) and found[
+            condition = next((c for c in body.get("status", {}).get("conditions", []) if c["type"] == kind), {})
+            return (condition.get("status"), condition.get("reason")) == (status, reason) and condition[
                 "observedGeneration"
             ] == body["metadata"]["generation"]
 
         try:
             until(there, f"{name}: {kind} {status} {reason}")
         except AssertionError as error:
-            raise AssertionError(f"{error}; it is {found}") from None
-        return str(found["message"])
+            raise AssertionError(f"{error}; it is {condition}") from None
+        return str(condition["message"])
 
     def config_map(self, cluster: str, node: str) -> Json | None:
         name = names.config_map(cluster, node)
@@ -154,8 +154,8 @@ class Api:
     def config(self, cluster: str, node: str) -> Json:
         body = self.config_map(cluster, node)
         assert body is not None
-        found: Json = json.loads(body["data"]["config.json"])
-        return found
+        config: Json = json.loads(body["data"]["config.json"])
+        return config
 
     def key_secret(self, cluster: str) -> Json | None:
         return self.get(f"/api/v1/namespaces/{AGENT_NS}/secrets/{names.key_secret(cluster)}")
@@ -183,15 +183,15 @@ class Api:
         self.request("DELETE", f"{leases}?labelSelector={names.LABEL_CLUSTER}%3D{cluster}")
 
     def events(self, cluster: str) -> list[Json]:
-        found = self.request("GET", "/apis/events.k8s.io/v1/namespaces/default/events")["items"]
-        return [e for e in found if e["regarding"]["name"] == cluster and e["regarding"]["kind"] == "VyosCluster"]
+        events = self.request("GET", "/apis/events.k8s.io/v1/namespaces/default/events")["items"]
+        return [e for e in events if e["regarding"]["name"] == cluster and e["regarding"]["kind"] == "VyosCluster"]
 
     def agent(self, node: str, **containers: Json) -> None:
         """Create the agent's pod on a Node, with these container states. By default both containers run."""
         path = f"/api/v1/namespaces/{AGENT_NS}/pods/agent-{node}"
-        found = agent(node, **containers)
-        self.apply(path, {key: value for key, value in found.items() if key != "status"})
-        self.request("PATCH", f"{path}/status", {"status": found["status"]}, "application/merge-patch+json")
+        pod = agent(node, **containers)
+        self.apply(path, {key: value for key, value in pod.items() if key != "status"})
+        self.request("PATCH", f"{path}/status", {"status": pod["status"]}, "application/merge-patch+json")
 
     def ready(self, node: str, status: str) -> None:
         """Set the Ready condition of a Node.
@@ -234,8 +234,8 @@ def spec(*, nodes: tuple[str, ...] = ("node1", "node2"), address: str = "192.168
     } | more
 
 
-def cluster(name: str, found: Json) -> Json:
-    return {"apiVersion": "cluster.vyos.io/v1alpha1", "kind": "VyosCluster", "metadata": {"name": name}, "spec": found}
+def cluster(name: str, spec: Json) -> Json:
+    return {"apiVersion": "cluster.vyos.io/v1alpha1", "kind": "VyosCluster", "metadata": {"name": name}, "spec": spec}
 
 
 def agent(node: str, **containers: Json) -> Json:
@@ -382,11 +382,11 @@ def operator(
         process = subprocess.Popen(
             command, env=settings | environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd="/"
         )
-    found = Operator(process, log, port)
+    running = Operator(process, log, port)
     try:
-        yield found
+        yield running
         if process.poll() is None:
-            found.stop()
+            running.stop()
     finally:
         process.kill()
         process.wait()

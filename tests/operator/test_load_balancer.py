@@ -17,6 +17,7 @@ from vyos_operator.load_balancer import AddressPool, Assignment, Groups
 from vyos_operator.settings import Settings
 
 from .kube.test_store import body, child, news
+from .worlds import Golden
 
 Json = dict[str, Any]
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
@@ -91,61 +92,40 @@ def assigned(*bodies: Json) -> dict[str, Assignment]:
 )
 def test_service_gets_addresses(found: Json, addresses: tuple[str, ...]) -> None:
     result = assigned(found)["web"]
-    assert (result.addresses, result.refusal) == (addresses, None)
+    assert (result.addresses, result.rejection) == (addresses, None)
 
 
 GROUP, ADDRESS = (f"metadata.annotations[{name}]" for name in (names.ANNOTATION_GROUP, names.ANNOTATION_ADDRESS))
 
 
 @pytest.mark.parametrize(
-    ("found", "reason", "message"),
+    ("body", "reason"),
     [
-        (service(group=None), "InvalidAnnotation", f"{GROUP}: is not set: set it to "),
-        (service(group="edge"), "InvalidAnnotation", f"{GROUP}: 'edge' is not CLUSTER/GROUP: "),
-        (service(group="/cluster"), "InvalidAnnotation", f"{GROUP}: "),
-        (service(group="edge/cluster/x"), "InvalidAnnotation", f"{GROUP}: "),
-        (service(group="edge/" + "x" * 300_000), "InvalidAnnotation", f"{GROUP}: "),
-        (service(group="other/cluster"), "GroupNotFound", f"{GROUP}: there is no VyosCluster 'other': "),
-        (
-            service(group="edge/x"),
-            "GroupNotFound",
-            f"{GROUP}: VyosCluster edge has no group 'x': use one of cluster, v4 and units.",
-        ),
-        (
-            service(group="closed/cluster"),
-            "NotAllowed",
-            f"{GROUP}: namespace shop may not use closed/cluster: an administrator must add to the group: "
-            "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}",
-        ),
-        (service(address="web"), "InvalidAnnotation", f"{ADDRESS}: 'web' is not an IP address: "),
-        (service(address=f"{V4},"), "InvalidAnnotation", f"{ADDRESS}: '' is not an IP address: "),
-        (service(address=f"{V4}," * 100_000), "InvalidAnnotation", f"{ADDRESS}: has more than "),
-        (
-            service(address="10.0.0.1"),
-            "NoAddress",
-            f"{ADDRESS}: 10.0.0.1 is not an address of edge/cluster: use {V4}, ",
-        ),
-        (service(group="edge/units"), "NoAddress", "spec.ipFamilies: edge/units has no IPv4 address: add one "),
-        (service(group="edge/v4", families=("IPv6",)), "NoAddress", "spec.ipFamilies: edge/v4 has no IPv6 address: "),
-        (
-            service(group="edge/v4", families=DUAL, policy="RequireDualStack"),
-            "NoAddress",
-            "spec.ipFamilies: edge/v4 has no IPv6 address: ",
-        ),
-        (
-            service(address=V6),
-            "NoAddress",
-            f"spec.ipFamilies: edge/cluster has no IPv4 address that {names.ANNOTATION_ADDRESS} selects: ",
-        ),
+        (service(group=None), "InvalidAnnotation"),
+        (service(group="edge"), "InvalidAnnotation"),
+        (service(group="/cluster"), "InvalidAnnotation"),
+        (service(group="edge/cluster/x"), "InvalidAnnotation"),
+        (service(group="edge/" + "x" * 300000), "InvalidAnnotation"),
+        (service(group="other/cluster"), "GroupNotFound"),
+        (service(group="edge/x"), "GroupNotFound"),
+        (service(group="closed/cluster"), "NotAllowed"),
+        (service(address="web"), "InvalidAnnotation"),
+        (service(address=f"{V4},"), "InvalidAnnotation"),
+        (service(address=f"{V4}," * 100000), "InvalidAnnotation"),
+        (service(address="10.0.0.1"), "NoAddress"),
+        (service(group="edge/units"), "NoAddress"),
+        (service(group="edge/v4", families=("IPv6",)), "NoAddress"),
+        (service(group="edge/v4", families=DUAL, policy="RequireDualStack"), "NoAddress"),
+        (service(address=V6), "NoAddress"),
     ],
 )
-def test_refusal_names_the_field(found: Json, reason: str, message: str) -> None:
-    result = assigned(found)["web"]
+def test_refusal_names_the_field(body: Json, reason: str, golden: Golden) -> None:
+    result = assigned(body)["web"]
     assert result.addresses == ()
-    assert result.refusal is not None
-    assert result.refusal.reason == reason
-    assert result.refusal.message.startswith(message)
-    assert len(result.refusal.message) < 1024
+    assert result.rejection is not None
+    assert result.rejection.reason == reason
+    golden(result.rejection.message)
+    assert len(result.rejection.message) < 1024
 
 
 @pytest.mark.parametrize(
@@ -159,14 +139,14 @@ def test_refusal_names_the_field(found: Json, reason: str, message: str) -> None
         pytest.param({"created": 1}, False, id="the same age: by name"),
     ],
 )
-def test_older_service_has_precedence(young: Json, refused: bool) -> None:
+def test_older_service_has_precedence(young: Json, refused: bool, golden: Golden) -> None:
     found = assigned(service("a-young", **({"created": 2} | young)), service("old", address=V4))
-    refusal = found["a-young"].refusal
-    assert (refusal is not None) == refused
-    if refusal is not None:
+    rejection = found["a-young"].rejection
+    assert (rejection is not None) == refused
+    if rejection is not None:
         assert found["old"].addresses == (V4,)
-        assert refusal.reason == "PortConflict"
-        assert refusal.message.startswith(f"spec.ports: the Service shop/old has {V4} port 80/TCP: use another")
+        assert rejection.reason == "PortConflict"
+        golden(rejection.message)
 
 
 @pytest.mark.parametrize("older", [service("older", address=V4), service("older", address=V4, ingress=(V4,))])

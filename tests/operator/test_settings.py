@@ -16,17 +16,17 @@ GOOD = {"OPERATOR_NAMESPACE": "vyos-cluster", "AGENT_NAMESPACE": "vyos-cluster-a
 
 
 def test_defaults() -> None:
-    found = settings.from_environment({**GOOD, "POD_NAME": "op-1", "LIVENESS_PORT": ""})
-    assert found == settings.Settings("vyos-cluster", "vyos-cluster-agents", 8080, "", "text", 600, 60, "", "op-1")
+    parsed = settings.from_environment({**GOOD, "POD_NAME": "op-1", "LIVENESS_PORT": ""})
+    assert parsed == settings.Settings("vyos-cluster", "vyos-cluster-agents", 8080, "", "text", 600, 60, "", "op-1")
 
 
 def test_all_variables_set() -> None:
     environ = {**GOOD, "LIVENESS_PORT": "9090", "LOG_FORMAT": "json", "RESYNC_SECONDS": "30", "AUDIT_SECONDS": "5"}
-    found = settings.from_environment(environ | {"LIVENESS_ADDRESS": "10.0.0.9", "SERVICES_ENABLED": "true"})
-    assert found.services
-    assert found.liveness_address == "10.0.0.9"
-    assert (found.liveness_port, found.log_format, found.resync_s, found.audit_s) == (9090, "json", 30, 5)
-    assert found.instance
+    parsed = settings.from_environment(environ | {"LIVENESS_ADDRESS": "10.0.0.9", "SERVICES_ENABLED": "true"})
+    assert parsed.services
+    assert parsed.liveness_address == "10.0.0.9"
+    assert (parsed.liveness_port, parsed.log_format, parsed.resync_s, parsed.audit_s) == (9090, "json", 30, 5)
+    assert parsed.instance
 
 
 @pytest.mark.parametrize(

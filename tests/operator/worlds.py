@@ -6,6 +6,7 @@ import base64
 import copy
 import dataclasses
 import datetime
+from collections.abc import Callable
 from typing import Any
 
 from vyos_operator import manifests, plan
@@ -14,6 +15,7 @@ from vyos_operator.spec import address_conflicts
 from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest
 
 Json = dict[str, Any]
+Golden = Callable[..., None]
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
 UID = "11111111-2222-3333-4444-555555555555"
 CREATED = "2026-11-24T11:00:00Z"
@@ -50,7 +52,7 @@ def secret(**data: str) -> Json:
 
 
 def world(body: Json | None = None, **more: Any) -> World:
-    found = World(
+    default = World(
         now=NOW,
         operator_namespace="release",
         agent_namespace="agents",
@@ -65,7 +67,7 @@ def world(body: Json | None = None, **more: Any) -> World:
         held=frozenset(),
         other_claims=(),
     )
-    return dataclasses.replace(found, **{"agents": dict.fromkeys(more.get("nodes", found.nodes)), **more})
+    return dataclasses.replace(default, **{"agents": dict.fromkeys(more.get("nodes", default.nodes)), **more})
 
 
 def carried_out(before: World, done: Plan | None = None) -> World:
@@ -106,14 +108,14 @@ def node_entry(
     A deviation is its kind, name and state, optionally followed by its group, message and cause.
     """
     fields = ("kind", "name", "state", "group", "message", "cause")
-    found = [{"kind": "Peer", "name": n, "state": "Dead", "since": at(s)} for n, s in (dead or {}).items()]
-    found += [dict(zip(fields, each, strict=False), since=at(9)) for each in deviations]
+    entries = [{"kind": "Peer", "name": n, "state": "Dead", "since": at(s)} for n, s in (dead or {}).items()]
+    entries += [dict(zip(fields, values, strict=False), since=at(9)) for values in deviations]
     return {
         "name": node,
         "configGeneration": generation,
         "groups": [{"name": g, "state": s} | ({"owner": o} if o else {}) for g, (s, o) in groups.items()],
         "peers": "1/1",
-        "deviations": found,
+        "deviations": entries,
     }
 
 
@@ -155,28 +157,24 @@ def claim(name: str, wanted: str = "", held_: str = "", created: str = CREATED) 
     return AddressRequest(name, created, places(wanted), places(held_))
 
 
-def conditions(found: Plan) -> dict[str, tuple[str, str]]:
-    assert found.status is not None
-    return {c["type"]: (c["status"], c["reason"]) for c in found.status["conditions"]}
+def conditions(result: Plan) -> dict[str, tuple[str, str]]:
+    assert result.status is not None
+    return {c["type"]: (c["status"], c["reason"]) for c in result.status["conditions"]}
 
 
-def message(found: Plan, kind: str) -> str:
-    assert found.status is not None
-    return str(next(c["message"] for c in found.status["conditions"] if c["type"] == kind))
+def message(result: Plan, kind: str) -> str:
+    assert result.status is not None
+    return str(next(c["message"] for c in result.status["conditions"] if c["type"] == kind))
 
 
 def names(bodies: tuple[Body, ...]) -> list[str]:
     return [f"{b['kind']}/{b['metadata']['name']}" for b in bodies]
 
 
-def says(found: World, expected: str, texts: tuple[str, str]) -> Plan:
-    """Check Available and Degraded: status and reason, as in `True Available, False Healthy`, and the messages' starts.
-
-    Return the plan.
-    """
-    found.cluster["status"].pop("conditions", None)  # so that each case's plan contains a status
-    done = plan.plan_for(found)
+def says(observed: World, expected: str, golden: Golden) -> Plan:
+    """Check Available and Degraded, given as in `True Available, False Healthy`, and return the plan."""
+    observed.cluster["status"].pop("conditions", None)  # so that each case's plan contains a status
+    done = plan.plan_for(observed)
     assert ", ".join(" ".join(conditions(done)[kind]) for kind in ("Available", "Degraded")) == expected
-    assert message(done, "Available").startswith(texts[0])
-    assert message(done, "Degraded").startswith(texts[1])
+    golden(message(done, "Available"), message(done, "Degraded"))
     return done

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 PREFIX = "Service "
 """The prefix of a Service check's name. It contains a space, so no user's check can have it."""
-NO_POD = "status 503"
-"""Beginning of the problem that an agent reports if the node has no ready pod."""
 
 
 def name(service: str) -> str:
@@ -21,7 +19,8 @@ def explain(check: str, problem: str, members: str) -> str | None:
     """Return the cause and the fix of a failed check as a sentence; None for a user's check."""
     if not check.startswith(PREFIX):
         return None
-    if problem.startswith(NO_POD):
-        return f"{check} has no ready pod on {members}: run one there, or set its externalTrafficPolicy to Cluster."
     cause = f" ({problem})" if problem else ""
-    return f"{check} cannot be checked on {members}{cause}: check whether kube-proxy runs there."
+    return (
+        f"{check} fails its health check on {members}{cause}. Status 503 means that it has no ready pod there: run "
+        "one, or set its externalTrafficPolicy to Cluster. For any other error, check that kube-proxy runs."
+    )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import datetime
+import itertools
 import logging
 import os
 import signal
@@ -19,17 +19,17 @@ from kubernetes.aio.config import ConfigException
 from vyos_api import __version__
 from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
-from vyos_api.runtime.log_format import ClusterLogger
-from vyos_operator import handlers, logs, plan, settings
+from vyos_operator import handlers, logs
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import kube_client, resources
-from vyos_operator.kube.cache import LABELS, POLICY, ROLLOUT, SERVICES, Store
+from vyos_operator.kube.cache import POLICY, ROLLOUT, SERVICES, Store
 from vyos_operator.kube.election import Election
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.watch_audit import WatchAudit
 from vyos_operator.kube.workqueue import Retry, WorkQueue
 from vyos_operator.metrics import OperatorMetrics
-from vyos_operator.settings import Settings
+from vyos_operator.reconcile import reconcile
+from vyos_operator.settings import Settings, from_environment
 
 logger = logging.getLogger(__name__)
 
@@ -48,53 +48,55 @@ POLL_S = 2.0
 """The interval of the checks for a missing CRD, and for expired Leases."""
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 IDENTITY: Any = "vyos-cluster-operator"
-"""Required by kopf, which otherwise looks up the user's name. In a container there may be none."""
+"""kopf's name for this process. Its default is built from the user name, which a container may lack."""
 
 
 def main() -> None:
     """Entry point of vyos-cluster-operator."""
     env_settings.handle_arguments(USAGE, sys.argv[1:])
     try:
-        found = settings.from_environment(os.environ)
+        settings = from_environment(os.environ)
     except SettingsError as error:
         sys.exit(f"vyos-cluster-operator: {error}")
-    logs.configure(found.log_format)
+    logs.configure(settings.log_format)
     # Needed by `_cancel_at_signal`. The handlers that kopf installs would stop only a part of this process.
     signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     with contextlib.suppress(asyncio.CancelledError):
-        asyncio.run(run(found))
+        asyncio.run(run(settings))
     logger.info("stopped")
 
 
-async def run(found: Settings) -> None:
-    """Run until SIGTERM or SIGINT, which cancel this."""
+async def run(settings: Settings) -> None:
+    """Run the operator until SIGTERM or SIGINT cancels the task."""
     _cancel_at_signal()
     liveness = ProcessHealth()
     queue = WorkQueue()
-    store = Store(found, queue.mark)
+    store = Store(settings, queue.enqueue)
     metrics = OperatorMetrics(store.conditions, store.paused, store.assignments, lambda: len(store.label_changes()))
     async with contextlib.AsyncExitStack() as stack:
         try:
-            await stack.enter_async_context(liveness.served(found.liveness_address, found.liveness_port, metrics.page))
+            await stack.enter_async_context(
+                liveness.served(settings.liveness_address, settings.liveness_port, metrics.page)
+            )
         except OSError as error:
-            address, port = found.liveness_address, found.liveness_port
+            address, port = settings.liveness_address, settings.liveness_port
             name, place = ("LIVENESS_ADDRESS", f"{address} port {port}") if address else ("LIVENESS_PORT", port)
             sys.exit(f"vyos-cluster-operator: {name}: cannot listen on {place}: {error.strerror}")
         try:
             connection = client.ApiClient(await kube_client.configuration())
         except ConfigException as error:
             sys.exit(f"vyos-cluster-operator: found neither a ServiceAccount nor a kubeconfig to log in with: {error}")
-        election = Election(connection, found.operator_namespace, found.instance)
+        election = Election(connection, settings.operator_namespace, settings.instance)
         metrics.follow(lambda: election.leading)
         api = KubeClient(connection, may_write=lambda: election.leading)
         stack.push_async_callback(api.close)
-        logger.info("vyos-cluster-operator %s: agents in namespace %s", __version__, found.agent_namespace)
+        logger.info("vyos-cluster-operator %s: agents in namespace %s", __version__, settings.agent_namespace)
         await _wait_for_crd(api)
-        await _operate(found, api, election, liveness, store, queue, metrics)
+        await _operate(settings, api, election, liveness, store, queue, metrics)
 
 
 async def _operate(
-    found: Settings,
+    settings: Settings,
     api: KubeClient,
     election: Election,
     liveness: ProcessHealth,
@@ -102,24 +104,24 @@ async def _operate(
     queue: WorkQueue,
     metrics: OperatorMetrics,
 ) -> None:
-    watches = resources.watches(found)
-    audit = WatchAudit(api, store, liveness, [w for each in watches.values() for w in each], every_s=found.audit_s)
+    watches = resources.watches(settings)
+    audit = WatchAudit(api, store, liveness, itertools.chain(*watches.values()), every_s=settings.audit_s)
 
-    def mark_all() -> None:
-        for name in (*store.clusters(), POLICY, ROLLOUT, *([SERVICES] if found.services else [])):
-            queue.mark(name)
-        store.mark_labels()
+    def enqueue_all() -> None:
+        for name in (*store.clusters(), POLICY, ROLLOUT, *([SERVICES] if settings.services else [])):
+            queue.enqueue(name)
+        store.enqueue_labels()
 
     async def lead() -> None:
         store.forget_plans()
         store.extend_leases()
-        mark_all()  # a former leader, which may be this process, may not have completed its work
-        await queue.run(lambda name: metrics.timed(_reconcile(name, store, api, queue)))
+        enqueue_all()  # the previous leader, which may be this process, may not have completed its work
+        await queue.run(lambda name: metrics.timed(reconcile(name, store, api, queue)))
 
     async def resync() -> None:
         while True:
-            await asyncio.sleep(found.resync_s)
-            mark_all()
+            await asyncio.sleep(settings.resync_s)
+            enqueue_all()
 
     async def expire_leases() -> None:
         while True:
@@ -129,7 +131,6 @@ async def _operate(
     async def watch(namespace: str | None) -> None:
         await kopf.operator(
             registry=handlers.register(store, watches[namespace], audit.relisted),
-            settings=handlers.settings(),
             identity=IDENTITY,
             clusterwide=namespace is None,
             namespaces=[] if namespace is None else [namespace],
@@ -145,41 +146,6 @@ async def _operate(
         await audit.complete()
         liveness.ready()
         await election.lead(lead)
-
-
-async def _reconcile(name: str, store: Store, api: KubeClient, queue: WorkQueue) -> None:
-    """Reconcile a cluster, all Services, the policy, the labels, or the pods: plan, and carry out the plan."""
-    now = datetime.datetime.now(datetime.UTC)
-    if name == SERVICES:
-        await api.carry_out_services(store.services_plan(now), store)
-        return
-    if name == POLICY:
-        await api.carry_out(name, store.policy_plan(), store)
-        return
-    if name == LABELS:
-        await api.label_nodes(store.label_changes(), store)
-        return
-    if name == ROLLOUT:
-        protection = store.protection_plan(now)
-        for patch in protection.patches:
-            await api.patch_pod_status(patch, store)
-        if protection.again_s is not None:
-            queue.mark(name, delay_s=protection.again_s)
-        return
-    world = store.world(name, now)
-    if world is None:
-        return
-    todo = plan.plan_for(world)
-    store.record_contradiction(name, contradicted=todo.contradicted)
-    if todo.unreadable_status:
-        ClusterLogger(logger, name).warning("the status cannot be read, so keys, status and Events stay unchanged")
-    if todo.holds is not None:  # before any request, so that no other worker assigns the same address
-        store.plan_to_hold(name, todo.holds)
-    store.plan_to_protect(name, todo.protected)
-    store.plan_to_label(name, todo.owner_labels)
-    await api.carry_out(name, todo, store)
-    if todo.again_s is not None:
-        queue.mark(name, delay_s=todo.again_s)
 
 
 async def _wait_for_crd(api: KubeClient) -> None:

@@ -19,22 +19,22 @@ HOLDING = OWNING | {State.YIELDING}
 """States of a member whose kernel may have an address of the group (docs/protocol.md section 8)."""
 
 
-def departing(world: World, members: Collection[str], known: Status) -> tuple[str, ...]:
+def departing(world: World, members: Collection[str], status: Status) -> tuple[str, ...]:
     """Return the departing nodes, sorted by name, except those whose agent does not run or cannot report."""
-    entries = {entry.name: entry for entry in known.nodes}
+    entries = {entry.name: entry for entry in status.nodes}
     configured = {node for body in world.config_maps if (node := _node_of(body["metadata"], world)) is not None}
-    holding = [n for n in sorted(configured - set(members)) if n in entries and _holds(entries[n])]
+    holding = [node for node in sorted(configured - set(members)) if node in entries and _holds(entries[node])]
     absent = agent_pods.absences(holding, world)
     return tuple(node for node in holding if node not in absent)
 
 
 def _holds(entry: NodeStatus) -> bool:
-    refuses = any((d.kind, d.state) == (DeviationKind.CONFIGURATION, "Refused") for d in entry.deviations or ())
-    return not refuses and any(group.state in HOLDING for group in entry.groups or ())
+    rejected = any((d.kind, d.state) == (DeviationKind.CONFIGURATION, "Refused") for d in entry.deviations or ())
+    return not rejected and any(group.state in HOLDING for group in entry.groups or ())
 
 
 def _node_of(meta: Mapping[str, Any], world: World) -> str | None:
     """Return the node of a ConfigMap, if it belongs to this cluster and not to a deleted one of the same name."""
     uid = world.cluster["metadata"].get("uid")
-    mine = any(o.get("kind") == names.KIND and o.get("uid") == uid for o in meta.get("ownerReferences") or ())
-    return (meta.get("annotations") or {}).get(names.ANNOTATION_NODE) if mine else None
+    is_ours = any(o.get("kind") == names.KIND and o.get("uid") == uid for o in meta.get("ownerReferences") or ())
+    return (meta.get("annotations") or {}).get(names.ANNOTATION_NODE) if is_ours else None

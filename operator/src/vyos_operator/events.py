@@ -1,4 +1,4 @@
-"""The Events about a cluster: an accepted or refused spec, a pause, the witness, new owners, and deviations. Pure.
+"""A cluster's Events: an accepted or rejected spec, a pause, the witness, new owners, and deviations. Pure.
 
 Each plan has all recent Events. The name of an Event follows from what happened, so the API server creates it once.
 """
@@ -43,64 +43,61 @@ ACTIONS: dict[str, str] = {
     Reason.FAILBACK: EventAction.FAILBACK,
     Reason.SETTLED: EventAction.SETTLEMENT,
 }
-"""The `action` of an Event. Its `reason` is the same as in the status and in the agents' logs."""
+"""The `action` field of the Event for each reason of an owner change."""
 WEAK_SECRET = "WeakSecret"  # noqa: S105 (a reason, no password)
-STAYS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
+SAME_OWNER_REASONS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
 """Reasons for a new epoch without a new owner, for which there is no Event."""
 
 
 def of_cluster(
-    world: World, verdict: ValidationResult, fields: Body, running: NodeConfig | None, known: Status
+    world: World, verdict: ValidationResult, fields: Body, running: NodeConfig | None, status: Status
 ) -> tuple[Body, ...]:
     """Return the Events to send.
 
-    `fields`: the operator's part of the new status. `known`: the current status. `running`: the configuration that the
+    `fields`: the operator's part of the new status. `status`: the current status. `running`: the configuration that the
     agents run.
     """
     return (
-        *_verdict_events(world, verdict, known),
+        *_verdict_events(world, verdict, status),
         *_secret_events(world, verdict),
-        *_pause_events(world, fields, known),
+        *_pause_events(world, fields, status),
         *_witness_events(world),
-        *_false_takeover_events(world, known),
-        *(_ownership_events(world, running, known) if running else ()),
-        *(_deviation_events(world, running, known) if running else ()),
+        *_false_takeover_events(world, status),
+        *(_ownership_events(world, running, status) if running else ()),
+        *(_deviation_events(world, running, status) if running else ()),
     )
 
 
-def _verdict_events(world: World, verdict: ValidationResult, known: Status) -> tuple[Body, ...]:
+def _verdict_events(world: World, verdict: ValidationResult, status: Status) -> tuple[Body, ...]:
     """Return an Event if the Accepted condition changes."""
     generation = world.cluster["metadata"].get("generation", 0)
     result = conditions.accepted(generation, verdict)
-    before = next((c for c in known.conditions if c.type == ConditionType.ACCEPTED), None)
-    if before is not None and (before.status, before.reason, before.message) == (
-        result.status,
-        result.reason,
-        result.message,
-    ):
+    before = next((condition for condition in status.conditions if condition.type == ConditionType.ACCEPTED), None)
+    current = (result.status, result.reason, result.message)
+    if before is not None and (before.status, before.reason, before.message) == current:
         return ()
-    former = before.model_dump_json() if before is not None else ""  # so that the same verdict can have a later Event
-    identity = ("verdict", result.status, result.reason, result.message, former)
+    previous = before.model_dump_json() if before is not None else ""  # so that a recurring result gets a new Event
+    identity = ("verdict", *current, previous)
     warning = result.reason != AcceptedReason.ACCEPTED
     note = result.message if not warning else f"generation {generation}: {result.message}"
-    return (manifests.event(world, *identity, action=result.reason, reason=result.reason, note=note, warning=warning),)
+    return (manifests.event(world, *identity, reason=result.reason, note=note, warning=warning),)
 
 
 def _secret_events(world: World, verdict: ValidationResult) -> Iterator[Body]:
     """Yield a warning about a weak secret. It is repeated each hour, because the API server keeps Events that long."""
     if verdict.applied and (text := secret_strength.warning(verdict.secret)):
         identity, note = ("secret", f"{world.now:%F %H}"), f"spec.preSharedSecret: {text}."
-        yield manifests.event(world, *identity, action=WEAK_SECRET, reason=WEAK_SECRET, note=note, warning=True)
+        yield manifests.event(world, *identity, reason=WEAK_SECRET, note=note, warning=True)
 
 
-def _pause_events(world: World, fields: Body, known: Status) -> Iterator[Body]:
+def _pause_events(world: World, fields: Body, status: Status) -> Iterator[Body]:
     """Yield an Event for each generation that is not applied because of `spec.paused`."""
-    before = {(c.type, c.message) for c in known.conditions}
+    before = {(condition.reason, condition.observed_generation) for condition in status.conditions}
     for condition in fields["conditions"]:
         reason, note = condition["reason"], condition["message"]
-        if reason == ProgrammedReason.PAUSED and (condition["type"], note) not in before:
+        if reason == ProgrammedReason.PAUSED and (reason, condition["observedGeneration"]) not in before:
             identity = ("paused", str(condition["observedGeneration"]))
-            yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=False)
+            yield manifests.event(world, *identity, reason=reason, note=note, warning=False)
 
 
 def _witness_events(world: World) -> Iterator[Body]:
@@ -108,12 +105,12 @@ def _witness_events(world: World) -> Iterator[Body]:
     for member, reason, note, warning, version, seen in world.witness_changes:
         if (world.now - seen).total_seconds() < EVENT_AGE_MAX_S:
             identity = ("witness", member, version)
-            yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=warning)
+            yield manifests.event(world, *identity, reason=reason, note=note, warning=warning)
 
 
-def _false_takeover_events(world: World, known: Status) -> Iterator[Body]:
+def _false_takeover_events(world: World, status: Status) -> Iterator[Body]:
     """Yield an Event for the last false takeover of each member, identified by its time."""
-    for entry in known.nodes:
+    for entry in status.nodes:
         fast, reason = entry.fast_takeover, Reason.FALSE_TAKEOVER
         if fast is not None and fast.last_false_takeover and _is_recent(world, fast.last_false_takeover):
             identity = ("false takeover", entry.name, fast.last_false_takeover)
@@ -121,20 +118,25 @@ def _false_takeover_events(world: World, known: Status) -> Iterator[Body]:
                 f"{entry.name} declared the owner dead, but it was only silent for {fast.silence_milliseconds} ms. "
                 "The fast takeover backs off. If this recurs, raise spec.fastTakeover.timeout."
             )
-            yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)
+            yield manifests.event(world, *identity, reason=reason, note=note, warning=True)
 
 
-def _ownership_events(world: World, running: NodeConfig, known: Status) -> Iterator[Body]:
+def _ownership_events(world: World, running: NodeConfig, status: Status) -> Iterator[Body]:
     """Yield an Event for each new owner, identified by its epoch."""
     groups = {group.name for group in running.groups}
-    for group in known.groups:
-        if group.name in groups and group.reason and group.reason not in STAYS and _is_recent(world, group.since):
+    for group in status.groups:
+        if (
+            group.name in groups
+            and group.reason
+            and group.reason not in SAME_OWNER_REASONS
+            and _is_recent(world, group.since)
+        ):
             yield manifests.event(
                 world,
                 *("owner", group.name, group.owner, str(group.epoch)),
                 action=ACTIONS.get(group.reason, group.reason),
                 reason=group.reason,
-                note=f"{_move(world, group, known)} (epoch {group.epoch}).",
+                note=f"{_describe_move(world, group, status)} (epoch {group.epoch}).",
                 warning=group.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER),
             )
             if group.connections_lost:
@@ -142,34 +144,32 @@ def _ownership_events(world: World, running: NodeConfig, known: Status) -> Itera
                 note = (
                     f"{group.owner} was not in sync when it took over group {group.name}, so connections may be lost."
                 )
-                yield manifests.event(
-                    world, *identity, action=CONNECTIONS_LOST, reason=CONNECTIONS_LOST, note=note, warning=True
-                )
+                yield manifests.event(world, *identity, reason=CONNECTIONS_LOST, note=note, warning=True)
 
 
-def _deviation_events(world: World, running: NodeConfig, known: Status) -> Iterator[Body]:
-    """Yield an Event for each deviation that has one, identified by its start."""
-    for entry in known.nodes:
-        for found in entry.deviations or ():
-            reason = deviations.event_reason(found.kind, found.state)
-            if reason and entry.name in running.members and _is_recent(world, found.since):
-                reported = deviations.of_entry(entry, found)
-                identity = ("deviation", entry.name, found.text, found.since or "")
+def _deviation_events(world: World, running: NodeConfig, status: Status) -> Iterator[Body]:
+    """Yield a warning for each recent deviation that is serious enough for an Event."""
+    for entry in status.nodes:
+        for deviation in entry.deviations or ():
+            reason = deviations.event_reason(deviation.kind, deviation.state)
+            if reason and entry.name in running.members and _is_recent(world, deviation.since):
+                reported = deviations.of_entry(entry, deviation)
+                identity = ("deviation", entry.name, deviation.text, deviation.since or "")
                 (note,) = deviations.explain([reported], world.rendered().spec)
-                yield manifests.event(world, *identity, action=reason, reason=reason, note=note, warning=True)
+                yield manifests.event(world, *identity, reason=reason, note=note, warning=True)
 
 
-def _move(world: World, group: GroupRecord, known: Status) -> str:
+def _describe_move(world: World, group: GroupRecord, status: Status) -> str:
     """Return a sentence that says why a group has its owner. It begins with the cause."""
     owner, name = group.owner, f"group {group.name}"
-    former = world.former.get(group.name)
-    other = former if former and former != owner else ""
+    previous = world.previous_owners.get(group.name)
+    other = previous if previous and previous != owner else ""
     who = other or "the previous owner"
     took = f"{owner} took over {name}"
-    reported = (d for entry in known.nodes if entry.name == other for d in entry.deviations or ())
-    refused = next((d.name for d in reported if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)), None)
-    failure = f"{who} cannot add the {refused}" if refused else f"a health check failed on {who}"
-    if other and not refused and other not in world.favored.get(group.name, (other,)):
+    reported = (deviation for entry in status.nodes if entry.name == other for deviation in entry.deviations or ())
+    failed_object = next((d.name for d in reported if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)), None)
+    failure = f"{who} cannot add the {failed_object}" if failed_object else f"a health check failed on {who}"
+    if other and not failed_object and other not in world.favored.get(group.name, (other,)):
         failure = f"the Node {other} is not Ready"
     causes = {
         # If it owned the group before another member was recorded, the reason of its claim stays ([EPOCH-5]).

@@ -18,7 +18,7 @@ from vyos_operator.status import wording
 
 
 def of_service(body: Body) -> tuple[str, ...]:
-    """Return the external IPs of a Service, in canonical spelling. One such as 010.0.0.1 stays as it is."""
+    """Return the external IPs of a Service, in canonical form. Unparsable ones are kept as they are."""
     texts = (body.get("spec") or {}).get("externalIPs") or ()
     return tuple(str(cel_rules.parse_ip(text) or text[: limits.ADDRESS_TEXT]) for text in texts)
 
@@ -30,13 +30,13 @@ def is_gateway(config: NodeConfig) -> bool:
 
 
 def foreign(services: Mapping[str, Iterable[str]], allowed: Collection[str]) -> dict[str, str]:
-    """Return the first external IP that is not allowed of each Service that has one. The keys are NAMESPACE/NAME."""
+    """Map each offending Service (NAMESPACE/NAME) to its first external IP that is not in `allowed`."""
     first = {path: next((ip for ip in addresses if ip not in allowed), None) for path, addresses in services.items()}
     return {path: ip for path, ip in first.items() if ip is not None}
 
 
 def message(services: Mapping[str, str]) -> str:
-    """Return the cause and the fix for a result of `foreign`."""
+    """Return the condition message about Services whose external IPs can intercept a gateway's traffic."""
     listed = wording.names(f"{path} ({ip})" for path, ip in sorted(services.items()))
     return (
         f"Service {listed} can intercept the clients' traffic to an address that is not shared: remove the address "
@@ -49,7 +49,7 @@ def plan(parameters: Body | None, shared: Iterable[str]) -> Plan:
     if parameters is None:
         return Plan()
     annotations = {names.ANNOTATION_SHARED_ADDRESSES: ",".join(sorted(shared))}
-    if manifests.as_built(annotations, parameters["metadata"].get("annotations")):
+    if manifests.has_fields(annotations, parameters["metadata"].get("annotations")):
         return Plan()
     # With the uid, the API server does not create the object again after Helm has deleted it.
     identity = {key: parameters["metadata"][key] for key in ("namespace", "name", "uid", "resourceVersion")}

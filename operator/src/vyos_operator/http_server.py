@@ -1,7 +1,6 @@
 """The HTTP server for the probes (200, or 503 with the problems) and for /metrics.
 
-kopf's own server starts late, caches answers for ten seconds, does not check the watches, and can hang. An unreachable
-API server is not a problem here, because a restart does not help.
+An unreachable API server does not fail the probes, because a restart does not help.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ class ProcessHealth:
         """Return the topic and description of each problem that a restart solves."""
         return dict(self._problems)
 
-    def bad(self, topic: str, sentence: str) -> None:
+    def set_problem(self, topic: str, sentence: str) -> None:
         """Report a problem that a restart solves."""
         if self._problems.get(topic) != sentence:
             logger.error("%s: %s", topic, sentence)
         self._problems[topic] = sentence
 
-    def good(self, topic: str) -> None:
+    def clear_problem(self, topic: str) -> None:
         """Report that there is no problem with `topic`."""
         if self._problems.pop(topic, None) is not None:
             logger.info("%s: problem solved", topic)
@@ -46,7 +45,7 @@ class ProcessHealth:
 
     @contextlib.asynccontextmanager
     async def served(self, address: str, port: int, metrics: Callable[[], bytes]) -> AsyncIterator[None]:
-        """Serve while the context is open. If `address` is empty, serve on all. `metrics()`: the text of /metrics."""
+        """Serve the probes and /metrics while the context is open. An empty `address` means all addresses."""
 
         async def page(request: web.Request) -> web.Response:
             return web.Response(body=metrics(), headers={"Content-Type": CONTENT_TYPE})
@@ -65,7 +64,7 @@ class ProcessHealth:
 
     async def _readiness(self, request: web.Request) -> web.Response:
         if not self._ready:
-            return web.Response(status=503, text="the watches have not shown all objects yet\n")
+            return web.Response(status=503, text="the cache is not synced yet\n")
         return await self._health(request)
 
     async def _health(self, request: web.Request) -> web.Response:

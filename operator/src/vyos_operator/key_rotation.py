@@ -25,27 +25,27 @@ from vyos_operator.observed import Finding, World
 
 def find(world: World, spec: Spec) -> bytes | Finding:
     """Return the pre-shared secret, or a finding that says why it cannot be used."""
-    given = spec.pre_shared_secret
-    if given.value is not None:
-        return given.value.get_secret_value().encode()
-    reference = given.secret_key_ref
+    source = spec.pre_shared_secret
+    if source.value is not None:
+        return source.value.get_secret_value().encode()
+    reference = source.secret_key_ref
     assert reference is not None, "the model takes exactly one of the two"
-    place = f"{world.operator_namespace}/{reference.name}"
-    at = "spec.preSharedSecret.secretKeyRef"
+    path = f"{world.operator_namespace}/{reference.name}"
+    field = "spec.preSharedSecret.secretKeyRef"
     if world.secret is None:
-        message = f"{at}: there is no Secret {place}: create it with the key {reference.key!r}."
+        message = f"{field}: there is no Secret {path}: create it with the key {reference.key!r}."
         return Finding(AcceptedReason.SECRET_NOT_FOUND, message)
     data = world.secret.get("data") or {}
     if reference.key not in data:
         message = (
-            f"{at}: Secret {place} has no key {reference.key!r}: add it to the Secret, or correct secretKeyRef.key."
+            f"{field}: Secret {path} has no key {reference.key!r}: add it to the Secret, or correct secretKeyRef.key."
         )
         return Finding(AcceptedReason.SECRET_NOT_FOUND, message)
     try:
         secret = base64.b64decode(data[reference.key], validate=True)
     except (binascii.Error, TypeError):
         secret = b""
-    what = f"{at}: key {reference.key!r} of Secret {place}"
+    what = f"{field}: key {reference.key!r} of Secret {path}"
     if not secret:
         return Finding(AcceptedReason.INVALID_SECRET, f"{what} is empty: store the pre-shared secret there.")
     if len(secret) > limits.SECRET_BYTES:
@@ -104,11 +104,11 @@ def _newest(members: Entries) -> int:
     at the same time, members reject each other's heartbeats until all of them have the new key.
     """
     numbers = {number for entry in members.values() if entry is not None for number in entry.accept_keys or ()}
-    return next((n for n in sorted(numbers) if n % KEY_ID_MAX + 1 not in numbers), FIRST_ID)
+    return next((number for number in sorted(numbers) if number % KEY_ID_MAX + 1 not in numbers), FIRST_ID)
 
 
 def _step(running: KeySet, wanted: bytes) -> KeySet:
-    """Return the keys of the next step. All living members report the `running` keys."""
+    """Return the keys for the next step of a rotation, once all live members have confirmed `running`."""
     send = running.send
     others = tuple(key for key in running.keys if key.use == "accept")
     if send.secret == wanted or (others and all(key.secret != wanted for key in others)):

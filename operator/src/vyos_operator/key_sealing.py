@@ -24,9 +24,9 @@ class Sealing:
         self.unusable: list[str] = []
         """Members whose public key cannot be used. They keep the heartbeat keys that they have."""
 
-    def add(self, config_map: Body, found: Body | None) -> Body:
-        """Return a ConfigMap with its member's keys, encrypted again only if necessary. `found`: the existing one."""
-        text = ((found or {}).get("data") or {}).get(names.SEALED_KEYS_KEY)
+    def add(self, config_map: Body, existing: Body | None) -> Body:
+        """Return a ConfigMap with its member's keys, encrypted again only if necessary."""
+        text = ((existing or {}).get("data") or {}).get(names.SEALED_KEYS_KEY)
         node = (config_map["metadata"].get("annotations") or {}).get(names.ANNOTATION_NODE, "")
         public_key = self._public_keys.get(node)
         if self._keys is not None and public_key and not sealed_keys.is_current(text, public_key, self._version):

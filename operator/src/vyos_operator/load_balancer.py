@@ -22,18 +22,18 @@ from vyos_operator.spec.service_checks import LocalService
 from vyos_operator.status import wording
 
 GROUP_TEXT = limits.GROUP_NAME + 1 + limits.GROUP_NAME
-"""Length of CLUSTER/GROUP. A cluster's name has the same limit as a group's."""
+"""The maximum length of the annotation CLUSTER/GROUP. A cluster's name has the same limit as a group's."""
 ADDRESSES_TEXT = limits.SERVICES * (limits.ADDRESS_TEXT + 2)
-"""Length of a list with every address that a group can have."""
+"""The maximum length of the annotation that selects addresses: enough for all addresses of a group."""
 
 
 class AddressPool(NamedTuple):
-    """What a group offers to Services."""
+    """The addresses of a group that Services can use, and the namespaces that may use them."""
 
     addresses: tuple[str, ...]
-    """In canonical spelling."""
+    """The group's IP addresses, in canonical form."""
     namespaces: tuple[Requirement, ...] | None
-    """What the labels of a Service's namespace must meet; None: no namespace may use the group."""
+    """The label selector for a Service's namespace; None if no namespace may use the group."""
 
 
 Groups = Mapping[str, AddressPool]
@@ -54,7 +54,7 @@ class Service:
     name: str
     uid: str
     created: str
-    """RFC 3339 in UTC and whole seconds, as written by the API server, so that it can be sorted as text."""
+    """The creationTimestamp. Its fixed format makes it sortable as text."""
     group: str
     """The annotation that names the group; empty if there is none."""
     addresses: str
@@ -65,15 +65,14 @@ class Service:
     health_port: int
     """Where kube-proxy reports whether a node has a ready pod; 0 unless externalTrafficPolicy is Local."""
     ingress: tuple[Mapping[str, Any], ...]
-    """The current status."""
+    """The Service's current `status.loadBalancer.ingress`."""
     namespace_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def granted(self) -> set[tuple[str, Port]]:
-        """The addresses and ports that it has, and still asks for. Its users can change its spec, but not its
-        status."""
-        found = ((each.get("ip", ""), port) for each in self.ingress for port in each.get("ports") or ())
-        pairs = ((ip, Port(port["port"], port["protocol"])) for ip, port in found)
+        """The pairs of address and port in the Service's status whose port is still in its spec."""
+        ingress_ports = ((entry.get("ip", ""), port) for entry in self.ingress for port in entry.get("ports") or ())
+        pairs = ((ip, Port(port["port"], port["protocol"])) for ip, port in ingress_ports)
         return {(ip, port) for ip, port in pairs if port in self.ports}
 
     @property
@@ -88,7 +87,7 @@ class Service:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class ServiceRefusal:
+class ServiceRejection:
     """Why a Service gets no address, with a message that names the field and the fix."""
 
     reason: ServiceReason
@@ -97,15 +96,15 @@ class ServiceRefusal:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Assignment:
-    """The addresses that a Service should have. If there are none, `refusal` may give the reason."""
+    """The addresses that a Service should have. If there are none, `rejection` may give the reason."""
 
     service: Service
     addresses: tuple[str, ...] = ()
-    refusal: ServiceRefusal | None = None
+    rejection: ServiceRejection | None = None
 
     @property
     def ingress(self) -> tuple[Mapping[str, Any], ...]:
-        """The wanted status."""
+        """The desired `status.loadBalancer.ingress`."""
         ports = [{"port": port.number, "protocol": port.protocol} for port in sorted(self.service.ports)]
         return tuple({"ip": address, "ipMode": "VIP", "ports": ports} for address in self.addresses)
 
@@ -122,48 +121,50 @@ class ServicesPlan:
 def plan(
     services: Iterable[Service], clusters: Mapping[str, Groups | None], now: datetime.datetime, instance: str
 ) -> ServicesPlan:
-    """Return the necessary changes. `clusters` and the order of precedence: see `assign`."""
-    found = assign(services, clusters)
+    """Return the status updates and Events that give each Service the addresses that `assign` chooses."""
+    assignments = assign(services, clusters)
     return ServicesPlan(
-        writes=tuple(sorted((a for a in found if a.ingress != a.service.ingress), key=lambda a: bool(a.addresses))),
-        events=tuple(_event(a.service, a.refusal, now, instance) for a in found if a.refusal is not None),
+        writes=tuple(
+            sorted((a for a in assignments if a.ingress != a.service.ingress), key=lambda a: bool(a.addresses))
+        ),
+        events=tuple(_event(a.service, a.rejection, now, instance) for a in assignments if a.rejection is not None),
     )
 
 
 def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -> tuple[Assignment, ...]:
-    """Return the addresses of each Service, oldest first. A Service keeps what it has; of others, the oldest wins.
+    """Return the addresses of each Service, oldest first. A contested port goes to its holder, else the oldest.
 
     `clusters` has the groups of each VyosCluster, or None while its members have no configuration. The conditions and
-    Events of the VyosCluster give the reason for that, so it is not a refusal.
+    Events of the VyosCluster give the reason for that, so it is not a rejection.
     """
-    wishes = [(s, _addresses(s, clusters)) for s in sorted(services, key=lambda s: (s.created, s.namespace, s.name))]
+    requests = [(s, _addresses(s, clusters)) for s in sorted(services, key=lambda s: (s.created, s.namespace, s.name))]
     taken = {
         pair: service
-        for service, wish in reversed(wishes)
+        for service, requested in reversed(requests)
         for pair in service.granted
-        if not isinstance(wish, ServiceRefusal) and pair[0] in wish
+        if not isinstance(requested, ServiceRejection) and pair[0] in requested
     }
-    found = []
-    for service, wish in wishes:
-        result = wish
-        if not isinstance(result, ServiceRefusal):
+    assignments = []
+    for service, requested in requests:
+        result = requested
+        if not isinstance(result, ServiceRejection):
             result = _conflict(service, result, taken) or result
-        if isinstance(result, ServiceRefusal):
-            found.append(Assignment(service, refusal=result))
+        if isinstance(result, ServiceRejection):
+            assignments.append(Assignment(service, rejection=result))
             continue
         taken |= {(address, port): service for address in result for port in service.ports}
-        found.append(Assignment(service, result))
-    return tuple(found)
+        assignments.append(Assignment(service, result))
+    return tuple(assignments)
 
 
 def local_services(assignments: Iterable[Assignment]) -> dict[str, tuple[LocalService, ...]]:
     """Return the Services with addresses and externalTrafficPolicy Local, by the name of their group."""
-    found: dict[str, tuple[LocalService, ...]] = {}
+    by_group: dict[str, tuple[LocalService, ...]] = {}
     for service, addresses in ((a.service, a.addresses) for a in assignments):
         if service.health_port and addresses:
             group, version = service.group.partition("/")[2], ipaddress.ip_address(addresses[0]).version
-            found[group] = (*found.get(group, ()), LocalService(service.path, service.health_port, version))
-    return found
+            by_group[group] = (*by_group.get(group, ()), LocalService(service.path, service.health_port, version))
+    return by_group
 
 
 def of_body(body: Body) -> Service | None:
@@ -202,58 +203,51 @@ def groups(config: NodeConfig) -> Groups:
     }
 
 
-def _event(service: Service, refusal: ServiceRefusal, now: datetime.datetime, instance: str) -> Body:
-    """Build the Event of a refusal. A new one is created every hour, because the API server deletes them after that."""
-    about = {"namespace": service.namespace, "name": service.name, "uid": service.uid}
-    return manifests.event_about(
-        {**resources.SERVICES.type_meta, **about},
-        *(refusal.reason, refusal.message, now.strftime("%Y-%m-%dT%H")),
-        now=now,
-        instance=instance,
-        action=refusal.reason,
-        reason=refusal.reason,
-        note=refusal.message,
-        warning=True,
-    )
+def _event(service: Service, rejection: ServiceRejection, now: datetime.datetime, instance: str) -> Body:
+    """Build the Event for a rejected Service. It is repeated hourly, because Events expire after an hour."""
+    subject = {**resources.SERVICES.type_meta, "namespace": service.namespace, "name": service.name, "uid": service.uid}
+    reason, note = rejection.reason, rejection.message
+    identity = (reason, note, now.strftime("%Y-%m-%dT%H"))
+    return manifests.event_about(subject, *identity, now=now, instance=instance, reason=reason, note=note, warning=True)
 
 
-def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceRefusal:
+def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceRejection:
     field = f"metadata.annotations[{names.ANNOTATION_GROUP}]"
     cluster, _, group = service.group.partition("/")
     if not cluster or not group or "/" in group or len(service.group) > GROUP_TEXT:
         problem = f"{service.group!r} is not CLUSTER/GROUP" if service.group else "is not set"
         example = "set it to the names of a VyosCluster and one of its groups, such as edge/cluster."
-        return ServiceRefusal(ServiceReason.INVALID_ANNOTATION, f"{field}: {problem}: {example}")
+        return ServiceRejection(ServiceReason.INVALID_ANNOTATION, f"{field}: {problem}: {example}")
     if cluster not in clusters:
         message = f"{field}: there is no VyosCluster {cluster!r}: correct the name, or create the VyosCluster."
-        return ServiceRefusal(ServiceReason.GROUP_NOT_FOUND, message)
-    known = clusters[cluster]
-    if known is None:
+        return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
+    offers = clusters[cluster]
+    if offers is None:
         return ()
-    if group not in known:
-        message = f"{field}: VyosCluster {cluster} has no group {group!r}: use one of {wording.names(known)}."
-        return ServiceRefusal(ServiceReason.GROUP_NOT_FOUND, message)
-    requirements = known[group].namespaces
-    if requirements is None or not all(each.is_met(service.namespace_labels) for each in requirements):
+    if group not in offers:
+        message = f"{field}: VyosCluster {cluster} has no group {group!r}: use one of {wording.names(offers)}."
+        return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
+    requirements = offers[group].namespaces
+    if requirements is None or not all(requirement.is_met(service.namespace_labels) for requirement in requirements):
         line = f"namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {service.namespace}}}}}"
         fix = (
             f"add to the group: {line}" if requirements is None else "label it, or extend the group's namespaceSelector"
         )
         message = f"{field}: namespace {service.namespace} may not use {service.group}: an administrator must {fix}"
-        return ServiceRefusal(ServiceReason.NOT_ALLOWED, message)
-    selected = _selected(service, known[group].addresses)
-    return selected if isinstance(selected, ServiceRefusal) else _of_families(service, selected)
+        return ServiceRejection(ServiceReason.NOT_ALLOWED, message)
+    selected = _selected(service, offers[group].addresses)
+    return selected if isinstance(selected, ServiceRejection) else _of_families(service, selected)
 
 
-def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | ServiceRefusal:
+def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | ServiceRejection:
     """Return the addresses that the Service selects from those of its group."""
     if not service.addresses:
         return offered
     field = f"metadata.annotations[{names.ANNOTATION_ADDRESS}]"
     if len(service.addresses) > ADDRESSES_TEXT:
         message = f"{field}: has more than {ADDRESSES_TEXT} characters: name fewer addresses."
-        return ServiceRefusal(ServiceReason.INVALID_ANNOTATION, message)
-    found = []
+        return ServiceRejection(ServiceReason.INVALID_ANNOTATION, message)
+    selected = []
     for text in (part.strip() for part in service.addresses.split(",")):
         ip = cel_rules.parse_ip(text)
         if ip is None:
@@ -261,36 +255,36 @@ def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | S
                 f"{field}: {text[: limits.ADDRESS_TEXT]!r} is not an IP address: write one, or several separated by "
                 "commas."
             )
-            return ServiceRefusal(ServiceReason.INVALID_ANNOTATION, message)
+            return ServiceRejection(ServiceReason.INVALID_ANNOTATION, message)
         if str(ip) not in offered:
             fix = f"use {wording.names(offered)}" if offered else "add one to the group"
-            return ServiceRefusal(
+            return ServiceRejection(
                 ServiceReason.NO_ADDRESS, f"{field}: {ip} is not an address of {service.group}: {fix}."
             )
-        found.append(str(ip))
-    return tuple(dict.fromkeys(found))
+        selected.append(str(ip))
+    return tuple(dict.fromkeys(selected))
 
 
-def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceRefusal:
+def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceRejection:
     """Return the addresses of the Service's IP families, in the order of these families."""
     by_family = {
         family: tuple(a for a in addresses if f"IPv{ipaddress.ip_address(a).version}" == family)
         for family in service.families
     }
-    missing = [family for family, found in by_family.items() if not found]
+    missing = [family for family, of_family in by_family.items() if not of_family]
     if missing and (service.needs_all_families or len(missing) == len(by_family)):
         selection = f" that {names.ANNOTATION_ADDRESS} selects" if service.addresses else ""
         message = (
             f"spec.ipFamilies: {service.group} has no {wording.names(missing)} address{selection}: "
             "add one to the group, or change ipFamilies or ipFamilyPolicy."
         )
-        return ServiceRefusal(ServiceReason.NO_ADDRESS, message)
-    return tuple(address for found in by_family.values() for address in found)
+        return ServiceRejection(ServiceReason.NO_ADDRESS, message)
+    return tuple(address for of_family in by_family.values() for address in of_family)
 
 
 def _conflict(
     service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, Port], Service]
-) -> ServiceRefusal | None:
+) -> ServiceRejection | None:
     for address in addresses:
         for port in sorted(service.ports):
             other = taken.get((address, port))
@@ -299,5 +293,5 @@ def _conflict(
                     f"spec.ports: the Service {other.path} has {address} port {port.number}/{port.protocol}: "
                     f"use another port, or select another address with the annotation {names.ANNOTATION_ADDRESS}."
                 )
-                return ServiceRefusal(ServiceReason.PORT_CONFLICT, message)
+                return ServiceRejection(ServiceReason.PORT_CONFLICT, message)
     return None

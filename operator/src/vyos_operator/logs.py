@@ -26,7 +26,7 @@ def configure(log_format: str, stream: TextIO | None = None) -> None:
 
 
 def _shorten(record: logging.LogRecord) -> bool:
-    """Replace the traceback of a refused request with its status. Operators that compete for the Lease cause these."""
+    """Log a failed Lease request without a traceback: conflicts between competing operators are normal."""
     error = record.exc_info[1] if record.exc_info else None
     if isinstance(error, ApiException):
         record.msg, record.exc_info = f"{record.msg}: {error.status} {error.reason}", None

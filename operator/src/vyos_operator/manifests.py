@@ -101,8 +101,8 @@ def node_of_lease(lease: Body) -> str | None:
     return node if lease["metadata"]["name"] == names.agent_lease(node) else None
 
 
-def event(world: World, *identity: str, action: str, reason: str, note: str, warning: bool) -> Body:
-    """Build an Event about a cluster. `identity`: see `event_about`."""
+def event(world: World, *identity: str, reason: str, note: str, warning: bool, action: str = "") -> Body:
+    """Build an Event about a cluster. Events with the same `identity` get the same name."""
     meta = world.cluster["metadata"]
     regarding = {**resources.CLUSTERS.type_meta, "name": meta["name"], "uid": meta["uid"]}
     return event_about(
@@ -122,14 +122,14 @@ def event_about(
     *identity: str,
     now: datetime.datetime,
     instance: str,
-    action: str,
     reason: str,
     note: str,
     warning: bool,
+    action: str = "",
 ) -> Body:
     """Build an Event about an object. Its name is derived from `identity`, so that no Event is created twice."""
     digest = hashlib.sha256("\0".join((regarding["uid"], *identity)).encode()).hexdigest()[:16]
-    cut = note.encode()[:EVENT_NOTE_BYTES].decode(errors="ignore")
+    truncated = note.encode()[:EVENT_NOTE_BYTES].decode(errors="ignore")
     namespace = regarding.get("namespace", EVENT_NAMESPACE)
     return {
         **resources.EVENTS.type_meta,
@@ -139,34 +139,36 @@ def event_about(
         "reportingInstance": instance,
         "regarding": regarding,
         "type": "Warning" if warning else "Normal",
-        "action": action,
+        "action": action or reason,
         "reason": reason,
-        "note": cut,
+        "note": truncated,
     }
 
 
 def status(name: str, fields: Mapping[str, Any] | None) -> Body:
-    """Build a status to apply. With None, the field manager gives up all its fields."""
+    """Build a status for server-side apply. If `fields` is None, the field manager gives up all its fields."""
     body = {**resources.CLUSTERS.type_meta, "metadata": {"name": name}}
     return body if fields is None else {**body, "status": fields}
 
 
-def based_on(wanted: Body, found: Body | None) -> Body:
-    """Add the version of the existing object, so that the API server refuses to overwrite a newer one.
+def with_resource_version(wanted: Body, existing: Body | None) -> Body:
+    """Add the version of the existing object, so that the API server does not overwrite a newer one.
 
     Another operator may have written a newer one, if it became the leader and this process does not know that yet.
     """
-    version = found["metadata"].get("resourceVersion") if found is not None else None
+    version = existing["metadata"].get("resourceVersion") if existing is not None else None
     return wanted if version is None else {**wanted, "metadata": {**wanted["metadata"], "resourceVersion": version}}
 
 
-def as_built(wanted: Any, found: Any) -> bool:
+def has_fields(wanted: Any, existing: Any) -> bool:
     """Return whether an object has all wanted fields. Additional ones are ignored."""
     if isinstance(wanted, Mapping):
-        return isinstance(found, Mapping) and all(key in found and as_built(wanted[key], found[key]) for key in wanted)
+        return isinstance(existing, Mapping) and all(
+            key in existing and has_fields(wanted[key], existing[key]) for key in wanted
+        )
     if isinstance(wanted, list):  # ownerReferences is the only list
-        return isinstance(found, list) and all(any(as_built(w, f) for f in found) for w in wanted)
-    return bool(wanted == found)
+        return isinstance(existing, list) and all(any(has_fields(w, f) for f in existing) for w in wanted)
+    return bool(wanted == existing)
 
 
 def _child(name: str, namespace: str, cluster: str, uid: str, labels: dict[str, str]) -> dict[str, Any]:

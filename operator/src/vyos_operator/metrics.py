@@ -18,7 +18,7 @@ from vyos_operator.load_balancer import Assignment
 
 CONTENT_TYPE = exposition.CONTENT_TYPE_PLAIN_0_0_4
 BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
-"""From a reconciliation without changes (below 1 ms) to one that waits for the API server."""
+"""Histogram buckets, from a reconciliation without changes (below 1 ms) to one that waits for the API server."""
 SECONDS = "vyos_cluster_operator_reconcile_seconds"
 ERRORS = "vyos_cluster_operator_reconcile_errors_total"
 LEADER = "vyos_cluster_operator_leader"
@@ -29,7 +29,7 @@ SERVICES = "vyos_cluster_operator_services"
 STATUSES = ("True", "False", "Unknown")
 
 Condition = tuple[str, str]
-"""(type, status)"""
+"""The type and the status of a condition."""
 
 
 class OperatorMetrics:
@@ -42,7 +42,7 @@ class OperatorMetrics:
         assignments: Callable[[], Iterable[Assignment]] = lambda: (),
         mislabeled: Callable[[], int] = lambda: 0,
     ) -> None:
-        """The arguments describe all clusters and Services, and are called at each scrape."""
+        """Register the metrics. Each argument is a callback that provides current values at each scrape."""
         self._registry = CollectorRegistry()
         self._seconds = Histogram(
             SECONDS, "Duration of reconciliations of a cluster.", registry=self._registry, buckets=BUCKETS_S
@@ -55,7 +55,7 @@ class OperatorMetrics:
         self._registry.register(_Services(assignments))
 
     def follow(self, leading: Callable[[], bool]) -> None:
-        """Report `leading()` at each scrape. Until this is called, the metric is 0."""
+        """Set the callback for the leader metric, which is 0 until then."""
         self._leader.set_function(leading)
 
     async def timed(self, work: Awaitable[None]) -> None:
@@ -94,7 +94,7 @@ class _Services(Collector):
 
     def collect(self) -> Iterable[Metric]:
         """Return a series for every state, including those without Services."""
-        states = ["Served" if a.addresses else "Refused" if a.refusal else "Pending" for a in self._assignments()]
+        states = ["Served" if a.addresses else "Refused" if a.rejection else "Pending" for a in self._assignments()]
         family = GaugeMetricFamily(SERVICES, "Services of type LoadBalancer by state.", labels=("state",))
         for state in ("Served", "Refused", "Pending"):
             family.add_metric((state,), states.count(state))

@@ -30,7 +30,7 @@ class Absence:
     """Why, according to Kubernetes, a member's agent does not run or cannot report (see `agent_pods`)."""
 
     why: str
-    """A predicate whose subject is the member: "has no agent pod"."""
+    """The cause, worded to follow the member's name, such as "has no agent pod"."""
     fix: str
     dead: bool
     """Whether the agent cannot be running. If False, its peers may still receive its heartbeats."""
@@ -50,7 +50,7 @@ class Protection(enum.StrEnum):
     """Another member has failed a forwarding check, which its new agent cannot repeat as a standby."""
 
     def stricter(self, other: Protection | None) -> Protection:
-        """Return the one of the two that is later in this list."""
+        """Return the stricter of two protections. The enum lists them from least to most strict."""
         return max(self, other or self, key=list(Protection).index)
 
 
@@ -59,7 +59,7 @@ class ObservedAgent:
     """The agent on a Node, as far as it matters for a rollout."""
 
     name: str | None
-    """None if the daemon is in a static pod, which no rollout replaces."""
+    """The pod's name; None if the daemon is in a static pod, which no rollout replaces."""
     ready_since: datetime.datetime | None
     outdated: bool = False
     """Whether the DaemonSet controller wants to delete the pod."""
@@ -101,22 +101,22 @@ class World:
     agents: Mapping[str, Absence | None] = dataclasses.field(default_factory=dict)
     """For each Node with an agent pod, why that agent does not run or cannot report; None if it can."""
     leases: Mapping[str, LeaseState] = dataclasses.field(default_factory=dict)
-    """Of each agent that has a status entry and a Lease."""
+    """The state of each reporting agent's Lease, by Node."""
     node_uids: Mapping[str, str] = dataclasses.field(default_factory=dict)
     contradicted_s: float = math.inf
-    """For how long each plan has been `Plan.contradicted`."""
+    """How long the members' reports have contradicted the Available condition."""
     pods: Mapping[str, ObservedAgent] = dataclasses.field(default_factory=dict)
-    """By member, without terminating pods. Empty if rollouts are not restricted."""
+    """The agent pod of each member, unless it is terminating. Empty if rollouts are not restricted."""
     witness: Body | None = None
     """The Lease with the vote of the Kubernetes API, without its spec."""
     witness_changes: tuple[WitnessChange, ...] = ()
-    former: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    previous_owners: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The previous owner of each group whose owner has changed."""
     used_addresses: UsedAddresses = dataclasses.field(default_factory=UsedAddresses)
     """Addresses of Nodes, pods and the API server."""
     local_services: LocalServices = dataclasses.field(default_factory=dict)
     favored: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
-    """`Group.favored` by the name of the group."""
+    """The members with a Ready Node, for each group that serves a Service and has a member that is not Ready."""
     foreign_external_ips: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """For a gateway, the Services (NAMESPACE/NAME) that can intercept its traffic, each with one such address."""
     may_label_nodes: bool = False
@@ -151,7 +151,7 @@ class Plan:
     """Objects that are missing or differ."""
     delete: tuple[Ref, ...] = ()
     prune: tuple[str, ...] = ()
-    """Field managers whose status entries are removed: those of former members and groups."""
+    """Field managers whose status entries are removed: those of removed members and groups."""
     events: tuple[Body, ...] = ()
     status: Body | None = None
     """The operator's complete part of the status; None if it is up to date."""
@@ -165,7 +165,7 @@ class Plan:
     """The pods that a rollout must not replace now, by name."""
     owner_labels: Mapping[str, str] | None = dataclasses.field(default_factory=dict)
     """The Node that should have each owner label, by key; None if the cluster's labels stay as they are."""
-    again_s: float | None = None
+    requeue_s: float | None = None
     """When to plan again, even if nothing changes; None if this is not necessary."""
 
 

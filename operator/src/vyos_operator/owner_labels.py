@@ -18,7 +18,7 @@ ANNOTATION = f"{names.GROUP}/labeled-groups"
 
 
 def groups(world: World, applied: Spec | None) -> list[str]:
-    """Return the groups with labelOwner. `applied`: None while the spec is refused or paused; the former one counts."""
+    """Return the groups with labelOwner. If no spec is `applied`, read them from the existing ConfigMaps."""
     if applied is not None:
         return sorted(group.name for group in applied.groups if group.label_owner)
     recorded = ((body["metadata"].get("annotations") or {}).get(ANNOTATION) for body in world.config_maps)
@@ -26,7 +26,7 @@ def groups(world: World, applied: Spec | None) -> list[str]:
 
 
 def annotated(config_map: Body, labeled: Collection[str]) -> Body:
-    """Return a member's ConfigMap with a record of the result of `groups`."""
+    """Return a member's ConfigMap with an annotation that lists the groups with labelOwner."""
     if not labeled:
         return config_map
     meta = config_map["metadata"]

@@ -29,11 +29,11 @@ class ProtectionPlan:
 
     patches: tuple[Body, ...] = ()
     """Strategic merge patches of pods/status. Each may be sent only after the previous one has succeeded."""
-    again_s: float | None = None
+    requeue_s: float | None = None
 
 
 def conditions(pod: Body) -> dict[str, Body]:
-    """Return Ready and CONDITION by type, if they are True. The cache keeps them under the key `conditions`."""
+    """Return a pod's Ready and Protected conditions by type, omitting those that are not True."""
     listed = (pod.get("status") or {}).get("conditions") or ()
     return {c["type"]: c for c in listed if c["type"] in ("Ready", CONDITION) and c["status"] == "True"}
 
@@ -72,22 +72,22 @@ def plan(
     changed = [name for name, agent in present.items() if agent.protection != wanted.get(name)]
     changed.sort(key=lambda name: name not in wanted)
     outdated = {name for name, agent in present.items() if agent.outdated}
-    again_s = None
+    requeue_s = None
     if outdated & wanted.keys() and outdated - wanted.keys():
         idle = all("Ready" in pod["conditions"] and "deletionTimestamp" not in pod["metadata"] for pod in pods.values())
-        again_s = WAKE_S if idle else WAKE_BUSY_S
+        requeue_s = WAKE_S if idle else WAKE_BUSY_S
         name = min(outdated & wanted.keys())
         woken_ms = milliseconds(pods[name]["conditions"].get(CONDITION, {}).get("lastProbeTime"))
-        if not changed and abs(now.timestamp() - woken_ms / 1000) >= again_s:
+        if not changed and abs(now.timestamp() - woken_ms / 1000) >= requeue_s:
             changed = [name]
-    return ProtectionPlan(tuple(_patch(pods[name], wanted.get(name), now) for name in changed), again_s)
+    return ProtectionPlan(tuple(_patch(pods[name], wanted.get(name), now) for name in changed), requeue_s)
 
 
 def _protection(pod: Body) -> Protection | None:
     if CONDITION not in pod["conditions"]:
         return None
     reason = pod["conditions"][CONDITION].get("reason")
-    return next((known for known in Protection if known == reason), Protection.WORKING)
+    return next((protection for protection in Protection if protection == reason), Protection.WORKING)
 
 
 def _patch(pod: Body, protection: Protection | None, now: datetime.datetime) -> Body:

@@ -22,12 +22,11 @@ from vyos_api.states_and_reasons import (
 )
 from vyos_operator.observed import ObservedAgent, Protection, World
 from vyos_operator.status import deviations, failover, wording
-from vyos_operator.status.deviations import Reported
+from vyos_operator.status.deviations import MemberDeviation
 from vyos_operator.status.health import READY, Health
 
 REDETECTION_S = 30
 """How long a new agent may need to detect a fault that its predecessor reported."""
-OVERRIDE = "If this lasts, repair that, run helm rollback, or set the chart value agents.protectLastMember=false."
 OWNER_STATES = (
     Serving.FAILED,
     AddressProblem.FAILED,
@@ -36,7 +35,7 @@ OWNER_STATES = (
     FailoverReason.NEXT_HOP_UNREACHABLE,
 )
 """States of deviations that only the owner reports, even if all members have the cause."""
-Faults = dict[tuple[str, str, str], Reported]
+Faults = dict[tuple[str, str, str], MemberDeviation]
 """The deviations that keep a member from serving a group, by kind, name and state."""
 
 
@@ -45,22 +44,22 @@ class Decision:
     """The protected pods of a cluster."""
 
     pods: Mapping[str, Protection] = dataclasses.field(default_factory=dict)
-    """By the name of the pod."""
-    waiting: str = ""
-    """Why a rollout waits, and what to do; empty if none waits."""
-    again_s: float | None = None
+    """Why each protected pod is protected, by pod name."""
+    waiting: tuple[str, ...] = ()
+    """Sentences that say why a rollout waits; empty if none waits."""
+    requeue_s: float | None = None
     """When the decision may change without an event."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Need:
-    """A number of members that must keep running, for a group or for the quorum."""
+class _Budget:
+    """A disruption budget: how many members must keep running, for a group or for the quorum."""
 
     purpose: str
     count: int
     members: Sequence[str]
-    obstacles: Mapping[str, str]
-    """The members that do not work, each with a sentence that says why."""
+    obstacles: Mapping[str, list[str]]
+    """The members that do not work, each with sentences that say why."""
     fallback: Sequence[str]
     """The members to protect if too few work."""
     protection: Protection = Protection.WORKING
@@ -73,29 +72,29 @@ def decide(world: World, running: NodeConfig, health: Health, status: Status) ->
         return Decision()
     protected: dict[str, Protection] = {}
     waiting: list[str] = []
-    for need in _needs(world, running, health, status):
-        working = [member for member in need.members if member not in need.obstacles]
+    for budget in _budgets(world, running, health, status):
+        working = [member for member in budget.members if member not in budget.obstacles]
         # All groups and clusters use the same order. Otherwise two of them could protect both routers of a pair.
         working.sort(key=lambda member: (pods[member].outdated, member not in protected, member))
-        kept = working[: need.count] if len(working) >= need.count else need.fallback
+        kept = working[: budget.count] if len(working) >= budget.count else budget.fallback
         for member in kept:
-            protected[member] = need.protection.stricter(protected.get(member))
+            protected[member] = budget.protection.stricter(protected.get(member))
         blocked = [member for member in kept if pods[member].outdated]
-        if blocked and len(working) <= need.count:
-            waiting.append(f"The rollout does not replace {wording.names(blocked)}, which {need.purpose} needs.")
-            waiting += need.obstacles.values()
+        if blocked and len(working) <= budget.count:
+            waiting.append(f"The rollout does not replace {wording.names(blocked)}, which {budget.purpose} needs.")
+            waiting += (sentence for sentences in budget.obstacles.values() for sentence in sentences)
     starts = [*(pod.ready_since for pod in pods.values()), *_moves(status).values()]
     remaining_s = [wait_s for start in starts if (wait_s := _redetection_s(start, world))]
     return Decision(
         pods={name: protection for member, protection in protected.items() if (name := pods[member].name)},
-        waiting=f"{wording.sentences(waiting)} {OVERRIDE}" if waiting else "",
-        again_s=min(remaining_s, default=None),
+        waiting=tuple(waiting),
+        requeue_s=min(remaining_s, default=None),
     )
 
 
-def _needs(world: World, running: NodeConfig, health: Health, status: Status) -> Iterator[_Need]:
-    """Omit a quorum that requires all members, because no rollout could ever keep it."""
-    down = {member: why for member in running.members if (why := _down(member, world.pods.get(member), health))}
+def _budgets(world: World, running: NodeConfig, health: Health, status: Status) -> Iterator[_Budget]:
+    """Yield a disruption budget for each group, and for the quorum unless it needs every member."""
+    down = {member: [why] for member in running.members if (why := _down(member, world.pods.get(member), health))}
     for group in running.groups:
         if not set(group.members) <= set(group.maintenance):
             yield _of_group(group, down, world, health, status)
@@ -103,19 +102,19 @@ def _needs(world: World, running: NodeConfig, health: Health, status: Status) ->
     needed = (voters + 1) // 2 if running.quorum == "Witness" else voters // 2 + 1
     if running.quorum != "None" and needed < voters:
         running_daemons = [member for member, pod in world.pods.items() if pod.protection or member not in down]
-        yield _Need("the quorum", needed, running.members, down, running_daemons[:needed])
+        yield _Budget("the quorum", needed, running.members, down, running_daemons[:needed])
 
 
 def _down(member: str, pod: ObservedAgent | None, health: Health) -> str | None:
     """Return a sentence that says why a member is not known to run; None if it runs."""
-    if why := health.gone.get(member) or health.stale.get(member):
+    if why := health.ignored.get(member) or health.stale.get(member):
         return why
     if pod is None or member not in health.living:
         return f"{member} is down."
     return f"The agent pod of {member} is not ready." if pod.ready_since is None else None
 
 
-def _of_group(group: Group, down: Mapping[str, str], world: World, health: Health, status: Status) -> _Need:
+def _of_group(group: Group, down: Mapping[str, list[str]], world: World, health: Health, status: Status) -> _Budget:
     pods = {member: world.pods[member] for member in group.members if member in world.pods}
     protected = [member for member, pod in pods.items() if pod.protection]
     # The last report of a protected member counts while it restarts, or the faults of the others would seem common
@@ -125,20 +124,20 @@ def _of_group(group: Group, down: Mapping[str, str], world: World, health: Healt
     faults = _own_faults(group, entries, owners, status)
     was_faulty = any(pods[member].protection is not Protection.WORKING for member in protected)
     untested = _untested(group, world, health, status)
-    obstacles: dict[str, str] = {}
+    obstacles: dict[str, list[str]] = {}
     for member in group.members:
         if member in group.maintenance:
-            obstacles[member] = f"{member} is in maintenance."
+            obstacles[member] = [f"{member} is in maintenance."]
         elif faults.get(member):
-            obstacles[member] = wording.sentences(deviations.explain(faults[member], world.rendered().spec))
+            obstacles[member] = deviations.explain(faults[member], world.rendered().spec)
         elif member in down:
             obstacles[member] = down[member]
         elif entries[member].state(group.name) not in READY:
-            obstacles[member] = f"{member} is not a standby of group {group.name} yet."
+            obstacles[member] = [f"{member} is not a standby of group {group.name} yet."]
         elif member in untested:
-            obstacles[member] = f"A standby had failed a forwarding check: test {member} with vyos-cluster drill."
+            obstacles[member] = [f"A standby had failed a forwarding check: test {member} with vyos-cluster drill."]
         elif was_faulty and member not in protected and _redetection_s(pods[member].ready_since, world):
-            obstacles[member] = f"The new agent of {member} must first run for {REDETECTION_S} s without a fault."
+            obstacles[member] = [f"The new agent of {member} must first run for {REDETECTION_S} s without a fault."]
     # Keep only one of the protected members, so that a repair can be rolled out to the others
     fallback = sorted(protected, key=lambda member: (len(faults.get(member, ())), member))[:1] or owners[:1]
     fallback += [owner for owner in owners if owner not in down and owner not in fallback]
@@ -146,7 +145,7 @@ def _of_group(group: Group, down: Mapping[str, str], world: World, health: Healt
     protection = Protection.PEER_FAULTY if states or (was_faulty and obstacles) else Protection.WORKING
     if untested or FailoverReason.FORWARDING_FAILED in states:
         protection = Protection.PEER_UNTESTED
-    return _Need(f"group {group.name}", 1, group.members, obstacles, fallback, protection)
+    return _Budget(f"group {group.name}", 1, group.members, obstacles, fallback, protection)
 
 
 def _untested(group: Group, world: World, health: Health, status: Status) -> set[str]:
@@ -170,7 +169,7 @@ def _moves(status: Status) -> dict[str, datetime.datetime]:
 
 def _own_faults(
     group: Group, entries: Mapping[str, NodeStatus], owners: Sequence[str], status: Status
-) -> dict[str, list[Reported]]:
+) -> dict[str, list[MemberDeviation]]:
     """Return the faults of each member, except those that all members have, or might have as the owner."""
     faults = {member: _faults(group, entry, status) for member, entry in entries.items()}
     common = {key for owner in owners for key, fault in faults[owner].items() if _needs_ownership(fault, group)}
@@ -189,7 +188,7 @@ def _faults(group: Group, entry: NodeStatus, status: Status) -> Faults:
     }
 
 
-def _needs_ownership(fault: Reported, group: Group) -> bool:
+def _needs_ownership(fault: MemberDeviation, group: Group) -> bool:
     """Return whether a standby would not notice this fault."""
     if fault.kind == DeviationKind.CHECK:
         return any(check.name == fault.name and check.when == "Owner" for check in group.checks)

@@ -35,7 +35,7 @@ class Settings:
     report_external_ips: bool = False
     """Whether gateways report Services with external IPs that are neither shared nor allowed."""
     allowed_external_ips: frozenset[str] = frozenset()
-    """In canonical spelling."""
+    """The external IPs that any Service may use, in canonical form."""
     protect_last_member: bool = False
     """Whether to protect the pod of a working member of each group from rollouts."""
     owner_labels: bool = False
@@ -55,12 +55,16 @@ def from_environment(environ: Mapping[str, str]) -> Settings:
         # operator.apiServer replaces the second variable, and may be a shared address.
         api_address=_address(environ.get("KUBERNETES_PORT_443_TCP_ADDR") or environ.get("KUBERNETES_SERVICE_HOST", "")),
         instance=(environ.get("POD_NAME") or socket.gethostname())[:128],  # Event.reportingInstance takes 128
-        services=env_settings.choice(environ, "SERVICES_ENABLED", "false", ("false", "true")) == "true",
-        report_external_ips=env_settings.choice(environ, "REPORT_EXTERNAL_IPS", "false", ("false", "true")) == "true",
+        services=_flag(environ, "SERVICES_ENABLED"),
+        report_external_ips=_flag(environ, "REPORT_EXTERNAL_IPS"),
         allowed_external_ips=_addresses(environ, "ALLOWED_EXTERNAL_IPS"),
-        owner_labels=env_settings.choice(environ, "OWNER_LABELS", "false", ("false", "true")) == "true",
-        protect_last_member=env_settings.choice(environ, "PROTECT_LAST_MEMBER", "false", ("false", "true")) == "true",
+        owner_labels=_flag(environ, "OWNER_LABELS"),
+        protect_last_member=_flag(environ, "PROTECT_LAST_MEMBER"),
     )
+
+
+def _flag(environ: Mapping[str, str], name: str) -> bool:
+    return env_settings.choice(environ, name, "false", ("false", "true")) == "true"
 
 
 def _addresses(environ: Mapping[str, str], name: str) -> frozenset[str]:
@@ -71,6 +75,6 @@ def _addresses(environ: Mapping[str, str], name: str) -> frozenset[str]:
 
 
 def _address(text: str) -> str:
-    """Return an address in canonical spelling; empty for a name, which Kubernetes may set."""
+    """Return an address in canonical form; empty for a name, which Kubernetes may set."""
     ip = cel_rules.parse_ip(text)
     return "" if ip is None else str(ip)

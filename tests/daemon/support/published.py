@@ -65,7 +65,8 @@ class Published:
             spec=v1alpha1.parse(self._cluster).spec,
             now=NOW,
             foreign_external_ips={},
-            rollout_waiting="",
+            label_problem="",
+            rollout_waiting=(),
         )
         return {c["type"]: f"{c['status']} {c['reason']}: {c['message']}" for c in fields["conditions"]}
 

@@ -32,13 +32,13 @@ class Server:
 
     def read(self) -> Any:
         if self.lease is None:
-            raise refusal(404)
+            raise rejection(404)
         return copy.deepcopy(self.lease)
 
     def replace(self, lease: Any) -> None:
         known = str(self.version) if self.lease is not None else None
         if lease.metadata.resource_version != known:
-            raise refusal(409)
+            raise rejection(409)
         self.version += 1
         self.lease = copy.deepcopy(lease)
         self.lease.metadata.resource_version = str(self.version)
@@ -93,10 +93,10 @@ class Operator:
             await self.task
 
 
-def refusal(code: int) -> client.ApiException:
-    found = client.ApiException(status=code, reason="Refused")
-    found.body = f'{{"code": {code}}}'
-    return found
+def rejection(code: int) -> client.ApiException:
+    error = client.ApiException(status=code, reason="Refused")
+    error.body = f'{{"code": {code}}}'
+    return error
 
 
 def now() -> float:

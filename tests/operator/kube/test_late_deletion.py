@@ -12,7 +12,7 @@ from kubernetes.aio import client, config
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Store
 from vyos_operator.kube.kube_client import KubeClient
-from vyos_operator.plan import plan_for
+from vyos_operator.reconcile import reconcile_cluster
 from vyos_operator.settings import Settings
 
 from .. import harness
@@ -22,10 +22,10 @@ pytestmark = pytest.mark.apiserver
 
 
 async def test_children_of_a_deleted_cluster_are_not_restored(api: Api, account: Path) -> None:
-    found = client.Configuration(client_session_kwargs={"trust_env": False})
-    await config.load_kube_config(config_file=str(account), client_configuration=found, persist_config=False)
+    credentials = client.Configuration(client_session_kwargs={"trust_env": False})
+    await config.load_kube_config(config_file=str(account), client_configuration=credentials, persist_config=False)
     store = Store(Settings(harness.OPERATOR_NS, harness.AGENT_NS), lambda name: None)
-    operator = KubeClient(client.ApiClient(found))
+    operator = KubeClient(client.ApiClient(credentials))
     api.apply(f"{harness.CLUSTERS}/edge", harness.cluster("edge", harness.spec()))
     secrets = f"/api/v1/namespaces/{harness.OPERATOR_NS}/secrets"
     for kind, path in ((resources.CLUSTERS, f"{harness.CLUSTERS}/edge"), (resources.SECRETS, f"{secrets}/psk")):
@@ -34,9 +34,7 @@ async def test_children_of_a_deleted_cluster_are_not_restored(api: Api, account:
         store.put(kind, body)
 
     async def reconcile() -> None:
-        world = store.world("edge", datetime.datetime.now(datetime.UTC))
-        assert world is not None
-        await operator.carry_out("edge", plan_for(world), store)
+        await reconcile_cluster("edge", store, operator, datetime.datetime.now(datetime.UTC))
 
     try:
         await reconcile()

@@ -9,6 +9,7 @@ import pytest
 from vyos_operator.kube import workqueue
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Overloaded
 from vyos_operator.observed import Plan
+from vyos_operator.reconcile import apply_plan
 
 from ..virtual import run
 
@@ -33,7 +34,7 @@ def test_outage_causes_few_requests_and_recovery_is_fast(names: int) -> None:
         work = workqueue.WorkQueue()
         task = asyncio.create_task(work.run(reconcile))
         for number in range(names):
-            work.mark(f"edge{number}")
+            work.enqueue(f"edge{number}")
         await asyncio.sleep(ILL_S + 60)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
@@ -64,11 +65,11 @@ def test_one_failing_object_does_not_delay_the_others() -> None:
 
         work = workqueue.WorkQueue()
         task = asyncio.create_task(work.run(reconcile))
-        work.mark("poison")
+        work.enqueue("poison")
         for _ in range(600):
             await asyncio.sleep(1)
             looked.clear()
-            work.mark("well")
+            work.enqueue("well")
             async with asyncio.timeout(1):
                 await looked.wait()
         task.cancel()
@@ -99,6 +100,6 @@ def test_refused_object_does_not_delay_the_status(kind: str, error: ApiError, mo
     monkeypatch.setattr(api, "request", request)
     refused = {"kind": kind, "metadata": {"namespace": "agents", "name": "edge"}}
     with pytest.raises(ApiError) as caught:
-        run(api.carry_out("edge", Plan(apply=(refused,), status={}), Mock()))
+        run(apply_plan("edge", Plan(apply=(refused,), status={}), Mock(), api))
     assert caught.value is error, "the queue must try again"
     assert len(written) == 1

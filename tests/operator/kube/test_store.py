@@ -269,7 +269,7 @@ def test_the_former_owner_is_remembered(store: Store) -> None:
     )
     world = store.world("edge", NOW)
     assert world is not None
-    assert world.former == {"cluster": "node1"}
+    assert world.previous_owners == {"cluster": "node1"}
 
 
 def test_a_former_owner_that_could_not_write_its_entry_is_unknown(store: Store) -> None:
@@ -278,7 +278,7 @@ def test_a_former_owner_that_could_not_write_its_entry_is_unknown(store: Store) 
         store.put(resources.CLUSTERS, body("edge", version=version) | {"status": {"groups": [entry]}})
     world = store.world("edge", NOW)
     assert world is not None
-    assert world.former == {}
+    assert world.previous_owners == {}
 
 
 def test_resource_versions_are_tracked_by_watch(store: Store) -> None:
@@ -338,18 +338,18 @@ class TestAddresses:
         assert world is not None
         holds = plan.plan_for(world).holds
         assert holds is not None
-        store.plan_to_hold("young", holds)
+        store.reserve_addresses("young", holds)
         store.put(resources.CLUSTERS, body("old", created=OLD))
         assert self.winner(store, "old") == "young"
         store.put(resources.CLUSTERS, body("young", created=YOUNG, version=2, generation=9))
         assert self.winner(store, "old") == "young", "an edit must not free the address that is about to be written"
-        store.plan_to_hold("young", frozenset())
+        store.reserve_addresses("young", frozenset())
         assert self.winner(store, "old") is None
-        store.plan_to_hold("young", holds)
+        store.reserve_addresses("young", holds)
         assert self.winner(store, "old") == "young"
         store.forget_plans()
         assert self.winner(store, "old") is None
-        store.plan_to_hold("never", holds)
+        store.reserve_addresses("never", holds)
 
     def test_cluster_that_is_being_deleted_requests_no_address(self, store: Store) -> None:
         leaving = body("leaving")

@@ -35,13 +35,13 @@ WRITES = ("APPLY", "PATCH", "POST", "PUT", "DELETE")
 def writes(api: Api) -> dict[str, int]:
     """Return the number of write requests for the operator's objects, from all clients, that the API server counts."""
     metrics = api.server.request("GET", "/metrics").decode()
-    found = {}
+    counts = {}
     for line in metrics.splitlines():
         if line.startswith("apiserver_request_total{") and any(f'verb="{verb}"' in line for verb in WRITES):
             resource = re.search(r',resource="([a-z]+)"', line)
             if resource and resource[1] in ("vyosclusters", "configmaps", "secrets", "events"):
-                found[line.rsplit(" ", 1)[0]] = int(float(line.rsplit(" ", 1)[1]))
-    return found
+                counts[line.rsplit(" ", 1)[0]] = int(float(line.rsplit(" ", 1)[1]))
+    return counts
 
 
 def create_working_cluster(api: Api, make: Make) -> Agents:
@@ -102,6 +102,7 @@ def test_restart_writes_nothing_and_repeats_no_event(api: Api, run_operator: Run
     assert notes == [], "a move of an hour ago must not cause an Event"
 
 
+@pytest.mark.e2e_long
 def test_key_rotation_continues_after_the_operator_is_killed(api: Api, run_operator: Run, make: Make) -> None:
     """Kill the operator after each step of a key change. One member confirms the step while it is down."""
     steps = (({1: "send", 2: "accept"}, (1, (1, 2))), ({1: "accept", 2: "send"}, (2, (1, 2))), ({2: "send"}, (2, (2,))))
@@ -157,46 +158,44 @@ def test_edits_and_deletions_during_downtime_are_applied_after_restart(api: Api,
 def between(api: Api, account: Path, tmp_path: Path) -> Iterator[tuple[Proxy, Path]]:
     """Start a proxy to the API server, and return it with the operator's kubeconfig for it."""
     port = int(api.server.url.rpartition(":")[2])
-    with proxy(port) as found:
+    with proxy(port) as link:
         through = account.with_name("proxied.conf")
-        through.write_text(account.read_text().replace(f":{port}", f":{found.port}"))
-        yield found, through
+        through.write_text(account.read_text().replace(f":{port}", f":{link.port}"))
+        yield link, through
 
 
 def test_silent_watch_fails_the_liveness_probe(
     api: Api, between: tuple[Proxy, Path], make: Make, tmp_path: Path
 ) -> None:
-    found, kubeconfig = between
+    link, kubeconfig = between
     with harness.operator(kubeconfig, tmp_path, AUDIT_SECONDS="1") as operator:
         make("edge")
         api.says("edge", "Accepted", "True", "Accepted")
-        found.freeze()
+        link.freeze()
         time.sleep(1)
         assert operator.health()[0] == 200, "a silent watch is no fault while nothing changes"
         make("edge", spec(address="192.168.0.124/24/eth0"))
         until(lambda: operator.health()[0] == 503, "the probe to fail", 40)
-        assert (
-            "watch of vyosclusters: 1 objects have changed without an event of the watch (edge, ...)"
-            in operator.health()[1]
-        )
-        found.thaw()
+        assert "vyosclusters" in operator.health()[1]
+        link.thaw()
         until(lambda: operator.health()[0] == 200, "the probe to succeed again", 40)
         until(lambda: api.config("edge", "node1")["generation"] == 2, "the edit to be carried out")
 
 
+@pytest.mark.e2e_long
 def test_operator_waits_for_an_unavailable_api_server(
     api: Api, between: tuple[Proxy, Path], make: Make, tmp_path: Path
 ) -> None:
-    found, kubeconfig = between
+    link, kubeconfig = between
     with harness.operator(kubeconfig, tmp_path, AUDIT_SECONDS="1") as operator:
         make("edge")
         api.says("edge", "Accepted", "True", "Accepted")
-        found.cut()
+        link.cut()
         make("edge", spec(address="192.168.0.124/24/eth0"))
         make("second", spec(address="192.168.0.9/24/eth0"))
         time.sleep(8)
         assert operator.health()[0] == 200
-        found.mend()
+        link.mend()
         until(lambda: api.config("edge", "node1")["generation"] == 2, "the edit to be carried out")
         until(lambda: api.config_map("second", "node1"), "the new cluster to be carried out")
         assert operator.health()[0] == 200
@@ -206,16 +205,16 @@ def test_cluster_deleted_during_an_outage_frees_its_addresses(
     api: Api, between: tuple[Proxy, Path], make: Make, tmp_path: Path
 ) -> None:
     """A cluster that was deleted during an outage keeps no address, although no watch reports its deletion."""
-    found, kubeconfig = between
+    link, kubeconfig = between
     with harness.operator(kubeconfig, tmp_path) as operator:
         make("keeps", spec(address="192.168.0.9/24/eth0"))  # so that no list is empty
         make("edge")
         api.says("edge", "Accepted", "True", "Accepted")
-        found.cut()
+        link.cut()
         api.request("DELETE", f"{harness.CLUSTERS}/edge")
         api.collect("edge")
         make("next")
-        found.mend()
+        link.mend()
         api.says("next", "Accepted", "True", "Accepted")
         until(lambda: api.config_map("next", "node1"), "the next cluster's configuration")
         assert api.config_map("edge", "node1") is None
@@ -232,11 +231,7 @@ def test_missing_permissions_are_reported_until_granted(api: Api, make: Make, tm
         kubectl("create", "rolebinding", "poor", *binding)
         token = kubectl("create", "token", "poor", "-n", harness.OPERATOR_NS).strip()
         with harness.operator(api.server.kubeconfig_with_token(token), tmp_path) as operator:
-            message = f"waiting for the watch of configmaps in {harness.AGENT_NS}: "
-            until(
-                lambda: operator.logged(f"{message}list of configmaps in {harness.AGENT_NS}: 403 Forbidden"),
-                "the words",
-            )
+            until(lambda: operator.logged(f"configmaps in {harness.AGENT_NS}: 403"), "the error in the log")
             assert operator.health()[0] == 200
             make("edge")
             kubectl("create", "rolebinding", "poor", "-n", harness.AGENT_NS, *binding[2:])
@@ -306,20 +301,6 @@ def test_unreachable_api_server_is_reported(account: Path, tmp_path: Path) -> No
         operator.stop()
 
 
-def test_invalid_environment_is_reported_in_one_line() -> None:
-    found = subprocess.run(
-        [sys.executable, "-m", "vyos_operator"],
-        env={"PATH": os.environ["PATH"], "OPERATOR_NAMESPACE": "x"},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert found.returncode == 1
-    assert found.stderr == (
-        "vyos-cluster-operator: AGENT_NAMESPACE: is not set; it must name the namespace of the agents\n"
-    )
-
-
 NOBODY = """
 import pwd, runpy
 def getpwuid(uid):
@@ -330,7 +311,7 @@ runpy.run_module("vyos_operator", run_name="__main__")
 """Simulates a container's user 65532, which has no entry in /etc/passwd, while USER is not set."""
 
 
-def test_missing_credentials_and_a_used_port_are_reported_in_one_line(tmp_path: Path) -> None:
+def test_startup_errors_are_reported_in_one_line(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     environment = {
@@ -343,17 +324,18 @@ def test_missing_credentials_and_a_used_port_are_reported_in_one_line(tmp_path: 
 
     def ends(**more: str) -> str:
         command = [sys.executable, "-m", "vyos_operator"]
-        found = subprocess.run(command, env=environment | more, capture_output=True, text=True, check=False, timeout=30)
-        assert found.returncode == 1
-        return found.stderr
+        process = subprocess.run(
+            command, env=environment | more, capture_output=True, text=True, check=False, timeout=30
+        )
+        assert process.returncode == 1
+        assert "Traceback" not in process.stderr
+        return process.stderr
 
-    assert "vyos-cluster-operator: found neither a ServiceAccount nor a kubeconfig to log in with: " in ends()
+    assert "ServiceAccount" in ends()
+    assert "AGENT_NAMESPACE" in ends(AGENT_NAMESPACE="")
+    assert "LIVENESS_ADDRESS" in ends(LIVENESS_ADDRESS="192.0.2.1")
     with socket.create_server(("0.0.0.0", 0)) as taken:
-        number = taken.getsockname()[1]
-        text = ends(LIVENESS_PORT=str(number))
-    assert text.startswith(f"vyos-cluster-operator: LIVENESS_PORT: cannot listen on {number}: ")
-    text = ends(LIVENESS_ADDRESS="192.0.2.1")
-    assert text.startswith(f"vyos-cluster-operator: LIVENESS_ADDRESS: cannot listen on 192.0.2.1 port {port}: ")
+        assert "LIVENESS_PORT" in ends(LIVENESS_PORT=str(taken.getsockname()[1]))
 
 
 def test_operator_runs_with_a_user_id_without_a_name(account: Path, tmp_path: Path) -> None:

@@ -24,7 +24,8 @@ PER_S_MAX = 10
 """Maximum number of requests per second during the outage, including watches."""
 
 
-@pytest.mark.parametrize("status", [429, pytest.param(500, marks=pytest.mark.e2e_long)])
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("status", [429, 500])
 def test_refused_writes_are_repeated_when_the_server_recovers(
     api: Api, account: Path, make: Make, tmp_path: Path, status: int
 ) -> None:
@@ -56,7 +57,7 @@ def test_refused_writes_are_repeated_when_the_server_recovers(
         assert took_s <= CATCH_UP_S
 
 
-@pytest.mark.parametrize("status", [429, 500, NO_ANSWER])
+@pytest.mark.parametrize("status", [429, pytest.param(NO_ANSWER, marks=pytest.mark.e2e_long)])
 def test_failed_events_do_not_delay_the_status(
     api: Api, account: Path, make: Make, tmp_path: Path, status: int
 ) -> None:
@@ -85,9 +86,9 @@ def test_failed_events_do_not_delay_the_status(
 
 def created_s(api: Api, name: str) -> float:
     """Return when the API server created a cluster's last ConfigMap, in seconds since 1970."""
-    found = api.config_map(name, "node2")
-    assert found is not None
-    return datetime.datetime.fromisoformat(found["metadata"]["creationTimestamp"]).timestamp()
+    config_map = api.config_map(name, "node2")
+    assert config_map is not None
+    return datetime.datetime.fromisoformat(config_map["metadata"]["creationTimestamp"]).timestamp()
 
 
 def event_reasons(api: Api) -> list[str]:

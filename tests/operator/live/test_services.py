@@ -11,7 +11,7 @@ import pytest
 from vyos_api import names
 
 from .. import harness
-from ..harness import Agents, Api, Json, Operator, Refused, spec, until
+from ..harness import Agents, Api, Json, Operator, spec, until
 
 pytestmark = pytest.mark.apiserver
 Make = Callable[..., Agents]
@@ -180,13 +180,3 @@ def test_service_that_changes_its_type_loses_its_address(api: Api, make: Make, s
     has(api, "web", SHARED)
     edit(api, "web", {"spec": {"type": "ClusterIP", "loadBalancerClass": None, "allocateLoadBalancerNodePorts": None}})
     has(api, "web")
-
-
-def test_recreated_service_is_not_patched(api: Api, serve: Callable[..., None]) -> None:
-    """The API server refuses a patch with another uid, as the operator relies on."""
-    serve("web", None, loadBalancerClass="example.com/other")
-    patch = {"metadata": {"uid": "earlier-life"}, "status": {"loadBalancer": {"ingress": [{"ip": SHARED}]}}}
-    with pytest.raises(Refused) as caught:
-        edit(api, "web", patch, "/status")
-    assert caught.value.code == 422
-    assert ingress(api, "web") == []

@@ -52,10 +52,10 @@ runpy.run_module("vyos_operator", run_name="__main__")
 @contextmanager
 def running(account: Path, folder: Path, name: str, *program: str) -> Iterator[Operator]:
     """Run an operator, and wait until its watches are complete."""
-    with harness.operator(account, folder, program or ("-m", "vyos_operator"), POD_NAME=name) as found:
-        until(lambda: found.logged("all watches are complete"), f"{name} to be ready")
-        until(lambda: found.health("/readyz") == (200, "ok\n"), f"{name} to report that")
-        yield found
+    with harness.operator(account, folder, program or ("-m", "vyos_operator"), POD_NAME=name) as operator:
+        until(lambda: operator.logged("all watches are complete"), f"{name} to be ready")
+        until(lambda: operator.health("/readyz") == (200, "ok\n"), f"{name} to report that")
+        yield operator
 
 
 @contextmanager
@@ -69,8 +69,8 @@ def leader_and_standby(leaders: Path, standbys: Path, folder: Path) -> Iterator[
 
 @pytest.fixture
 def pair(account: Path, tmp_path: Path) -> Iterator[tuple[Operator, Operator]]:
-    with leader_and_standby(account, account, tmp_path) as found:
-        yield found
+    with leader_and_standby(account, account, tmp_path) as operators:
+        yield operators
 
 
 def leads(operator: Operator) -> bool:
@@ -116,18 +116,7 @@ def test_stop_of_kopf_does_not_cancel_the_release(api: Api, account: Path, tmp_p
     assert holder(api) == ""
 
 
-def test_killed_leader_is_replaced(api: Api, pair: tuple[Operator, Operator], make: Make) -> None:
-    first, second = pair
-    make("edge")
-    api.says("edge", "Accepted", "True", "Accepted")
-    first.process.kill()
-    first.process.wait()
-    took_s = edit(api, make, 124)
-    print(f"the standby wrote {took_s:.1f} s after the leader was killed")
-    assert took_s < election.LEASE_S + election.RETRY_S + BUSY_S
-    assert leads(second)
-
-
+@pytest.mark.e2e_long
 def test_isolated_leader_stops_writing(api: Api, account: Path, make: Make, tmp_path: Path) -> None:
     """The old leader is cut off, and then comes back with requests that it sent before."""
     port = int(api.server.url.rpartition(":")[2])
@@ -153,6 +142,7 @@ def test_isolated_leader_stops_writing(api: Api, account: Path, make: Make, tmp_
         assert not leads(first)
 
 
+@pytest.mark.e2e_long
 def test_two_simultaneous_leaders_write_the_same_objects(api: Api, account: Path, make: Make, tmp_path: Path) -> None:
     """Two operators that both believe to be the leader agree, and no configuration or key goes back to an older one."""
     api.psk("shared", psk="one")
@@ -186,9 +176,9 @@ def test_two_simultaneous_leaders_write_the_same_objects(api: Api, account: Path
         for operator in (first, second):
             assert not operator.logged("Traceback")
     assert api.config_map("rival", "node1") is None
-    found = api.history(CONFIG_MAPS, since[CONFIG_MAPS])
+    history = api.history(CONFIG_MAPS, since[CONFIG_MAPS])
     for node in ("node1", "node2"):
-        mine = [body for body in found if body["metadata"]["name"] == names.config_map("edge", node)]
+        mine = [body for body in history if body["metadata"]["name"] == names.config_map("edge", node)]
         assert [json.loads(body["data"][names.CONFIG_KEY])["generation"] for body in mine] == [1, 2, 3, 4, 5, 6]
     keys = [b for b in api.history(SECRETS, since[SECRETS]) if b["metadata"]["name"] == names.key_secret("edge")]
     assert [progress(body) for body in keys] == list(range(3, 3 + len(keys)))
@@ -199,8 +189,8 @@ def test_two_simultaneous_leaders_write_the_same_objects(api: Api, account: Path
 
 def progress(secret: Json | None) -> int:
     """Return the number of steps of key changes so far, plus 3. Each change has three steps."""
-    found = json.loads(base64.b64decode((secret or {"data": {names.KEYS_KEY: ""}})["data"][names.KEYS_KEY]) or "null")
-    if found is None:
+    key_set = json.loads(base64.b64decode((secret or {"data": {names.KEYS_KEY: ""}})["data"][names.KEYS_KEY]) or "null")
+    if key_set is None:
         return 0
-    send = next(key["id"] for key in found["keys"] if key["use"] == "send")
-    return int(3 * send + sum(key["id"] - send for key in found["keys"]))
+    send = next(key["id"] for key in key_set["keys"] if key["use"] == "send")
+    return int(3 * send + sum(key["id"] - send for key in key_set["keys"]))

@@ -55,9 +55,11 @@ def test_config_map_is_deleted_after_the_removed_owner_released_its_groups() -> 
     assert names(done.apply) == []
 
 
-def names_of(node: str, found: World) -> list[str]:
+def names_of(node: str, observed: World) -> list[str]:
     """Return the names of a node's ConfigMaps."""
-    return [b["metadata"]["name"] for b in found.config_maps if b["metadata"]["annotations"][ANNOTATION_NODE] == node]
+    return [
+        b["metadata"]["name"] for b in observed.config_maps if b["metadata"]["annotations"][ANNOTATION_NODE] == node
+    ]
 
 
 @pytest.mark.parametrize(
@@ -77,22 +79,22 @@ def names_of(node: str, found: World) -> list[str]:
     ids=["no Node", "silent Node", "no agent", "dead agent"],
 )
 def test_config_map_of_a_removed_node_without_running_agent_is_deleted(gone: dict[str, object]) -> None:
-    found = owning(**gone)
-    assert [ref.name for ref in plan.plan_for(found).delete] == names_of("node1", found)
+    observed = owning(**gone)
+    assert [ref.name for ref in plan.plan_for(observed).delete] == names_of("node1", observed)
 
 
 @pytest.mark.parametrize("state", ["Standby", "Listening", "None"])
 def test_config_map_of_a_removed_standby_is_deleted(state: str) -> None:
-    found = owning(state)
-    assert [ref.name for ref in plan.plan_for(found).delete] == names_of("node1", found)
+    observed = owning(state)
+    assert [ref.name for ref in plan.plan_for(observed).delete] == names_of("node1", observed)
 
 
 def test_config_map_is_deleted_if_the_removed_owner_refuses_the_configuration() -> None:
-    found = owning()
+    observed = owning()
     refusing = node_entry("node1", 3, deviations=(("Configuration", "", "Refused"),), cluster=("Owner", "x"))
-    status = {**found.cluster["status"], "nodes": [refusing]}
-    found = dataclasses.replace(found, cluster={**found.cluster, "status": status})
-    assert [ref.name for ref in plan.plan_for(found).delete] == names_of("node1", found)
+    status = {**observed.cluster["status"], "nodes": [refusing]}
+    observed = dataclasses.replace(observed, cluster={**observed.cluster, "status": status})
+    assert [ref.name for ref in plan.plan_for(observed).delete] == names_of("node1", observed)
 
 
 def test_configuration_has_the_unicast_address_of_a_removed_owner() -> None:

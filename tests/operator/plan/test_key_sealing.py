@@ -13,7 +13,20 @@ from vyos_api.keys import sealed_keys
 from vyos_operator import plan
 from vyos_operator.observed import World
 
-from ..worlds import UID, carried_out, cluster, conditions, edited, group, message, names, secret, working, world
+from ..worlds import (
+    UID,
+    Golden,
+    carried_out,
+    cluster,
+    conditions,
+    edited,
+    group,
+    message,
+    names,
+    secret,
+    working,
+    world,
+)
 
 PRIVATE_KEYS = {node: sealed_keys.new_private_key() for node in ("node1", "node2", "node3")}
 ZERO = "A" * 43 + "="
@@ -106,15 +119,12 @@ def test_agent_without_a_public_key_keeps_its_encrypted_keys() -> None:
     assert plan.plan_for(dataclasses.replace(now, cluster=body)).apply == ()
 
 
-def test_unusable_public_key_is_reported_without_affecting_other_members() -> None:
+def test_unusable_public_key_is_reported_without_affecting_other_members(golden: Golden) -> None:
     found = published(stored(carried_out(world())), node1=ZERO, node2=sealed_keys.public_key(PRIVATE_KEYS["node2"]))
     done = plan.plan_for(found)
     assert names(done.apply) == ["ConfigMap/edge.node2"]
     assert conditions(done)["Programmed"] == ("False", "Pending")
-    assert message(done, "Programmed") == (
-        "The publicKey of node1 in status.nodes is invalid, so the operator cannot send heartbeat keys there: restart "
-        "the agent pod, which publishes a new one."
-    )
+    golden(message(done, "Programmed"))
 
 
 def test_public_key_without_a_state_does_not_count_as_report() -> None:

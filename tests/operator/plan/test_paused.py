@@ -9,20 +9,33 @@ import pytest
 from vyos_operator import plan
 from vyos_operator.observed import World
 
-from ..worlds import Json, carried_out, cluster, conditions, edited, group, message, names, secret, working, world
+from ..worlds import (
+    Golden,
+    Json,
+    carried_out,
+    cluster,
+    conditions,
+    edited,
+    group,
+    message,
+    names,
+    secret,
+    working,
+    world,
+)
 
 KEPT = "Generation 4 is not applied, because spec.paused is true. The members keep generation 3."
 
 
 def paused(body: Json | None = None) -> World:
     """Return a healthy cluster that is then paused, with another edit if `body` is given."""
-    found = body or cluster()
-    found["spec"]["paused"] = True
-    return edited(working(), found)
+    resource = body or cluster()
+    resource["spec"]["paused"] = True
+    return edited(working(), resource)
 
 
 @pytest.mark.parametrize(
-    "found",
+    "observed",
     [
         pytest.param(paused(), id="nothing else"),
         pytest.param(paused(cluster(group("new", "node1", "node3"), keepaliveInterval="1s")), id="an edit"),
@@ -33,8 +46,8 @@ def paused(body: Json | None = None) -> World:
         ),
     ],
 )
-def test_only_the_status_is_written_while_paused(found: World) -> None:
-    done = plan.plan_for(found)
+def test_only_the_status_is_written_while_paused(observed: World) -> None:
+    done = plan.plan_for(observed)
     assert (done.apply, done.delete, done.prune, done.holds) == ((), (), (), None)
     assert conditions(done) == {
         "Accepted": ("True", "Accepted"),
@@ -50,8 +63,8 @@ def test_only_the_status_is_written_while_paused(found: World) -> None:
 
 
 def test_event_reports_each_generation_that_is_not_applied() -> None:
-    def notes(found: World) -> list[str]:
-        return [e["note"] for e in plan.plan_for(found).events if e["reason"] == "Paused"]
+    def notes(observed: World) -> list[str]:
+        return [e["note"] for e in plan.plan_for(observed).events if e["reason"] == "Paused"]
 
     first = paused()
     assert notes(first) == [KEPT]
@@ -61,12 +74,10 @@ def test_event_reports_each_generation_that_is_not_applied() -> None:
     assert note.startswith("Generation 5 is not applied")
 
 
-def test_cluster_created_paused_starts_when_resumed() -> None:
+def test_cluster_created_paused_starts_when_resumed(golden: Golden) -> None:
     before = carried_out(world(cluster(paused=True)))
     assert before.config_maps == ()
-    assert [c["message"] for c in before.cluster["status"]["conditions"] if c["type"] == "Programmed"] == [
-        "Generation 3 is not applied, because spec.paused is true. No member runs this cluster yet."
-    ]
+    golden(*[c["message"] for c in before.cluster["status"]["conditions"] if c["type"] == "Programmed"])
     resumed = plan.plan_for(edited(before, cluster()))
     assert names(resumed.apply) == ["Secret/edge", "ConfigMap/edge.node1", "ConfigMap/edge.node2"]
 

@@ -11,6 +11,7 @@ from vyos_operator.observed import Plan, World
 
 from ..worlds import (
     NOW,
+    Golden,
     at,
     carried_out,
     claim,
@@ -28,123 +29,55 @@ from ..worlds import (
     world,
 )
 
-REF = "spec.preSharedSecret.secretKeyRef"
-
 
 @pytest.mark.parametrize(
-    ("found", "status", "reason", "text"),
+    ("observed", "status", "reason"),
     [
-        pytest.param(world(), "True", "Accepted", "Generation 3 is accepted.", id="good"),
-        pytest.param(
-            world(cluster(preSharedSecret={"value": "x" * 16})),
-            "True",
-            "Accepted",
-            "Generation 3 is",
-            id="secret by value",
-        ),
-        pytest.param(
-            world(cluster(deadInterval="6s")),
-            "False",
-            "InvalidSpec",
-            "spec.deadInterval: deadInterval (6s) must be more than twice keepaliveInterval (5s)",
-            id="what an older CRD let through",
-        ),
-        pytest.param(
-            world(cluster(colour="red")), "False", "InvalidSpec", "spec.colour: is not a known field", id="newer CRD"
-        ),
+        pytest.param(world(), "True", "Accepted", id="good"),
+        pytest.param(world(cluster(preSharedSecret={"value": "x" * 16})), "True", "Accepted", id="secret by value"),
+        pytest.param(world(cluster(deadInterval="6s")), "False", "InvalidSpec", id="what an older CRD let through"),
+        pytest.param(world(cluster(colour="red")), "False", "InvalidSpec", id="newer CRD"),
         pytest.param(
             world(cluster(group(), group("two", "node2", "node1"))),
             "False",
             "InvalidSpec",
-            "spec.groups[1].services[0]: 192.168.0.123 is already used by spec.groups[0].services[0]",
             id="one address in two groups",
         ),
+        pytest.param(world(secret=None), "False", "SecretNotFound", id="no Secret"),
+        pytest.param(world(secret=secret(other="x")), "False", "SecretNotFound", id="no key"),
+        pytest.param(world(secret={"metadata": {}}), "False", "SecretNotFound", id="no data"),
+        pytest.param(world(secret=secret(secret="")), "False", "InvalidSecret", id="empty"),
+        pytest.param(world(secret=secret(secret="x" * 1025)), "False", "InvalidSecret", id="too big"),
+        pytest.param(world(nodes=frozenset({"node1"})), "True", "NodeNotFound", id="no such node"),
+        pytest.param(world(agents={"node2": None}), "True", "NoAgent", id="no agent on a node"),
         pytest.param(
-            world(secret=None),
-            "False",
-            "SecretNotFound",
-            f"{REF}: there is no Secret release/psk: create it with the key 'secret'",
-            id="no Secret",
+            world(agents={}, lost=frozenset({"node1", "node2"})), "True", "Accepted", id="all Nodes are silent"
         ),
-        pytest.param(
-            world(secret=secret(other="x")),
-            "False",
-            "SecretNotFound",
-            f"{REF}: Secret release/psk has no key 'secret': add it to the Secret, or correct secretKeyRef.key.",
-            id="no key",
-        ),
-        pytest.param(
-            world(secret={"metadata": {}}),
-            "False",
-            "SecretNotFound",
-            f"{REF}: Secret release/psk has no key",
-            id="no data",
-        ),
-        pytest.param(
-            world(secret=secret(secret="")),
-            "False",
-            "InvalidSecret",
-            f"{REF}: key 'secret' of Secret release/psk is empty: store the pre-shared secret there.",
-            id="empty",
-        ),
-        pytest.param(
-            world(secret=secret(secret="x" * 1025)),
-            "False",
-            "InvalidSecret",
-            f"{REF}: key 'secret' of Secret release/psk holds 1025 bytes: use a secret of at most 1024 bytes.",
-            id="too big",
-        ),
-        pytest.param(
-            world(nodes=frozenset({"node1"})),
-            "True",
-            "NodeNotFound",
-            "spec.groups[0].secondaries[0]: this Kubernetes cluster has no Node named node2: correct the name, or add "
-            "the Node. The other members run the cluster.",
-            id="no such node",
-        ),
-        pytest.param(
-            world(agents={"node2": None}),
-            "True",
-            "NoAgent",
-            "spec.groups[0].primary: there is no agent pod on node1: check the nodeSelector and tolerations of the "
-            "agents' DaemonSet, or name another Node. The other members run the cluster.",
-            id="no agent on a node",
-        ),
-        pytest.param(
-            world(agents={}, lost=frozenset({"node1", "node2"})), "True", "Accepted", "", id="all Nodes are silent"
-        ),
-        pytest.param(
-            world(agents={}, nodes=frozenset({"node1"})), "True", "NodeNotFound", "spec.groups[0].sec", id="both wrong"
-        ),
+        pytest.param(world(agents={}, nodes=frozenset({"node1"})), "True", "NodeNotFound", id="both wrong"),
         pytest.param(
             world(other_claims=(claim("old", wanted="node2:192.168.0.123", created="2026-11-24T10:00:00Z"),)),
             "False",
             "AddressConflict",
-            "spec.groups[0].services[0]: 192.168.0.123 on node2 is claimed by the older VyosCluster old: "
-            "remove it from one of the two.",
             id="an older one asks for it",
         ),
         pytest.param(
             world(other_claims=(claim("young", wanted="node2:192.168.0.123", created="2026-11-24T11:30:00Z"),)),
             "True",
             "Accepted",
-            "",
             id="a younger one asks for it",
         ),
         pytest.param(
             world(other_claims=(claim("young", held_="node1:192.168.0.123 node2:192.168.0.123", created="2027"),)),
             "False",
             "AddressConflict",
-            "spec.groups[0].services[0]: 192.168.0.123 on node1 and node2 is held by the VyosCluster young: "
-            "remove it from one of the two.",
             id="a younger one holds it",
         ),
     ],
 )
-def test_accepted_condition(found: World, status: str, reason: str, text: str) -> None:
-    done = plan.plan_for(found)
+def test_accepted_condition(observed: World, status: str, reason: str, golden: Golden) -> None:
+    done = plan.plan_for(observed)
     assert conditions(done)["Accepted"] == (status, reason)
-    assert message(done, "Accepted").startswith(text)
+    golden(message(done, "Accepted").partition(":")[0] if reason == "InvalidSpec" else message(done, "Accepted"))
     if status == "False":
         assert (done.apply, done.delete, done.prune, done.holds) == ((), (), (), None)
         assert conditions(done)["Programmed"] == ("False", "NotAccepted")
@@ -212,8 +145,8 @@ def test_cluster_that_is_being_deleted_is_not_changed() -> None:
 
 
 def test_cordon_is_sent_only_to_the_cordoned_member_if_configured() -> None:
-    def configs(found: World) -> dict[str, bool]:
-        applied = plan.plan_for(found).apply
+    def configs(observed: World) -> dict[str, bool]:
+        applied = plan.plan_for(observed).apply
         read = [json.loads(b["data"]["config.json"]) for b in applied if b["kind"] == "ConfigMap"]
         return {config["node"]: config.get("standby", False) for config in read}
 
@@ -226,7 +159,7 @@ def test_cordon_is_sent_only_to_the_cordoned_member_if_configured() -> None:
         assert configs(dataclasses.replace(after, cordoned=frozenset())) == dict.fromkeys(expected, False)
 
 
-def test_invalid_edit_keeps_the_previous_configuration_and_its_conditions() -> None:
+def test_invalid_edit_keeps_the_previous_configuration_and_its_conditions(golden: Golden) -> None:
     before = carried_out(working())
     done = plan.plan_for(edited(before, cluster(group("new", "node1", "node3"), colour="red")))
     assert conditions(done) == {
@@ -238,9 +171,7 @@ def test_invalid_edit_keeps_the_previous_configuration_and_its_conditions() -> N
         "Degraded": ("False", "Healthy"),
         "Stalled": ("True", "InvalidSpec"),
     }
-    assert message(done, "Programmed") == (
-        "Generation 4 is not accepted (InvalidSpec): see the Accepted condition. The members keep generation 3."
-    )
+    golden(message(done, "Programmed"))
     assert (done.apply, done.delete, done.prune) == ((), (), ())
     assert done.status is not None
     assert (done.status["owners"], done.status["members"]) == ("cluster=node1", "2/2")

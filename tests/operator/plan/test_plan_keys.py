@@ -15,6 +15,7 @@ from vyos_operator.observed import Absence, Plan, World
 
 from ..worlds import (
     SECRET,
+    Golden,
     at,
     carried_out,
     cluster,
@@ -79,10 +80,10 @@ class TestKeys:
             assert [o["uid"] for o in body["metadata"]["ownerReferences"]] == ["99999999-2222-3333-4444-555555555555"]
         assert done.apply[0]["data"] != (before.key_secret or {})["data"]
 
-    def test_recreated_cluster_ignores_former_reports(self) -> None:
+    def test_recreated_cluster_ignores_former_reports(self, golden: Golden) -> None:
         before = carried_out(world())
         reborn = dataclasses.replace(before, cluster=cluster(uid="9"), secret=None)
-        assert message(plan.plan_for(reborn), "Programmed").endswith("No member runs this cluster yet.")
+        golden(message(plan.plan_for(reborn), "Programmed"))
 
     def test_changed_secret_is_rotated_in_three_steps(self) -> None:
         """A changed secret takes three steps: accept the new key, send with it, remove the old one.
@@ -158,14 +159,14 @@ class TestKeys:
             pytest.param({"agents": {}}, id="no agent has a pod"),
         ],
     )
-    def test_without_reporting_agents_no_key_is_removed(self, more: dict[str, Any]) -> None:
+    def test_without_reporting_agents_no_key_is_removed(self, more: dict[str, Any], golden: Golden) -> None:
         """If no agent can report, the old key is kept: node2 may be alive, and still sends with it."""
         begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
         switched = carried_out(ran(begun, node1=(1, (1, 2)), node2=(1, (1, 2))))
         half = dataclasses.replace(ran(switched, node1=(2, (1, 2)), node2=(1, (1, 2))), **more)
         done = plan.plan_for(half)
         assert "Secret/edge" not in names(done.apply)
-        assert next_message(half, done, "Programmed").endswith("start to send with the new key. Waiting for node2.")
+        golden(next_message(half, done, "Programmed"))
 
     def test_secret_deleted_during_a_rotation_changes_nothing(self) -> None:
         now = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))

@@ -89,7 +89,7 @@ def test_new_agent_has_time_to_find_the_fault_of_its_predecessor() -> None:
     kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, node2=(NO_NAT,)).protected["node1"])
     for successor in (None, unready(NEW), NEW):
         assert planned(kept, successor).protected == {"node1": kept.protection}
-    assert planned(kept, NEW).again_s
+    assert planned(kept, NEW).requeue_s
     assert planned(kept, dataclasses.replace(OLD, outdated=False)).protected == {"node2": Protection.WORKING}
 
 

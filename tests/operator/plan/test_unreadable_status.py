@@ -12,10 +12,10 @@ from vyos_operator.observed import World
 from ..worlds import cluster, edited, group, names, owned, secret, working
 
 
-def unreadable(found: World, **status: Any) -> World:
-    body = copy.deepcopy(dict(found.cluster))
+def unreadable(observed: World, **status: Any) -> World:
+    body = copy.deepcopy(dict(observed.cluster))
     body["status"] = {**body.get("status", {}), **status}
-    return dataclasses.replace(found, cluster=body)
+    return dataclasses.replace(observed, cluster=body)
 
 
 BROKEN: list[dict[str, Any]] = [{"nodes": "none"}, {"groups": [{"name": 5}]}, {"conditions": [{"type": "Accepted"}]}]

@@ -14,38 +14,30 @@ from vyos_operator.settings import Settings
 from vyos_operator.spec import address_conflicts, node_addresses
 from vyos_operator.spec.node_addresses import UsedAddresses
 
-from ..worlds import NOW, cluster, conditions, group, message, working, world
+from ..worlds import NOW, Golden, cluster, conditions, group, message, working, world
 
 SHARED = "192.168.0.123"
-FIELD = "spec.groups[0].services[0]"
-ADVICE = "use an address that belongs to no machine."
 
 
 def node(name: str, *addresses: tuple[str, str], version: int = 1, pods: tuple[str, ...] = ()) -> dict[str, object]:
-    found = [{"type": kind, "address": address} for kind, address in addresses]
+    entries = [{"type": kind, "address": address} for kind, address in addresses]
     meta = {"name": name, "uid": name, "resourceVersion": str(version)}
-    return {"metadata": meta, "spec": {"podCIDRs": list(pods)}, "status": {"addresses": found}}
+    return {"metadata": meta, "spec": {"podCIDRs": list(pods)}, "status": {"addresses": entries}}
 
 
 @pytest.mark.parametrize(
-    ("taken", "text"),
+    "taken",
     [
-        (UsedAddresses({SHARED: "the InternalIP of node2"}), f"{FIELD}: {SHARED} is the InternalIP of node2: {ADVICE}"),
-        (UsedAddresses({SHARED: "the ExternalIP of node9"}), f"{FIELD}: {SHARED} is the ExternalIP of node9: {ADVICE}"),
-        (
-            UsedAddresses({SHARED: "the address of the API server"}),
-            f"{FIELD}: {SHARED} is the address of the API server: {ADVICE}",
-        ),
-        (
-            UsedAddresses(networks={ipaddress.ip_network("192.168.0.64/26"): "node3"}),
-            f"{FIELD}: {SHARED} is in the pod network of node3: {ADVICE}",
-        ),
+        UsedAddresses({SHARED: "the InternalIP of node2"}),
+        UsedAddresses({SHARED: "the ExternalIP of node9"}),
+        UsedAddresses({SHARED: "the address of the API server"}),
+        UsedAddresses(networks={ipaddress.ip_network("192.168.0.64/26"): "node3"}),
     ],
 )
-def test_address_in_use_by_kubernetes_is_refused(taken: UsedAddresses, text: str) -> None:
+def test_address_in_use_by_kubernetes_is_refused(taken: UsedAddresses, golden: Golden) -> None:
     done = plan.plan_for(world(used_addresses=taken))
     assert conditions(done)["Accepted"] == ("False", "AddressConflict")
-    assert message(done, "Accepted").startswith(text)
+    golden(message(done, "Accepted"))
     assert done.apply == ()
     assert [e["reason"] for e in done.events] == ["AddressConflict"]
 
@@ -57,23 +49,18 @@ def test_addresses_of_different_families_do_not_conflict() -> None:
     assert conditions(done)["Accepted"][0] == "True"
 
 
-def test_shared_address_that_is_also_a_monitor_is_refused() -> None:
+def test_shared_address_that_is_also_a_monitor_is_refused(golden: Golden) -> None:
     body = cluster({**group(), "monitors": [SHARED]})
     done = plan.plan_for(world(body))
     assert conditions(done)["Accepted"] == ("False", "AddressConflict")
-    assert f"{FIELD}: {SHARED} is also spec.groups[0].monitors[0]: monitor an address of another machine." in message(
-        done, "Accepted"
-    )
+    golden(message(done, "Accepted"))
 
 
-def test_conflict_with_a_new_node_is_reported_and_the_address_kept() -> None:
+def test_conflict_with_a_new_node_is_reported_and_the_address_kept(golden: Golden) -> None:
     ran = dataclasses.replace(working(), used_addresses=UsedAddresses({SHARED: "the InternalIP of node3"}))
     done = plan.plan_for(ran)
     assert conditions(done)["Accepted"] == ("True", "NodeHasAddress")
-    assert message(done, "Accepted").endswith(
-        f"{FIELD}: {SHARED} is now the InternalIP of node3, too: "
-        "set the kubelet's --node-ip, or use another shared address."
-    )
+    golden(message(done, "Accepted"))
     assert (done.apply, done.delete, done.prune) == ((), (), ())
 
 
@@ -99,12 +86,12 @@ def test_node_address_change_reconciles_the_clusters_that_request_it() -> None:
     assert marked == [], "no cluster uses the address, so none must be checked"
     store.put(resources.NODES, node("node9", ("InternalIP", SHARED), version=2, pods=("10.1.0.0/24",)))
     assert marked == ["edge"]
-    found = store.world("edge", NOW)
-    assert found is not None
-    assert found.used_addresses.owner(SHARED) == "the InternalIP of node9"
-    assert found.used_addresses.owner("10.1.0.7") == "in the pod network of node9"
-    assert found.used_addresses.owner("10.96.0.1") == "the address of the API server"
-    assert found.used_addresses.owner("192.0.2.1") is None
+    observed = store.world("edge", NOW)
+    assert observed is not None
+    assert observed.used_addresses.owner(SHARED) == "the InternalIP of node9"
+    assert observed.used_addresses.owner("10.1.0.7") == "in the pod network of node9"
+    assert observed.used_addresses.owner("10.96.0.1") == "the address of the API server"
+    assert observed.used_addresses.owner("192.0.2.1") is None
     marked.clear()
     store.drop(resources.NODES, None, "node9", "node9")
     assert marked == ["edge"]

@@ -39,28 +39,28 @@ THREE = carried_out(world(cluster(group("cluster", *MEMBERS) | {"connectionSync"
 
 def page() -> dict[str, dict[str, str]]:
     """Return the table of each condition type on the page: reason -> status."""
-    found: dict[str, dict[str, str]] = {}
+    tables: dict[str, dict[str, str]] = {}
     for part in (ROOT / "docs/conditions.md").read_text().split("\n## ")[1:]:
         title, _, text = part.partition("\n")
         rows = [row for row in text.splitlines() if row.startswith("| `")]
         matches = [ROW.fullmatch(row) for row in rows]
         assert all(matches), rows
-        found[title] = {m[1]: m[2] for m in matches if m}
-        assert len(found[title]) == len(rows), f"{title} lists a reason twice"
-    return found
+        tables[title] = {m[1]: m[2] for m in matches if m}
+        assert len(tables[title]) == len(rows), f"{title} lists a reason twice"
+    return tables
 
 
 def test_page_lists_all_condition_types_and_reasons() -> None:
     rows = page()
     assert rows.pop("Reconciling and Stalled") == {}
-    assert {kind: set(found) for kind, found in rows.items()} == {k: {str(r) for r in e} for k, e in ENUMS.items()}
+    assert {kind: set(reasons) for kind, reasons in rows.items()} == {k: {str(r) for r in e} for k, e in ENUMS.items()}
     assert {*ENUMS, *PROGRESS} == set(ConditionType)
 
 
-def check_documented(found: World) -> dict[str, str]:
+def check_documented(observed: World) -> dict[str, str]:
     """Check that the page lists the operator's conditions with their status, and return their reasons by type."""
-    found.cluster.get("status", {}).pop("conditions", None)
-    done = plan.plan_for(found)
+    observed.cluster.get("status", {}).pop("conditions", None)
+    done = plan.plan_for(observed)
     assert done.status is not None
     rows = page()
     shown = {c["type"]: c for c in done.status["conditions"]}
@@ -116,8 +116,8 @@ def test_conditions_from_random_agent_reports_are_documented(
     entries: dict[str, Any], owner: str | None, lost: set[str], agents: dict[str, Absence | None]
 ) -> None:
     shown = [node_entry(n, g, deviations=d, cluster=(s, o)) for n, (g, s, o, d) in entries.items()]
-    found = reported(THREE, *shown, groups=(owned(owner),) if owner else ())
-    check_documented(dataclasses.replace(found, lost=frozenset(lost), agents=agents))
+    observed = reported(THREE, *shown, groups=(owned(owner),) if owner else ())
+    check_documented(dataclasses.replace(observed, lost=frozenset(lost), agents=agents))
 
 
 @pytest.mark.parametrize(

@@ -8,32 +8,23 @@ import pytest
 
 from vyos_operator import plan
 
-from ..worlds import carried_out, cluster, conditions, group, message, node_entry, owned, reported, says, world
+from ..worlds import Golden, carried_out, cluster, conditions, group, message, node_entry, owned, reported, says, world
 
 MEMBERS = ("node1", "node2", "node3")
 THREE = carried_out(world(cluster(group("cluster", *MEMBERS))))
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
 NO_ETH9 = ("Heartbeat", "eth9", "Missing")
-NO_LINK = "eth9 does not exist on {}: correct spec.interfaces, or create the interface."
-UNCLAIMED = "Until then, no member claims group cluster."
 TAKEN = ("Address", "192.168.0.123/24/eth0", "Occupied", "", "…", "eth0")
 STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00:00:99")
-NOT_ADDED = (
-    "192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: "
-    "if that is a member, repair the heartbeats; otherwise remove it there, or remove "
-    "spec.groups[0].services[0]."
-)
-IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there, or remove spec.groups[0].services[0]."
 
 
 @pytest.mark.parametrize(
-    ("entries", "groups", "expected", "texts"),
+    ("entries", "groups", "expected"),
     [
         pytest.param(
             [node_entry(n, deviations=(NO_ETH9,), cluster=("Standby", None)) for n in MEMBERS],
             [],
             "False NoHeartbeatLink, True NoHeartbeatLink",
-            (f"{NO_LINK.format('node1, node2 and node3')} {UNCLAIMED}", NO_LINK.format("node1, node2 and node3")),
             id="no heartbeat link anywhere",
         ),
         pytest.param(
@@ -44,17 +35,12 @@ IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there
             ],
             [],
             "False NoOwner, True NoHeartbeatLink",
-            ("No member has claimed group cluster yet.", NO_LINK.format("node1")),
             id="no heartbeat link at one",
         ),
         pytest.param(
-            [
-                node_entry("node1", deviations=(NO_ETH9,), cluster=("Owner", "node1")),
-                *STANDBYS,
-            ],
+            [node_entry("node1", deviations=(NO_ETH9,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True NoHeartbeatLink",
-            ("Every group", NO_LINK.format("node1")),
             id="an owner goes on without a link",
         ),
         pytest.param(
@@ -65,33 +51,30 @@ IN_USE = "192.168.0.123 is configured permanently on eth0 of {}: remove it there
             ],
             [],
             "False AddressOccupied, True AddressOccupied",
-            (f"{IN_USE.format('node2')} {UNCLAIMED}", IN_USE.format("node2")),
             id="an address that a member has permanently",
         ),
         pytest.param(
             [node_entry("node1", deviations=(TAKEN,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True AddressOccupied",
-            ("Every group", IN_USE.format("node1")),
             id="an address that the owner has permanently",
         ),
         pytest.param(
             [node_entry("node1", deviations=(STRANGER,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "False AddressOccupied, True AddressOccupied",
-            (NOT_ADDED, NOT_ADDED),
             id="an address of another host",
         ),
     ],
 )
 def test_obstacles_to_a_first_claim_set_conditions(
-    entries: list[dict[str, Any]], groups: list[dict[str, Any]], expected: str, texts: tuple[str, str]
+    entries: list[dict[str, Any]], groups: list[dict[str, Any]], expected: str, golden: Golden
 ) -> None:
-    found = reported(THREE, *entries, groups=tuple(groups))
-    says(found, expected, texts)
+    observed = reported(THREE, *entries, groups=tuple(groups))
+    says(observed, expected, golden)
 
 
-def test_members_without_heartbeat_links_are_not_reported_as_dead() -> None:
+def test_members_without_heartbeat_links_are_not_reported_as_dead(golden: Golden) -> None:
     """Both members report, so both are alive. The message names the missing interface of each."""
     entries = [
         node_entry(m, deviations=(("Peer", o, "Unheard"), NO_ETH9), cluster=("Standby", None))
@@ -99,4 +82,4 @@ def test_members_without_heartbeat_links_are_not_reported_as_dead() -> None:
     ]
     done = plan.plan_for(reported(carried_out(world()), *entries))
     assert conditions(done)["Available"] == ("False", "NoHeartbeatLink")
-    assert message(done, "Available") == f"{NO_LINK.format('node1 and node2')} {UNCLAIMED}"
+    golden(message(done, "Available"))

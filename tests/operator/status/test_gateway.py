@@ -25,7 +25,9 @@ def planned(
     standby["groups"][0]["inSync"] = in_sync
     entries = standby, node_entry("node2", cluster=("Owner", "node2"))
     before = carried_out(world(cluster(group() | fields)))
-    done = plan.plan_for(reported(before, *entries, groups=(owned("node2") | record,), former={"cluster": "node1"}))
+    done = plan.plan_for(
+        reported(before, *entries, groups=(owned("node2") | record,), previous_owners={"cluster": "node1"})
+    )
     assert done.status is not None
     return {c["type"]: c for c in done.status["conditions"]}, {event["reason"]: event for event in done.events}
 
@@ -50,10 +52,14 @@ def test_condition_gives_the_cause_before_its_effect_and_names_the_waiting_failb
         ("Connections", "", "TableTooSmall", "cluster", "small"),
     )
     conditions, _ = planned(*lacks, in_sync=False)
-    found = conditions["FailoverReady"]
-    assert (found["status"], found["reason"], conditions["Degraded"]["status"]) == ("False", "TableTooSmall", "False")
-    assert found["message"].index("small") < found["message"].index("too many")
-    assert "failback of group cluster waits until node1" in found["message"]
+    condition = conditions["FailoverReady"]
+    assert (condition["status"], condition["reason"], conditions["Degraded"]["status"]) == (
+        "False",
+        "TableTooSmall",
+        "False",
+    )
+    assert condition["message"].index("small") < condition["message"].index("too many")
+    assert "failback of group cluster waits until node1" in condition["message"]
 
 
 def test_standby_without_a_copy_is_not_ready_even_if_it_gives_no_reason() -> None:

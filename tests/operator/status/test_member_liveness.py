@@ -14,7 +14,7 @@ from vyos_operator.status.agent_pods import (
     NO_POD,
     SILENT_NODE,
     absences,
-    gone,
+    ignored,
     of_node,
     of_pod,
 )
@@ -161,7 +161,7 @@ def test_missing_members(
 ) -> None:
     found = absences("ab", world(nodes=frozenset(nodes), lost=frozenset(lost), agents=agents))
     assert found == absent
-    assert gone("ab", found) == {member: absent[member].sentence(member) for member in gone_}
+    assert ignored("ab", found) == {member: absent[member].sentence(member) for member in gone_}
 
 
 def deaths(text: str) -> list[Death]:

@@ -13,7 +13,7 @@ from vyos_operator.observed import Absence
 from vyos_operator.spec.spec_fields import member as field
 from vyos_operator.status import agent_pods
 
-from ..worlds import carried_out, cluster, conditions, group, message, node_entry, owned, reported, world
+from ..worlds import Golden, carried_out, cluster, conditions, group, message, node_entry, owned, reported, world
 
 Json = dict[str, Any]
 THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
@@ -27,10 +27,6 @@ def standby(node: str, *deviations: tuple[str, str, str], owner: str = "node2") 
 
 DEAD = Absence("has a heartbeat container that crashes", "read its log", dead=True)
 MUTE = Absence("has a kube-sync container that crashes", "read its log", dead=False)
-NO_POD = (
-    "has no agent pod (spec.groups[0].{}): check the nodeSelector and tolerations of the agents' DaemonSet, or name "
-    "another Node."
-)
 
 
 @pytest.mark.parametrize(
@@ -49,7 +45,7 @@ NO_POD = (
 )
 def test_reports_are_ignored_when_no_agent_runs(lost: str, agents: str, expected: tuple[str, str]) -> None:
     absences = {"+": None, "x": DEAD, "m": MUTE}
-    found = reported(
+    observed = reported(
         THREE,
         OWNER,
         *STANDBYS,
@@ -57,19 +53,15 @@ def test_reports_are_ignored_when_no_agent_runs(lost: str, agents: str, expected
         lost=frozenset(f"node{n}" for n in lost),
         agents={f"node{i}": absences[a] for i, a in enumerate(agents, 1) if a != " "},
     )
-    found.cluster["status"].pop("conditions", None)
-    assert conditions(plan.plan_for(found))["Available"] == expected
+    observed.cluster["status"].pop("conditions", None)
+    assert conditions(plan.plan_for(observed))["Available"] == expected
 
 
-def test_missing_member_is_reported_with_the_reason() -> None:
+def test_missing_member_is_reported_with_the_reason(golden: Golden) -> None:
     agents = {"node1": DEAD, "node2": None}
-    found = reported(THREE, OWNER, lost=frozenset({"node2"}), agents=agents)
-    assert message(plan.plan_for(found), "Available") == (
-        "node1 has a heartbeat container that crashes: read its log. "
-        "node2 has a kubelet that does not report: check the Node and its connection to the API server. "
-        f"node3 {NO_POD.format('secondaries[1]')} No agent is left to report who owns the groups."
-    )
-    back = plan.plan_for(dataclasses.replace(carried_out(found), lost=frozenset()))
+    observed = reported(THREE, OWNER, lost=frozenset({"node2"}), agents=agents)
+    golden(message(plan.plan_for(observed), "Available"))
+    back = plan.plan_for(dataclasses.replace(carried_out(observed), lost=frozenset()))
     assert conditions(back)["Available"] == ("False", "NoOwner"), (
         "the condition must clear when the first agent is back"
     )
@@ -81,14 +73,13 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
 
 
 @pytest.mark.parametrize(
-    ("entries", "agents", "available", "members", "degraded"),
+    ("entries", "agents", "available", "members"),
     [
         pytest.param(
             [OWNER, *STANDBYS],
             {"node1": None, "node2": None},
             ("True", "Available"),
             "2/3",
-            f"node3 {NO_POD.format('secondaries[1]')} status.nodes is out of date for node3.",
             id="a standby has lost its pod",
         ),
         pytest.param(
@@ -96,7 +87,6 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             {"node1": DEAD, "node2": None, "node3": None},
             ("False", "NoOwner"),
             "2/3",
-            f"{DEAD.sentence('node1')} status.nodes is out of date for node1.",
             id="the owner is dead, and its peers have not reported it yet",
         ),
         pytest.param(
@@ -104,7 +94,6 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             {"node1": DEAD, "node2": None},
             ("False", "NoOwner"),
             "1/3",
-            f"{DEAD.sentence('node1')} node3 {NO_POD.format('secondaries[1]')} status.nodes is out of date for node1.",
             id="one never had an agent, so has no entry that could be stale",
         ),
         pytest.param(
@@ -112,7 +101,6 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             {"node1": MUTE, "node2": None, "node3": None},
             ("True", "Available"),
             "3/3",
-            f"{MUTE.sentence('node1')} status.nodes may be out of date for node1.",
             id="the owner is alive and cannot report",
         ),
         pytest.param(
@@ -120,8 +108,6 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             {"node1": None, "node2": MUTE, "node3": DEAD},
             ("True", "Available"),
             "2/3",
-            f"{DEAD.sentence('node3')} {MUTE.sentence('node2')} status.nodes is out of date for node3. "
-            "status.nodes may be out of date for node2.",
             id="one is dead, and another cannot report",
         ),
         pytest.param(
@@ -129,8 +115,6 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             {"node1": None, "node2": None, "node3": MUTE},
             ("True", "Available"),
             "2/3",
-            "node3 is down (node1 received no heartbeats from it): check the node and its agent pod. "
-            "status.nodes is out of date for node3.",
             id="its peers report it as dead, and it cannot report",
         ),
         pytest.param(
@@ -138,57 +122,42 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             {"node1": DEAD, "node2": None, "node3": None},
             ("False", "NoOwner"),
             "2/3",
-            f"{DEAD.sentence('node1')} status.nodes is out of date for node1.",
             id="the report of a dead member is ignored",
         ),
-        pytest.param(
-            [OWNER, *STANDBYS],
-            {"node9": None},
-            ("Unknown", "NoAgents"),
-            "0/3",
-            f"node1 {NO_POD.format('primary')} node2 {NO_POD.format('secondaries[0]')} "
-            f"node3 {NO_POD.format('secondaries[1]')} status.nodes is out of date for node1, node2 and node3.",
-            id="no agent is left",
-        ),
+        pytest.param([OWNER, *STANDBYS], {"node9": None}, ("Unknown", "NoAgents"), "0/3", id="no agent is left"),
     ],
 )
 def test_status_entry_of_a_dead_agent_is_out_of_date(
-    entries: list[Json], agents: dict[str, Absence | None], available: tuple[str, str], members: str, degraded: str
+    entries: list[Json], agents: dict[str, Absence | None], available: tuple[str, str], members: str, golden: Golden
 ) -> None:
-    found = reported(THREE, *entries, groups=(owned("node1"),), agents=agents)
-    found.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(found)
+    observed = reported(THREE, *entries, groups=(owned("node1"),), agents=agents)
+    observed.cluster["status"].pop("conditions", None)
+    done = plan.plan_for(observed)
     assert done.status is not None
     assert (conditions(done)["Available"], done.status["members"]) == (available, members)
-    assert message(done, "Degraded") == degraded
-    well = reported(found, OWNER, *STANDBYS, groups=(owned("node1"),), agents=THREE.agents)
+    golden(message(done, "Degraded"))
+    well = reported(observed, OWNER, *STANDBYS, groups=(owned("node1"),), agents=THREE.agents)
     assert conditions(plan.plan_for(well))["Degraded"] == ("False", "Healthy"), (
         "the condition must clear when the members report again"
     )
 
 
 @pytest.mark.parametrize(
-    ("more", "why"),
+    "more",
     [
-        pytest.param({"lost": frozenset({"node2"})}, "has a kubelet that does not report: ", id="silent"),
-        pytest.param(
-            {"nodes": frozenset({"node1", "node3"})},
-            "is not a Node of this Kubernetes cluster (spec.groups[0].secondaries[0]): correct its name, or add "
-            "the Node.",
-            id="deleted",
-        ),
+        pytest.param({"lost": frozenset({"node2"})}, id="silent"),
+        pytest.param({"nodes": frozenset({"node1", "node3"})}, id="deleted"),
     ],
 )
-def test_member_heard_by_its_peers_is_alive_without_its_node(more: dict[str, Any], why: str) -> None:
-    found = carried_out(reported(THREE, OWNER, *STANDBYS, groups=(owned("node1"),)))
-    done = plan.plan_for(dataclasses.replace(found, **more))
+def test_member_heard_by_its_peers_is_alive_without_its_node(more: dict[str, Any], golden: Golden) -> None:
+    observed = carried_out(reported(THREE, OWNER, *STANDBYS, groups=(owned("node1"),)))
+    done = plan.plan_for(dataclasses.replace(observed, **more))
     assert conditions(done)["Degraded"] == ("True", "MemberDown")
-    assert message(done, "Degraded").startswith(f"node2 {why}")
-    assert message(done, "Degraded").endswith(" status.nodes may be out of date for node2.")
+    golden(message(done, "Degraded"))
     assert conditions(done)["Available"] == ("True", "Available")
     assert done.status is not None
     assert done.status["members"] == "3/3"
-    back = plan.plan_for(dataclasses.replace(carried_out(found, done), lost=THREE.lost, nodes=THREE.nodes))
+    back = plan.plan_for(dataclasses.replace(carried_out(observed, done), lost=THREE.lost, nodes=THREE.nodes))
     assert conditions(back)["Degraded"] == ("False", "Healthy")
 
 
@@ -212,33 +181,33 @@ def test_replacing_a_pod_sets_degraded_only_once() -> None:
         (None, [OWNER, STANDBYS[0], ended], False, "2/3"),
         (None, [OWNER, *STANDBYS], False, "3/3"),
     ]
-    found, since = THREE, set()
+    observed, since = THREE, set()
     for second, (absence, entries, degraded, members) in enumerate(phases):
         now = THREE.now + datetime.timedelta(seconds=second)
         agents = {**THREE.agents, "node3": absence}
-        seen = reported(found, *entries, groups=(owned("node1", seconds=3600),), agents=agents, now=now)
+        seen = reported(observed, *entries, groups=(owned("node1", seconds=3600),), agents=agents, now=now)
         done = plan.plan_for(seen)
         assert done.events == (), second
-        found = carried_out(seen, done)
-        says = {c["type"]: c for c in found.cluster["status"]["conditions"]}
-        assert (says["Degraded"]["status"] == "True", found.cluster["status"]["members"]) == (degraded, members), second
+        observed = carried_out(seen, done)
+        says = {c["type"]: c for c in observed.cluster["status"]["conditions"]}
+        assert (says["Degraded"]["status"] == "True", observed.cluster["status"]["members"]) == (degraded, members), (
+            second
+        )
         assert (says["Accepted"]["status"], says["Available"]["status"]) == ("True", "True"), second
         since.add(says["Degraded"]["lastTransitionTime"])
     assert len(since) == 3, "Degraded must change only at the beginning and at the end"
 
 
-def test_missing_agent_that_reported_before_keeps_the_spec_accepted() -> None:
+def test_missing_agent_that_reported_before_keeps_the_spec_accepted(golden: Golden) -> None:
     """A member whose agent is missing keeps the spec accepted if it has reported before.
 
     Otherwise a rolling upgrade, which briefly removes each pod, would change Accepted and create an Event.
     """
-    found = reported(THREE, OWNER, *STANDBYS, groups=(owned("node1"),), agents={"node1": None, "node2": None})
-    assert conditions(plan.plan_for(found))["Accepted"] == ("True", "Accepted")
+    observed = reported(THREE, OWNER, *STANDBYS, groups=(owned("node1"),), agents={"node1": None, "node2": None})
+    assert conditions(plan.plan_for(observed))["Accepted"] == ("True", "Accepted")
     never = reported(THREE, OWNER, STANDBYS[0], groups=(owned("node1"),), agents={"node1": None, "node2": None})
     assert conditions(plan.plan_for(never))["Accepted"] == ("True", "NoAgent")
-    assert message(plan.plan_for(never), "Accepted").startswith(
-        "spec.groups[0].secondaries[1]: there is no agent pod on node3: check "
-    )
+    golden(message(plan.plan_for(never), "Accepted"))
 
 
 def test_message_names_the_first_field_with_the_member() -> None:
@@ -264,22 +233,13 @@ SURVIVORS = (
     standby("node3", VANISHED),
     standby("node4", VANISHED),
 )
-SPLIT = "node1 and node2 do not receive each other's heartbeats, so each of them owns group cluster: restore "
-DOWN = (
-    "node1 is down (node2, node3 and node4 received no heartbeats from it): check the node and its agent pod. "
-    "status.nodes is out of date for node1."
-)
 
 
 @pytest.mark.parametrize(
-    ("entries", "lost", "available", "degraded"),
+    ("entries", "lost", "available"),
     [
         pytest.param(
-            [OWNER, *SURVIVORS],
-            "",
-            ("True", "Available"),
-            DOWN,
-            id="the other members restarted after one had failed",
+            [OWNER, *SURVIVORS], "", ("True", "Available"), id="the other members restarted after one had failed"
         ),
         pytest.param(
             [
@@ -290,9 +250,6 @@ DOWN = (
             ],
             "",
             ("True", "Available"),
-            "node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. "
-            "node4 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. "
-            "status.nodes is out of date for node1 and node4.",
             id="two members failed that had heard each other",
         ),
         pytest.param(
@@ -302,7 +259,6 @@ DOWN = (
             ],
             "1",
             ("True", "Available"),
-            DOWN,
             id="the last member failed with its Node after the others, which are back",
         ),
         pytest.param(
@@ -312,21 +268,18 @@ DOWN = (
             ],
             "",
             ("False", "SplitBrain"),
-            SPLIT,
             id="a partition: its pod runs and its Node answers",
         ),
         pytest.param(
             [node_entry("node1", deviations=OTHERS, cluster=("Owner", "node1")), *SURVIVORS],
             "",
             ("False", "SplitBrain"),
-            SPLIT,
             id="a partition in which all members restarted",
         ),
         pytest.param(
             [node_entry("node1", dead={"node2": 12, "node3": 12, "node4": 12}, cluster=("Owner", "node1")), *SURVIVORS],
             "1",
             ("False", "SplitBrain"),
-            SPLIT,
             id="a partition that also separates one Node from Kubernetes",
         ),
         pytest.param(
@@ -338,18 +291,16 @@ DOWN = (
             ],
             "",
             ("True", "Available"),
-            "Heartbeats from node1 do not reach node2: check the network between them, and that the "
-            "firewalls allow spec.port and IGMP or MLD.",
             id="a third member hears it",
         ),
     ],
 )
 def test_vanished_member_does_not_count_as_split_brain(
-    entries: list[Json], lost: str, available: tuple[str, str], degraded: str
+    entries: list[Json], lost: str, available: tuple[str, str], golden: Golden
 ) -> None:
     seen = next((s for e in entries for g in e["groups"] if (s := g.get("owner")) and e["name"] == "node2"), "node1")
-    found = reported(FOUR, *entries, groups=(owned(seen),), lost=frozenset(f"node{n}" for n in lost))
-    found.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(found)
+    observed = reported(FOUR, *entries, groups=(owned(seen),), lost=frozenset(f"node{n}" for n in lost))
+    observed.cluster["status"].pop("conditions", None)
+    done = plan.plan_for(observed)
     assert conditions(done)["Available"] == available
-    assert message(done, "Degraded").startswith(degraded)
+    golden(message(done, "Degraded"))

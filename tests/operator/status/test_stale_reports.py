@@ -64,8 +64,8 @@ def test_lease_that_is_never_renewed_expires_but_not_right_after_an_outage(monke
 
 
 def test_owner_that_has_left_is_no_second_owner() -> None:
-    heir = node_entry("node2", deviations=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
-    assert shown(reported(PAIR, OWNER, heir, groups=(owned("node2"),))) == ("True", "cluster=node2", [])
+    successor = node_entry("node2", deviations=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
+    assert shown(reported(PAIR, OWNER, successor, groups=(owned("node2"),))) == ("True", "cluster=node2", [])
 
 
 def test_missing_owner_is_reported_only_if_it_lasts() -> None:
@@ -73,8 +73,8 @@ def test_missing_owner_is_reported_only_if_it_lasts() -> None:
     moving = reported(carried_out(PAIR), released, STANDBY, groups=(owned("node1"),), contradicted_s=0)
     waiting = plan.plan_for(moving)
     assert waiting.status is None
-    assert waiting.again_s is not None
-    assert shown(dataclasses.replace(moving, contradicted_s=waiting.again_s)) == ("False", "cluster=<none>", [])
+    assert waiting.requeue_s is not None
+    assert shown(dataclasses.replace(moving, contradicted_s=waiting.requeue_s)) == ("False", "cluster=<none>", [])
 
 
 @pytest.mark.parametrize("node", [None, "node1"])

@@ -8,15 +8,11 @@ from vyos_agent.daemon.lan.prober import ProbeFailure
 from vyos_api.states_and_reasons import VerifiedReason
 from vyos_operator import plan
 
-from ..worlds import carried_out, cluster, conditions, group, message, node_entry, owned, reported, says, world
+from ..worlds import Golden, carried_out, cluster, conditions, group, message, node_entry, owned, reported, says, world
 
 Json = dict[str, Any]
 THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
 OWNER = node_entry("node1", cluster=("Owner", "node1"))
-SPLIT = (
-    "node1 and node2 do not receive each other's heartbeats, so each of them owns group cluster: restore the network "
-    "between them."
-)
 FEW_VOTES = ("Quorum", "", "Missing", "", "1 of 2 votes")
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
 
@@ -26,46 +22,19 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
 
 
 @pytest.mark.parametrize(
-    ("entries", "groups", "expected", "members", "texts"),
+    ("entries", "groups", "expected", "members"),
     [
-        pytest.param(
-            [],
-            [],
-            "False Pending, True MemberDown",
-            "0/3",
-            (
-                "No member has reported yet. If this lasts, check the agent pods.",
-                "node1, node2 and node3 have not reported yet: if this lasts, check the agent pods.",
-            ),
-            id="no member has reported",
-        ),
+        pytest.param([], [], "False Pending, True MemberDown", "0/3", id="no member has reported"),
         pytest.param(
             [node_entry(n, cluster=("Listening", None)) for n in ("node1", "node2", "node3")],
             [],
             "False NoOwner, False Healthy",
             "0/3",
-            (
-                "No member has claimed group cluster yet. If this lasts, see which member waits for what with "
-                "`vyos-cluster explain`.",
-                "No member reports a problem.",
-            ),
             id="all listen",
         ),
+        pytest.param([OWNER, *STANDBYS], [owned("node1")], "True Available, False Healthy", "3/3", id="well"),
         pytest.param(
-            [OWNER, *STANDBYS],
-            [owned("node1")],
-            "True Available, False Healthy",
-            "3/3",
-            ("Every group has one owner, and all living members agree on it.", "No member reports a problem."),
-            id="well",
-        ),
-        pytest.param(
-            [OWNER, STANDBYS[0]],
-            [owned("node1")],
-            "True Available, True MemberDown",
-            "2/3",
-            ("Every group", "node3 has not reported yet: "),
-            id="one has not reported",
+            [OWNER, STANDBYS[0]], [owned("node1")], "True Available, True MemberDown", "2/3", id="one has not reported"
         ),
         pytest.param(
             [
@@ -76,7 +45,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node2")],
             "True Available, True MemberDown",
             "2/3",
-            ("Every group", "node1 is down (node2 and node3 received no heartbeats from it): check the node"),
             id="taken over from a dead one",
         ),
         pytest.param(
@@ -84,10 +52,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "False NoOwner, True MemberDown",
             "2/3",
-            (
-                "node1, the last owner of group cluster, is down, and no member has reported a takeover.",
-                "node1 is down (node2 and node3 received no heartbeats from it): check the node",
-            ),
             id="the owner is dead and no member has taken over",
         ),
         pytest.param(
@@ -95,7 +59,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "False NoOwner, False Healthy",
             "3/3",
-            ("node1 released group cluster, and no member has reported a takeover.", "No member reports"),
             id="the owner released the group",
         ),
         pytest.param(
@@ -103,7 +66,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "False NoOwner, True MemberDown",
             "2/3",
-            ("node1, the last owner of group cluster, does not report.", "node1 has not reported yet: "),
             id="the owner's entry is gone",
         ),
         pytest.param(
@@ -115,26 +77,14 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "False NoOwner, False Healthy",
             "3/3",
-            ("node2 owns group cluster, but status.groups still names node1.", "No member reports"),
             id="the record is behind",
         ),
-        pytest.param(
-            [OWNER, *STANDBYS],
-            [],
-            "False NoOwner, False Healthy",
-            "3/3",
-            ("node1 owns group cluster, but has not recorded this in status.groups yet.", "No member reports"),
-            id="no record yet",
-        ),
+        pytest.param([OWNER, *STANDBYS], [], "False NoOwner, False Healthy", "3/3", id="no record yet"),
         pytest.param(
             [OWNER, standby("node2"), standby("node3", None)],
             [owned("node1")],
             "False Disagreement, False Healthy",
             "3/3",
-            (
-                "node3 sees no member as the owner of group cluster, but status.groups names node1: if this lasts, ",
-                "No member reports",
-            ),
             id="one does not see the owner",
         ),
         pytest.param(
@@ -142,7 +92,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "False Disagreement, False Healthy",
             "2/3",
-            ("node3 sees no member as the owner of group cluster", "No member reports"),
             id="one does not know the group yet",
         ),
         pytest.param(
@@ -154,13 +103,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "False SplitBrain, True SplitBrain",
             "3/3",
-            (
-                SPLIT,
-                f"{SPLIT} Heartbeats from node2 do not reach node1: check the network between them, and that the "
-                "firewalls allow spec.port and IGMP or MLD. "
-                "Heartbeats from node1 do not reach node2: check the network between them, and that the "
-                "firewalls allow spec.port and IGMP or MLD.",
-            ),
             id="split brain",
         ),
         pytest.param(
@@ -172,7 +114,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True MemberDown",
             "2/3",
-            ("Every group", "node2 is down (node1 received no heartbeats from it): check the node"),
             id="no split brain: the last report of a dead owner",
         ),
         pytest.param(
@@ -180,7 +121,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, False Healthy",
             "3/3",
-            ("Every group", "No member reports"),
             id="in a handover",
         ),
         pytest.param(
@@ -188,18 +128,13 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node2")],
             "False Disagreement, False Healthy",
             "3/3",
-            (
-                "node1 sees node1 as the owner of group cluster, but status.groups names node2: if this ",
-                "No member reports",
-            ),
-            id="a minute after a handover, the former owner has not reported",
+            id="a minute after a handover, the previous owner has not reported",
         ),
         pytest.param(
             [OWNER, node_entry("node2", cluster=("Owner", "node2")), standby("node3")],
             [owned("node2", seconds=1)],
             "True Available, False Healthy",
             "3/3",
-            ("Every group", "No member reports"),
             id="just after a handover, only the new owner has reported",
         ),
         pytest.param(
@@ -207,7 +142,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node2", seconds=1)],
             "True Available, False Healthy",
             "3/3",
-            ("Every group", "No member reports"),
             id="just after a handover, no member has reported",
         ),
         pytest.param(
@@ -215,7 +149,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True InterfaceDown",
             "3/3",
-            ("Every group", "eth1 is down on node1: connect it and set it up, or correct spec.interfaces."),
             id="an interface is down",
         ),
         pytest.param(
@@ -230,13 +163,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True Several",
             "3/3",
-            (
-                "Every group",
-                (
-                    "eth1 is down on node1: connect it and set it up, or correct spec.interfaces. Monitor 10.0.0.1 "
-                    "does not answer node1: check it and the route to it, or correct spec.groups."
-                ),
-            ),
             id="several things",
         ),
         pytest.param(
@@ -244,10 +170,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True Other",
             "3/3",
-            (
-                "Every group",
-                "Clock wall is Late on node1: this operator is too old to explain it, so update the operator.",
-            ),
             id="a kind that is not known here",
         ),
         pytest.param(
@@ -260,10 +182,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True AddressFailed",
             "3/3",
-            (
-                "Every group",
-                "No interface of node1 is in the subnet of 10.0.0.9/24: add the interface's name to spec.groups.",
-            ),
             id="an address without its interface",
         ),
         pytest.param(
@@ -278,13 +196,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True ServiceNotAllowed",
             "3/3",
-            (
-                "Every group",
-                (
-                    "kubelet.service of group cluster is neither started nor stopped on node1, because a node needs "
-                    "it: remove spec.groups, or allow"
-                ),
-            ),
             id="a host service that the node needs",
         ),
         pytest.param(
@@ -292,11 +203,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True PeerUnheard",
             "3/3",
-            (
-                "Every group",
-                "Heartbeats from node2 do not reach node1: check the network between them, and that the "
-                "firewalls allow spec.port and IGMP or MLD.",
-            ),
             id="a living member is not heard by another",
         ),
         pytest.param(
@@ -304,10 +210,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True MulticastLost",
             "3/3",
-            (
-                "Every group",
-                "Multicast heartbeats from node2 do not reach node1, only unicast does: check IGMP snooping",
-            ),
             id="only unicast arrives",
         ),
         pytest.param(
@@ -318,11 +220,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "False NoQuorum, True Several",
             "2/3",
-            (
-                "node1 and node2 must not own a group with 1 of 2 votes: restore the network between the members, or "
-                "start those that are down. Until then, no member claims group cluster.",
-                "node3 has not reported yet",
-            ),
             id="no side has a quorum",
         ),
         pytest.param(
@@ -334,16 +231,15 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [owned("node1")],
             "True Available, True NoQuorum",
             "3/3",
-            ("Every group", "node2 must not own a group with 1 of 2 votes"),
             id="one side has a quorum",
         ),
     ],
 )
 def test_available_and_degraded_conditions(
-    entries: list[Json], groups: list[Json], expected: str, members: str, texts: tuple[str, str]
+    entries: list[Json], groups: list[Json], expected: str, members: str, golden: Golden
 ) -> None:
-    found = reported(THREE, *entries, groups=tuple(groups))
-    done = says(found, expected, texts)
+    observed = reported(THREE, *entries, groups=tuple(groups))
+    done = says(observed, expected, golden)
     assert done.status is not None
     assert done.status["members"] == members
 
@@ -352,13 +248,12 @@ ADDRESS = "192.168.0.123"
 
 
 @pytest.mark.parametrize(
-    ("entries", "groups", "expected", "text"),
+    ("entries", "groups", "expected"),
     [
         pytest.param(
             [node_entry("node1", cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             ("True", "Verified"),
-            "No member finds",
             id="no member reports a problem",
         ),
         pytest.param(
@@ -369,7 +264,6 @@ ADDRESS = "192.168.0.123"
             ],
             [owned("node1")],
             ("False", "NoAnswer"),
-            f"{ADDRESS} does not answer node2",
             id="no answer",
         ),
         pytest.param(
@@ -380,36 +274,24 @@ ADDRESS = "192.168.0.123"
             ],
             [owned("node1")],
             ("False", "TwoMACs"),
-            (
-                f"Two machines answer for {ADDRESS}, as node1 found: remove the address from the one that is not the "
-                f"owner. A machine that is not the owner answers for {ADDRESS}, as node2 found: remove the address "
-                "there."
-            ),
             id="a rival",
         ),
-        pytest.param(
-            [*STANDBYS],
-            [],
-            ("Unknown", "NotChecked"),
-            "Group cluster has no owner, so its addresses cannot be checked.",
-            id="no owner",
-        ),
+        pytest.param([*STANDBYS], [], ("Unknown", "NotChecked"), id="no owner"),
         pytest.param(
             [node_entry("node1", dead={"node2": 9, "node3": 9}, cluster=("Owner", "node1"))],
             [owned("node1")],
             ("Unknown", "NotChecked"),
-            "Group cluster has no other living member, so its addresses cannot be checked.",
             id="no other member",
         ),
     ],
 )
-def test_verified_condition(entries: list[Json], groups: list[Json], expected: tuple[str, str], text: str) -> None:
-    found = reported(THREE, *entries, groups=tuple(groups))
-    found.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(found)
+def test_verified_condition(entries: list[Json], groups: list[Json], expected: tuple[str, str], golden: Golden) -> None:
+    observed = reported(THREE, *entries, groups=tuple(groups))
+    observed.cluster["status"].pop("conditions", None)
+    done = plan.plan_for(observed)
     (condition,) = (c for c in (done.status or {})["conditions"] if c["type"] == "Verified")
     assert (condition["status"], condition["reason"]) == expected
-    assert message(done, "Verified").startswith(text)
+    golden(message(done, "Verified"))
     assert "Answer" not in message(done, "Degraded"), "another machine's answers must not make the cluster Degraded"
 
 
@@ -418,37 +300,28 @@ def test_probe_results_of_agents_are_known() -> None:
 
 
 @pytest.mark.parametrize(
-    ("generations", "expected", "text"),
+    ("generations", "expected"),
     [
-        ((3, 3, 3), ("True", "Programmed"), "All members run generation 3."),
-        (
-            (3, 2, None),
-            ("False", "Pending"),
-            "Waiting for generation 3 on node2 (runs generation 2) and node3 (has not reported). If this lasts, check "
-            "the agent pods.",
-        ),
-        (
-            (3, 0, 3),
-            ("False", "Pending"),
-            "Waiting for generation 3 on node2 (runs generation 0). If this lasts, check the agent pods.",
-        ),
+        ((3, 3, 3), ("True", "Programmed")),
+        ((3, 2, None), ("False", "Pending")),
+        ((3, 0, 3), ("False", "Pending")),
     ],
 )
-def test_programmed_condition(generations: tuple[int | None, ...], expected: tuple[str, str], text: str) -> None:
+def test_programmed_condition(generations: tuple[int | None, ...], expected: tuple[str, str], golden: Golden) -> None:
     entries = [
         node_entry(f"node{i}", g, cluster=("Standby", None)) for i, g in enumerate(generations, 1) if g is not None
     ]
-    found = reported(THREE, *entries)
-    found.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(found)
+    observed = reported(THREE, *entries)
+    observed.cluster["status"].pop("conditions", None)
+    done = plan.plan_for(observed)
     assert conditions(done)["Programmed"] == expected
-    assert message(done, "Programmed") == text
+    golden(message(done, "Programmed"))
 
 
-@pytest.mark.parametrize(("seconds", "again_s"), [(-1, 10), (9, 10), (10, None), (-3600, None)])
-def test_members_have_a_limited_time_to_report_a_move(seconds: int, again_s: float | None) -> None:
+@pytest.mark.parametrize(("seconds", "requeue_s"), [(-1, 10), (9, 10), (10, None), (-3600, None)])
+def test_members_have_a_limited_time_to_report_a_move(seconds: int, requeue_s: float | None) -> None:
     """The clock of the new owner may differ from that of the operator."""
-    assert plan.plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=seconds),))).again_s == again_s
+    assert plan.plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=seconds),))).requeue_s == requeue_s
 
 
 @pytest.mark.parametrize(
@@ -467,17 +340,15 @@ def test_deferred_edit_names_its_field(name: str, field: str) -> None:
     assert f"spec.groups[0].{field}" in message(done, "Programmed")
 
 
-def test_agent_that_refuses_the_configuration() -> None:
-    refusal = ("Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice")
+def test_agent_that_refuses_the_configuration(golden: Golden) -> None:
+    rejection = ("Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice")
     done = plan.plan_for(
-        reported(THREE, OWNER, node_entry("node2", 2, deviations=(refusal,)), groups=(owned("node1"),))
+        reported(THREE, OWNER, node_entry("node2", 2, deviations=(rejection,)), groups=(owned("node1"),))
     )
     assert conditions(done)["Programmed"] == ("False", "Refused")
-    assert (
-        message(done, "Programmed") == "node2 refuses its configuration: generation 3: groups[0].members: node1 twice"
-    )
+    golden(message(done, "Programmed"))
     assert conditions(done)["Degraded"] == ("True", "MemberDown"), (
-        "the reason must be that node3 is silent, because a refusal does not make the cluster Degraded"
+        "the reason must be that node3 is silent, because a rejection does not make the cluster Degraded"
     )
 
 
@@ -494,9 +365,7 @@ def test_owners_column_is_truncated() -> None:
     assert "owners" not in (plan.plan_for(world()).status or {})
 
 
-def test_message_names_only_the_first_members() -> None:
+def test_message_names_only_the_first_members(golden: Golden) -> None:
     members = tuple(f"node{i:02}" for i in range(20))
     done = plan.plan_for(world(cluster(group("cluster", *members)), nodes=frozenset(members)))
-    assert message(done, "Degraded").endswith(
-        "node06, node07 and 12 more have not reported yet: if this lasts, check the agent pods."
-    )
+    golden(message(done, "Degraded"))

@@ -56,10 +56,10 @@ def test_weakness_of_a_daemon_is_a_reason(state: str) -> None:
 
 
 def test_last_report_of_a_missing_static_pod_is_no_second_owner() -> None:
-    former = node_entry("node1", cluster=("Owner", "node1"))
+    previous = node_entry("node1", cluster=("Owner", "node1"))
     owner = node_entry("node2", deviations=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
     agents = {"node1": MISSING_HALF[HEARTBEAT], "node2": None}
-    world = reported(working(), former, owner, groups=(owned("node2"),), agents=agents)
+    world = reported(working(), previous, owner, groups=(owned("node2"),), agents=agents)
     assert (condition(world, "Available")["status"], condition(world, "Degraded")["reason"]) == ("True", "MemberDown")
 
 

@@ -22,7 +22,7 @@ MESSAGE = (
 
 
 async def run() -> None:
-    """Leave only the condition Available, and the epochs. Raises ApiError or Unreachable."""
+    """Clear each status except for Available and the epochs, and remove owner labels."""
     api, kind = KubeClient(client.ApiClient(await kube_client.configuration())), resources.CLUSTERS
     condition = {
         "type": ConditionType.AVAILABLE,

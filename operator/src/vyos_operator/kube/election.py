@@ -33,9 +33,9 @@ LEASE_S = 15
 RENEW_S = 10
 """The time without a renewal after which the leader stops writing."""
 RETRY_S = 2
-"""The interval of attempts. These three values are the defaults of Kubernetes' own controllers (client-go)."""
+"""The interval of attempts to acquire or renew the Lease. Like LEASE_S and RENEW_S, it is client-go's default."""
 ATTEMPT_S = 3
-"""Timeout of an attempt, so that there is a second one within RENEW_S."""
+"""The timeout of one attempt to renew the Lease. It leaves time for a retry within RENEW_S."""
 
 
 class _Lock(LeaseLock):
@@ -43,12 +43,12 @@ class _Lock(LeaseLock):
 
     async def get(self, name: str, namespace: str) -> Any:
         """Read the Lease. It changes every 2 s, so it is the first object that shows a restored etcd."""
-        found = await super().get(name, namespace)
-        if found[0] and self.lease_reference is not None and self.lease_reference.metadata is not None:
+        result = await super().get(name, namespace)
+        if result[0] and self.lease_reference is not None and self.lease_reference.metadata is not None:
             before, self._version = self._version, self.lease_reference.metadata.resource_version or ""
             if is_older(self._version, before):
-                restore.start_again(f"the Lease {name}")
-        return found
+                restore.restart(f"the Lease {name}")
+        return result
 
     async def create(self, name: str, namespace: str, election_record: LeaderElectionRecord) -> bool:
         """Create the Lease with PUT: RBAC can restrict that to one name, unlike POST."""

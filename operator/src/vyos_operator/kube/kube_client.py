@@ -10,7 +10,7 @@ import contextlib
 import json
 import logging
 import os
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import aiohttp
@@ -20,11 +20,11 @@ from vyos_api import names
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_operator import manifests
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Store, Version
+from vyos_operator.kube.cache import Store, Version, version
 from vyos_operator.kube.resources import ResourceKind, ResourceWatch
 from vyos_operator.kube.workqueue import Outage, Retry
-from vyos_operator.load_balancer import Assignment, ServicesPlan
-from vyos_operator.observed import Body, Plan, Ref
+from vyos_operator.load_balancer import Assignment
+from vyos_operator.observed import Body, Ref
 
 logger = logging.getLogger(__name__)
 
@@ -38,7 +38,7 @@ REQUEST_S = 15
 LIST_PAGE = 500
 """Objects in a page of a list; the default of client-go."""
 SENT_MAX = 10_000
-"""Number of sent Events whose names are remembered. The API server also refuses a second Event with the same name."""
+"""Number of sent Events whose names are remembered. The API server also rejects a second Event with the same name."""
 
 
 class ApiError(Retry):
@@ -58,7 +58,7 @@ class Overloaded(ApiError, Outage):
 
 
 class Unreachable(Outage):
-    """The API server does not answer."""
+    """The API server does not respond."""
 
 
 class NotLeading(Retry):
@@ -67,19 +67,19 @@ class NotLeading(Retry):
 
 async def configuration() -> client.Configuration:
     """Load the pod's ServiceAccount, or the kubeconfig outside a pod. Raises kubernetes.aio.config.ConfigException."""
-    found = client.Configuration(client_session_kwargs={"trust_env": False})
+    credentials = client.Configuration(client_session_kwargs={"trust_env": False})
     if os.environ.get("KUBERNETES_SERVICE_HOST"):
-        config.load_incluster_config(client_configuration=found)  # type: ignore[no-untyped-call]
+        config.load_incluster_config(client_configuration=credentials)  # type: ignore[no-untyped-call]
     else:
-        await config.load_kube_config(client_configuration=found, persist_config=False)  # type: ignore[no-untyped-call]
-    return found
+        await config.load_kube_config(client_configuration=credentials, persist_config=False)  # type: ignore[no-untyped-call]
+    return credentials
 
 
 class KubeClient:
     """The requests that the operator sends to the API server."""
 
     def __init__(self, api: client.ApiClient, may_write: Callable[[], bool] = lambda: True) -> None:
-        """`may_write()`: called before each request that changes something."""
+        """Wrap a connection. Writes raise NotLeading while `may_write()` is false."""
         self._api = api
         self._may_write = may_write
         self._sent: dict[str, None] = {}
@@ -91,10 +91,10 @@ class KubeClient:
     async def serves_clusters(self) -> bool:
         """Return whether the API server serves VyosClusters."""
         try:
-            found = await self.request("GET", f"/apis/{resources.CLUSTERS.api}", what="discovery")
+            discovery = await self.request("GET", f"/apis/{resources.CLUSTERS.api}", what="discovery")
         except NotFound:
             return False
-        return {names.PLURAL, f"{names.PLURAL}/status"} <= {r.get("name") for r in found.get("resources") or ()}
+        return {names.PLURAL, f"{names.PLURAL}/status"} <= {r.get("name") for r in discovery.get("resources") or ()}
 
     async def read(self, kind: ResourceKind, namespace: str, name: str) -> dict[str, Any]:
         """Read an object. Raises ApiError or Unreachable."""
@@ -102,7 +102,7 @@ class KubeClient:
 
     async def versions(self, watch: ResourceWatch) -> dict[str, Version]:
         """List the versions of the objects of a watch, by name. Only metadata is requested."""
-        found: dict[str, Version] = {}
+        versions: dict[str, Version] = {}
         query = {"limit": str(LIST_PAGE)}
         if watch.kind.label_selector:
             query["labelSelector"] = watch.kind.label_selector
@@ -113,57 +113,11 @@ class KubeClient:
             page = await self.request("GET", path, query, accept=METADATA_ONLY, what=f"list of {watch}")
             for item in page.get("items") or ():
                 meta = item["metadata"]
-                found[watch.name(meta.get("namespace"), meta["name"])] = (
-                    meta.get("uid", ""),
-                    meta.get("resourceVersion", ""),
-                )
-            more = (page.get("metadata") or {}).get("continue")
-            if not more:
-                return found
-            query["continue"] = more
-
-    async def carry_out(self, name: str, plan: Plan, store: Store) -> None:
-        """Carry out a plan. A refusal does not prevent the update of the status. The first one is raised at the end."""
-        if plan.verify_uid is not None and not await self._exists(name, plan.verify_uid):
-            logger.warning("%s: was deleted, but the watch did not show it", name)
-            store.drop(resources.CLUSTERS, None, name, plan.verify_uid)
-            return
-        refusals: list[ApiError] = []
-        try:
-            for body in plan.apply:
-                if body["kind"] == resources.LEASES.name and manifests.node_of_lease(body) is None:
-                    # This must succeed before ConfigMaps are written: the Lease says which configuration is the newest,
-                    # so that a member with an outdated list of voters does not get the vote (docs/protocol.md
-                    # [QUORUM-12]).
-                    await self._apply(body, store)
-                else:
-                    await self._unless_refused(refusals, self._apply(body, store))
-            for ref in plan.delete:
-                await self._unless_refused(refusals, self._delete(ref, store))
-            for manager in plan.prune:
-                await self._unless_refused(refusals, self._apply_status(name, None, manager, store))
-        except ApiError as error:
-            if isinstance(error, Overloaded) and error.status != 500:  # a failing admission webhook also causes a 500
-                raise
-            refusals.append(error)
-        for event in plan.events:
-            if not await self._send_event(event):
-                break  # the others would fail as well, and the status is more important
-        if plan.status is not None:
-            await self._unless_refused(refusals, self._apply_status(name, plan.status, names.OPERATOR_MANAGER, store))
-        if refusals:
-            raise refusals[0]
-
-    async def carry_out_services(self, plan: ServicesPlan, store: Store) -> None:
-        """Carry out the plan for all Services. A refused request does not stop the others, as in `carry_out`."""
-        refusals: list[ApiError] = []
-        for assignment in plan.writes:
-            await self._unless_refused(refusals, self._assign(assignment, store))
-        for event in plan.events:
-            if not await self._send_event(event):
-                break
-        if refusals:
-            raise refusals[0]
+                versions[watch.name(meta.get("namespace"), meta["name"])] = version(item)
+            continue_token = (page.get("metadata") or {}).get("continue")
+            if not continue_token:
+                return versions
+            query["continue"] = continue_token
 
     async def patch_pod_status(self, patch: Body, store: Store) -> None:
         """Send a strategic merge patch to the pod that it names. Raises ApiError, Unreachable or NotLeading."""
@@ -175,119 +129,106 @@ class KubeClient:
         )
 
     async def label_nodes(self, changes: Mapping[str, Body], store: Store | None = None) -> None:
-        """Merge labels into each named Node. A refusal does not stop the others. The first one is raised at the end."""
-        refusals: list[ApiError] = []
+        """Merge labels into each named Node. Try all Nodes, then raise the first ApiError, if any."""
+        errors: list[ApiError] = []
         for node, labels in changes.items():
             path, query = resources.NODES.path(name=node), {"fieldManager": names.OPERATOR_MANAGER}
             body, what = {"metadata": {"labels": labels}}, f"patch of the labels of Node {node}"
             try:
-                answer = await self.request("PATCH", path, query, body=body, content_type=MERGE, what=what)
+                response = await self.request("PATCH", path, query, body=body, content_type=MERGE, what=what)
             except NotFound:  # deleted meanwhile
                 continue
             except ApiError as error:
-                refusals.append(error)
+                errors.append(error)
                 continue
             for key, value in labels.items():
                 logger.info("Node %s: label %s %s", node, key, "added" if value else "removed")
             if store is not None:
-                store.put(resources.NODES, answer)
-        if refusals:
-            raise refusals[0]
+                store.put(resources.NODES, response)
+        if errors:
+            raise errors[0]
 
-    async def _assign(self, assignment: Assignment, store: Store) -> None:
+    async def patch_service_status(self, assignment: Assignment, store: Store) -> None:
         """Write the addresses to the status of a Service. They replace those of any other writer."""
         service = assignment.service
         path = resources.SERVICES.path(service.namespace, service.name, sub="status")
         status = {"loadBalancer": {"ingress": list(assignment.ingress) or None}}
-        body = {"metadata": {"uid": service.uid}, "status": status}  # refused if another Service has replaced this one
+        body = {"metadata": {"uid": service.uid}, "status": status}  # rejected if another Service has replaced this one
         what = f"patch of the status of Service {service.path}"
         try:
-            answer = await self.request("PATCH", path, body=body, content_type=MERGE, what=what)
+            response = await self.request("PATCH", path, body=body, content_type=MERGE, what=what)
         except NotFound:  # deleted meanwhile
             return
-        store.put(resources.SERVICES, answer)
+        store.put(resources.SERVICES, response)
         logger.info("Service %s: addresses: %s", service.path, ", ".join(assignment.addresses) or "none")
 
-    async def _exists(self, name: str, uid: str) -> bool:
+    async def cluster_exists(self, name: str, uid: str) -> bool:
         """Return whether the cluster with this uid still exists."""
         path = resources.CLUSTERS.path(name=name)
         try:
-            found = await self.request("GET", path, accept=METADATA_ONE, what=f"look at {name}")
+            cluster = await self.request("GET", path, accept=METADATA_ONE, what=f"read of VyosCluster {name}")
         except NotFound:
             return False
-        return bool(found["metadata"].get("uid") == uid)
+        return bool(cluster["metadata"].get("uid") == uid)
 
-    async def _unless_refused(self, refusals: list[ApiError], doing: Awaitable[None]) -> None:
-        try:
-            await doing
-        except Overloaded:
-            raise
-        except ApiError as error:
-            refusals.append(error)
-
-    async def _apply(self, body: Body, store: Store) -> None:
+    async def apply(self, body: Body, store: Store) -> None:
+        """Create or update an object with server-side apply, and cache the result."""
         kind, meta = resources.WRITTEN[body["kind"]], body["metadata"]
         path = kind.path(meta["namespace"], meta["name"])
         query = {"fieldManager": names.OPERATOR_MANAGER, "force": "true"}
-        what = f"apply of {kind.name} {meta['namespace']}/{meta['name']}"
-        store.put(kind, await self.request("PATCH", path, query, body=body, content_type=APPLY, what=what))
-        logger.info("%s: written", what.removeprefix("apply of "))
+        what = f"{kind.name} {meta['namespace']}/{meta['name']}"
+        store.put(
+            kind, await self.request("PATCH", path, query, body=body, content_type=APPLY, what=f"apply of {what}")
+        )
+        logger.info("%s: written", what)
 
-    async def _delete(self, ref: Ref, store: Store) -> None:
+    async def delete(self, ref: Ref, store: Store) -> None:
+        """Delete an object, and update the cache."""
         what = f"{ref.kind.name} {ref.namespace}/{ref.name}"
         body = {"preconditions": {"uid": ref.uid}}
         path = ref.kind.path(ref.namespace, ref.name)
         try:
-            answer = await self.request("DELETE", path, body=body, what=f"delete of {what}")
+            response = await self.request("DELETE", path, body=body, what=f"delete of {what}")
         except ApiError as error:
             if error.status not in (404, 409):  # deleted or replaced; the watch will show it
                 raise
             return
-        if answer.get("kind") == ref.kind.name:  # a finalizer keeps the object; otherwise, the answer is a Status
-            store.put(ref.kind, answer)
+        if response.get("kind") == ref.kind.name:  # a finalizer keeps the object; otherwise, the response is a Status
+            store.put(ref.kind, response)
             return
         store.drop(ref.kind, ref.namespace, ref.name, ref.uid)
         logger.info("%s: deleted", what)
 
-    async def _apply_status(self, name: str, fields: Body | None, manager: str, store: Store) -> None:
+    async def apply_status(self, name: str, fields: Body | None, manager: str, store: Store) -> None:
+        """Apply a cluster's status as a field manager. If `fields` is None, remove all fields of that manager."""
         path = resources.CLUSTERS.path(name=name, sub="status")
         query = {"fieldManager": manager, "force": "true"}
         body = manifests.status(name, fields)
         what = f"apply of the status of {name} as {manager}"
         try:
-            answer = await self.request("PATCH", path, query, body=body, content_type=APPLY, what=what)
+            response = await self.request("PATCH", path, query, body=body, content_type=APPLY, what=what)
         except NotFound:  # deleted meanwhile
             return
-        store.put(resources.CLUSTERS, answer)
+        store.put(resources.CLUSTERS, response)
 
-    async def _send_event(self, event: Body) -> bool:
-        """Send an Event, unless it was sent before. Returns False if the API server does not accept Events now.
-
-        There is one attempt each time the cluster is reconciled, as long as the Event is recent.
-        """
-        name, namespace = event["metadata"]["name"], event["metadata"]["namespace"]
-        if name in self._sent:
-            return True
-        try:
-            await self.request("POST", resources.EVENTS.path(namespace), body=event, what=f"Event {name}")
-            about = event["regarding"]
-            if about["kind"] == names.KIND:
-                ClusterLogger(logger, about["name"], reason=event["reason"]).info(
-                    "%s: %s", event["reason"], event["note"]
-                )
-            else:
-                where = f"{about['kind']} {about['namespace']}/{about['name']}"
-                logger.info("%s: %s: %s", where, event["reason"], event["note"], extra={"reason": event["reason"]})
-        except Outage as error:
-            logger.warning("%s", error)
-            return False
-        except ApiError as error:
-            if error.status != 409:  # it exists
+    async def send_events(self, events: Iterable[Body]) -> None:
+        """Create the Events that were not sent before. An outage leaves the rest to the next reconciliation."""
+        for event in events:
+            name, namespace = event["metadata"]["name"], event["metadata"]["namespace"]
+            if name in self._sent:
+                continue
+            try:
+                await self.request("POST", resources.EVENTS.path(namespace), body=event, what=f"Event {name}")
+                _log_event(event["regarding"], event["reason"], event["note"])
+            except Outage as error:
                 logger.warning("%s", error)
-        self._sent[name] = None
-        if len(self._sent) > SENT_MAX:
-            del self._sent[next(iter(self._sent))]
-        return True
+                return
+            except ApiError as error:
+                if error.status != 409:  # it exists
+                    logger.warning("%s", error)
+            self._sent[name] = None
+            if len(self._sent) > SENT_MAX:
+                del self._sent[next(iter(self._sent))]
 
     async def request(
         self,
@@ -300,28 +241,28 @@ class KubeClient:
         content_type: str = "application/json",
         accept: str = "application/json",
     ) -> dict[str, Any]:
-        """Send a request and return the JSON of the answer. Raises ApiError, Unreachable or NotLeading."""
+        """Send a request and return the decoded response. Raises ApiError, Unreachable or NotLeading."""
         if method != "GET" and not self._may_write():  # for example, after the process was paused
             raise NotLeading(f"{what}: this operator is no longer the leader")
         headers = {"Accept": accept, "Content-Type": content_type}
-        sent = await self._api.param_serialize(
+        serialized = await self._api.param_serialize(
             method, path, query_params=list((query or {}).items()), header_params=headers, body=body,
             auth_settings=["BearerToken"],
         )  # fmt: skip
         timeout = aiohttp.ClientTimeout(total=REQUEST_S)
         try:
-            answer = await self._api.call_api(*sent, _request_timeout=timeout)
-            data = await answer.read()  # type: ignore[no-untyped-call]
+            response = await self._api.call_api(*serialized, _request_timeout=timeout)
+            data = await response.read()  # type: ignore[no-untyped-call]
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             if isinstance(error, aiohttp.ClientConnectorCertificateError):
                 self._load_authority()
             raise Unreachable(f"{what}: {type(error).__name__}") from None
-        if not 200 <= answer.status < 300:
-            overloaded = answer.status == 429 or answer.status >= 500
-            kind = Overloaded if overloaded else NotFound if answer.status == 404 else ApiError
-            raise kind(what, answer.status, *_refusal(data))
-        found: dict[str, Any] = json.loads(data)
-        return found
+        if not 200 <= response.status < 300:
+            overloaded = response.status == 429 or response.status >= 500
+            kind = Overloaded if overloaded else NotFound if response.status == 404 else ApiError
+            raise kind(what, response.status, *_parse_error(data))
+        decoded: dict[str, Any] = json.loads(data)
+        return decoded
 
     def _load_authority(self) -> None:
         """Read the certificate authority again, because it may have been renewed."""
@@ -331,12 +272,20 @@ class KubeClient:
                 self._api.rest_client.ssl_context.load_verify_locations(authority)
 
 
-def _refusal(data: bytes) -> tuple[str, str]:
+def _log_event(regarding: Body, reason: str, note: str) -> None:
+    if regarding["kind"] == names.KIND:
+        ClusterLogger(logger, regarding["name"], reason=reason).info("%s: %s", reason, note)
+    else:
+        subject = f"{regarding['kind']} {regarding['namespace']}/{regarding['name']}"
+        logger.info("%s: %s: %s", subject, reason, note, extra={"reason": reason})
+
+
+def _parse_error(data: bytes) -> tuple[str, str]:
     """Return reason and fields of an error response, without its messages, which may contain secret values."""
     try:
         status = json.loads(data)
         causes = (status.get("details") or {}).get("causes") or ()
-        fields = ", ".join(sorted({c.get("field", "") for c in causes} - {""}))
+        fields = ", ".join(sorted({cause.get("field", "") for cause in causes} - {""}))
         return status.get("reason") or "no reason given", fields
     except (ValueError, AttributeError):
         return "no reason given", ""

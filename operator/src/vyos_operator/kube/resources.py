@@ -31,7 +31,7 @@ class ResourceKind:
 
     @property
     def type_meta(self) -> dict[str, str]:
-        """The first two fields of every object."""
+        """The apiVersion and kind of this resource's objects."""
         return {"apiVersion": self.api, "kind": self.name}
 
     def path(self, namespace: str | None = None, name: str = "", sub: str = "") -> str:
@@ -39,7 +39,7 @@ class ResourceKind:
         parts = ["apis" if self.group else "api", self.api]
         if namespace is not None:
             parts += ["namespaces", namespace]
-        return "/" + "/".join([*parts, self.plural, *(p for p in (name, sub) if p)])
+        return "/" + "/".join([*parts, self.plural, *(part for part in (name, sub) if part)])
 
 
 CLUSTERS = ResourceKind(names.API_VERSION, names.KIND, names.PLURAL, namespaced=False)
@@ -84,15 +84,15 @@ def watches(settings: Settings) -> dict[str | None, tuple[ResourceWatch, ...]]:
     """
     agents, own = settings.agent_namespace, settings.operator_namespace
     kinds = (kind for kind in WATCHED if kind not in (REVISIONS, SERVICES, NAMESPACES))
-    found: dict[str | None, tuple[ResourceWatch, ...]] = {
+    by_namespace: dict[str | None, tuple[ResourceWatch, ...]] = {
         agents: tuple(ResourceWatch(kind, agents if kind.namespaced else None) for kind in kinds)
     }
     if settings.protect_last_member:
-        found[agents] += (ResourceWatch(REVISIONS, agents),)
+        by_namespace[agents] += (ResourceWatch(REVISIONS, agents),)
     if own != agents:
-        found[own] = (ResourceWatch(SECRETS, own),)
+        by_namespace[own] = (ResourceWatch(SECRETS, own),)
     if settings.services:
-        found[None] = (ResourceWatch(SERVICES, None), ResourceWatch(NAMESPACES, None))
+        by_namespace[None] = (ResourceWatch(SERVICES, None), ResourceWatch(NAMESPACES, None))
     elif settings.report_external_ips:
-        found[None] = (ResourceWatch(SERVICES, None),)
-    return found
+        by_namespace[None] = (ResourceWatch(SERVICES, None),)
+    return by_namespace

@@ -1,4 +1,4 @@
-"""What the operator does when etcd was restored from a backup: it starts again.
+"""Restarts the operator after etcd was restored from a backup.
 
 Its cache ignores objects that are older than those it knows, and its watches wait for versions that do not exist yet.
 """
@@ -13,8 +13,8 @@ from typing import NoReturn
 logger = logging.getLogger(__name__)
 
 
-def start_again(what: str) -> NoReturn:
-    """Replace this process, because `what` has become older. The kubelet would delay a restart of the container."""
-    logger.warning("%s is older than it was, so etcd was restored from a backup: starting again", what)
+def restart(what: str) -> NoReturn:
+    """Re-execute this process because the resourceVersion of `what` has decreased. Exiting would take longer."""
+    logger.warning("the resourceVersion of %s has decreased, so etcd was restored from a backup: restarting", what)
     logging.shutdown()
     os.execv(sys.executable, sys.orig_argv)

@@ -47,19 +47,19 @@ class Difference:
         return bool(self.missed or self.deleted)
 
 
-def compare(listed: Versions, shown: Versions) -> Difference:
+def compare(listed: Versions, cached: Versions) -> Difference:
     """Compare a list with a watch."""
     return Difference(
-        missed={name: shown.get(name) for name, version in listed.items() if shown.get(name) != version},
-        deleted={name: version for name, version in shown.items() if name not in listed},
+        missed={name: cached.get(name) for name, version in listed.items() if cached.get(name) != version},
+        deleted={name: version for name, version in cached.items() if name not in listed},
     )
 
 
 def lasting(before: Difference, after: Difference) -> Difference:
-    """Return the differences in `before` that remain, without a newer version from the watch."""
+    """Return the differences that two audits have in common, for objects without a watch event in between."""
     return Difference(
-        missed={n: shown for n, shown in after.missed.items() if n in before.missed and before.missed[n] == shown},
-        deleted={n: shown for n, shown in after.deleted.items() if before.deleted.get(n) == shown},
+        missed={n: cached for n, cached in after.missed.items() if n in before.missed and before.missed[n] == cached},
+        deleted={name: cached for name, cached in after.deleted.items() if before.deleted.get(name) == cached},
     )
 
 
@@ -93,7 +93,7 @@ class WatchAudit:
             while True:
                 try:
                     missed = compare(await self._api.versions(watch), self._store.versions(watch)).missed
-                    if all(shown is not None for shown in missed.values()):
+                    if all(cached is not None for cached in missed.values()):
                         break
                 except Retry as error:
                     if str(error) != logged:
@@ -117,9 +117,9 @@ class WatchAudit:
         """Compare one watch with the API server's list, and again after GRACE_S if they differ."""
         topic = f"watch of {watch}"
         try:
-            shown, listed = self._store.versions(watch), await self._api.versions(watch)
-            for name in (name for name in listed.keys() & shown.keys() if is_older(listed[name][1], shown[name][1])):
-                restore.start_again(f"{name} ({watch})")
+            cached, listed = self._store.versions(watch), await self._api.versions(watch)
+            for name in (name for name in listed.keys() & cached.keys() if is_older(listed[name][1], cached[name][1])):
+                restore.restart(f"{name} ({watch})")
             before = compare(listed, self._store.versions(watch))
             if before:
                 await asyncio.sleep(GRACE_S)
@@ -129,13 +129,11 @@ class WatchAudit:
             logger.warning("cannot compare the %s with a list: %s", topic, error)
             return
         for name, (uid, _) in before.deleted.items():
-            logger.warning("%s: %s was deleted, but the watch did not show it", topic, name)
-            namespace, _, plain = name.rpartition("/")
-            self._store.drop(watch.kind, namespace or watch.namespace, plain, uid)
+            logger.warning("%s: %s was deleted, but the watch missed the event", topic, name)
+            namespace, _, object_name = name.rpartition("/")
+            self._store.drop(watch.kind, namespace or watch.namespace, object_name, uid)
         if before.missed:
-            some = ", ".join(sorted(before.missed)[:3])
-            self._liveness.bad(
-                topic, f"{len(before.missed)} objects have changed without an event of the watch ({some}, ...)"
-            )
+            examples = ", ".join(sorted(before.missed)[:3])
+            self._liveness.set_problem(topic, f"the watch missed changes to {len(before.missed)} objects ({examples})")
         else:
-            self._liveness.good(topic)
+            self._liveness.clear_problem(topic)

@@ -1,8 +1,4 @@
-"""A work queue of marked names. Only one worker at a time reconciles a name. Failures are retried.
-
-The queue is level-triggered: any number of changes marks a name once. It replaces kopf's change handlers, which would
-write an annotation with the whole spec, including a pre-shared secret, to every resource.
-"""
+"""A work queue as in client-go: it merges duplicates, gives a name to one worker at a time, and retries failures."""
 
 from __future__ import annotations
 
@@ -31,7 +27,7 @@ its end."""
 OUTAGE_TRIES_PER_S = 2.5
 """The rate of retries during an outage, for all names together. After the first success, the others are retried
 immediately."""
-OUTAGE_OVER = 3
+OUTAGE_THRESHOLD = 3
 """Consecutive failures that count as an outage. A single name may always fail, for example because of a webhook."""
 
 
@@ -44,24 +40,24 @@ class Outage(Retry):
 
 
 class WorkQueue:
-    """Marked names and their workers. Must be used in a single event loop."""
+    """A queue of names to reconcile, and its workers. Must be used in a single event loop."""
 
     def __init__(self, *, workers: int = WORKERS) -> None:
         self._workers = workers
         self._timers: dict[str, asyncio.TimerHandle] = {}
-        """Names that will be due."""
+        """The timer of each name that is scheduled for later."""
         self._due: set[str] = set()
         """Names that the next free worker takes, or that are due again while a worker has them."""
         self._ready: asyncio.Queue[str] = asyncio.Queue()
-        """The names of `_due` that no worker has."""
+        """The due names that wait for a free worker."""
         self._busy: set[str] = set()
         self._backoffs: dict[str, Backoff] = {}
         self._not_before: dict[str, float] = {}
         self._outage: set[str] = set()
         """Names whose last attempt failed with an Outage."""
-        self._in_a_row = 0
+        self._consecutive_failures = 0
 
-    def mark(self, name: str, *, delay_s: float = SETTLE_S) -> None:
+    def enqueue(self, name: str, *, delay_s: float = SETTLE_S) -> None:
         """Schedule a name. If it waits for a retry, this makes the retry earlier, but not immediate."""
         loop, timer = asyncio.get_running_loop(), self._timers.get(name)
         due = max(loop.time() + delay_s, self._not_before.get(name, 0.0))
@@ -72,7 +68,7 @@ class WorkQueue:
         self._timers[name] = loop.call_at(due, self._is_due, name)
 
     async def run(self, reconcile: Callable[[str], Awaitable[None]]) -> None:
-        """Reconcile marked names until cancelled."""
+        """Reconcile enqueued names until cancelled."""
         async with asyncio.TaskGroup() as group:
             for number in range(self._workers):
                 group.create_task(self._work(reconcile), name=f"reconciler {number}")
@@ -96,29 +92,29 @@ class WorkQueue:
             else:
                 self._backoffs.pop(name, None)
                 self._not_before.pop(name, None)
-                self._answered(name)
+                self._record_response(name)
             finally:
                 self._busy.discard(name)
                 if name in self._due:
                     self._ready.put_nowait(name)
 
-    def _answered(self, name: str) -> None:
-        """Record an answer of the API server. After an outage, retry all names that failed because of it."""
+    def _record_response(self, name: str) -> None:
+        """Record that the API server has responded. After an outage, retry all names that failed because of it."""
         self._outage.discard(name)
-        if self._in_a_row >= OUTAGE_OVER:
+        if self._consecutive_failures >= OUTAGE_THRESHOLD:
             for other in self._outage:
-                self.mark(other, delay_s=0.0)
-        self._in_a_row = 0
+                self.enqueue(other, delay_s=0.0)
+        self._consecutive_failures = 0
 
     def _failed(self, name: str, error: Exception) -> None:
         backoff = self._backoffs.setdefault(name, Backoff(BACKOFF_FIRST_MS, BACKOFF_MAX_MS))
         wait_s = backoff.failed() / 1000
         if isinstance(error, Outage):
             self._outage.add(name)
-            self._in_a_row += 1
+            self._consecutive_failures += 1
             wait_s = random.uniform(OUTAGE_FIRST_S, max(OUTAGE_MAX_S, 2 * len(self._outage) / OUTAGE_TRIES_PER_S))
         else:
-            self._answered(name)
+            self._record_response(name)
         now_s = asyncio.get_running_loop().time()
         self._not_before[name] = now_s + BACKOFF_FIRST_MS / 1000
         if name in self._due or name in self._timers:  # it has changed during the attempt
@@ -126,9 +122,9 @@ class WorkQueue:
             self._due.discard(name)
             if timer := self._timers.pop(name, None):
                 timer.cancel()
-        self.mark(name, delay_s=wait_s)
+        self.enqueue(name, delay_s=wait_s)
         ClusterLogger(logger, name).warning(
-            "try %d failed, next in %.1f s: %s: %s",
+            "attempt %d failed, retrying in %.1f s: %s: %s",
             backoff.failures,
             wait_s,
             type(error).__name__,

@@ -2,7 +2,7 @@
 
 Two clusters with the same address on one node would undo each other's changes. The cluster that holds an address keeps
 it; otherwise the older cluster gets it. Age alone is not enough: an older cluster could be edited to claim an address
-that agents already hold for a younger one. Refused clusters keep running, so both would hold it.
+that agents already hold for a younger one. Rejected clusters keep running, so both would hold it.
 
 The same applies to virtual MAC addresses, routes and rules, and to a shared address that is a heartbeat target.
 """
@@ -23,23 +23,23 @@ class AddressOnNode(NamedTuple):
 
     node: str
     address: str
-    """`Address.scoped`, `Macvlan.text`, or what clashing routes or rules have in common. It is never parsed."""
+    """An opaque key that is equal for addresses, macvlans, routes or rules that can conflict."""
     kernel_object: KernelObject | None = None
     is_target: bool = False
     """Whether the node sends heartbeats from or to the address. Several clusters may do so."""
 
     @property
     def slot(self) -> tuple[str, str]:
-        """What all that exclude each other have in common."""
+        """The index key. Only claims with the same key can conflict."""
         return self.node, self.address
 
     @property
     def text(self) -> str:
-        """The address or object in messages."""
+        """The name of the address, route or rule, for messages."""
         return self.kernel_object.text if self.kernel_object else self.address
 
     def excludes(self, other: AddressOnNode) -> bool:
-        """Return whether two clusters cannot have this and another one of the same slot."""
+        """Return whether this claim conflicts with another cluster's claim that has the same `slot`."""
         if self.kernel_object and other.kernel_object:
             return self.kernel_object.clashes(other.kernel_object)
         return not (self.is_target and other.is_target)
@@ -51,15 +51,15 @@ class AddressRequest:
 
     cluster: str
     created: str
-    """RFC 3339 in UTC and whole seconds, as written by the API server, so that it can be sorted as text."""
+    """The creationTimestamp. Its fixed format makes it sortable as text."""
     requested: frozenset[AddressOnNode]
     held: frozenset[AddressOnNode]
     orphans: tuple[str, ...] = ()
     """If the cluster was deleted, the names of its remaining ConfigMaps."""
 
-    def rank(self, rival: AddressOnNode) -> tuple[bool, str, str]:
+    def rank(self, other: AddressOnNode) -> tuple[bool, str, str]:
         """Return the sort key against another cluster's claim: a holder comes first, then the older, then by name."""
-        holds = any(place.slot == rival.slot and place.excludes(rival) for place in self.held)
+        holds = any(place.slot == other.slot and place.excludes(other) for place in self.held)
         return (not holds, self.created, self.cluster)
 
 
@@ -94,26 +94,26 @@ def held(config: NodeConfig | None) -> frozenset[AddressOnNode]:
     """Return what a configuration allows its own member to hold; nothing if the configuration is unreadable."""
     if config is None:
         return frozenset()
-    doubted = config.shared_node_addresses or ()
+    shared_ips = config.shared_node_addresses or ()
     # A last known address is reported by no Node, so nothing else would keep another cluster from sharing it.
-    targets = (ip for addresses in config.nodes.values() for ip in addresses if ip not in doubted)
+    targets = (ip for addresses in config.nodes.values() for ip in addresses if ip not in shared_ips)
     return frozenset(
         (*_places(config, config.node), *(AddressOnNode(config.node, ip, is_target=True) for ip in targets))
     )
 
 
-def conflicts(mine: AddressRequest, others: Iterable[AddressRequest]) -> tuple[Conflict, ...]:
-    """Return the addresses that `mine` asks for but does not get, sorted by address and node."""
-    rivals: dict[tuple[str, str], list[tuple[AddressRequest, AddressOnNode]]] = {}
+def conflicts(request: AddressRequest, others: Iterable[AddressRequest]) -> tuple[Conflict, ...]:
+    """Return the addresses that `request` asks for but does not get, sorted by address and node."""
+    competitors: dict[tuple[str, str], list[tuple[AddressRequest, AddressOnNode]]] = {}
     for other in others:
         for theirs in other.requested | other.held:
-            rivals.setdefault(theirs.slot, []).append((other, theirs))
+            competitors.setdefault(theirs.slot, []).append((other, theirs))
     lost = []
-    for place in mine.requested:
+    for place in request.requested:
         winners = [
             other.rank(place)
-            for other, theirs in rivals.get(place.slot, ())
-            if place.excludes(theirs) and other.rank(place) < mine.rank(theirs)
+            for other, theirs in competitors.get(place.slot, ())
+            if place.excludes(theirs) and other.rank(place) < request.rank(theirs)
         ]
         if winners:
             only_claims, _, winner = min(winners)

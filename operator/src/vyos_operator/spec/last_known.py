@@ -1,4 +1,4 @@
-"""What the ConfigMaps still say if a spec is refused, or if the Node of a member was deleted. Pure.
+"""Last known values from the ConfigMaps, for a rejected spec or a member whose Node was deleted. Pure.
 
 Such a router keeps running, and may own groups. Without its node address, the members would not hear each other on a
 LAN that drops multicast. Without its cordon, groups would return to it.
@@ -36,22 +36,22 @@ def addresses(world: World, members: Collection[str]) -> tuple[Mapping[str, tupl
     A member with an uplink always keeps some, because its kubelet may report a leased address before its agent does.
     """
     own = list(configs(world))
-    known = [*own, *filter(None, map(manifests.config_of, world.holders_config_maps))]
+    all_configs = [*own, *filter(None, map(manifests.config_of, world.holders_config_maps))]
     were_shared = {ip for config in own for ip in config.shared_node_addresses or ()}
     with_uplink = {member for config in own for group in config.groups if group.uplinks for member in group.members}
     targets: dict[str, tuple[str, ...]] = {}
-    doubted: set[str] = set()
+    shared_ips: set[str] = set()
     for member in members:
         reported = world.addresses.get(member, ())
-        doubted.update(ip for ip in reported if ip in world.holders or ip in were_shared)
-        candidates = ([ip for ip in config.nodes.get(member, ()) if ip not in world.holders] for config in known)
+        shared_ips.update(ip for ip in reported if ip in world.holders or ip in were_shared)
+        candidates = ([ip for ip in config.nodes.get(member, ()) if ip not in world.holders] for config in all_configs)
         previous = next((ips for ips in candidates if ips), [])
-        if not reported or doubted.intersection(reported):
+        if not reported or shared_ips.intersection(reported):
             reported = (*reported, *(ip for ip in previous if ip not in were_shared or not reported))
         elif member in with_uplink:
             reported = (*reported, *[ip for ip in previous if ip not in (*reported, *were_shared)][:PREVIOUS_MAX])
         targets[member] = tuple(ip for ip in dict.fromkeys(reported) if ip not in world.holders)
-    return targets, tuple(sorted(doubted))
+    return targets, tuple(sorted(shared_ips))
 
 
 def cordoned(world: World, members: Collection[str]) -> frozenset[str]:
@@ -61,7 +61,7 @@ def cordoned(world: World, members: Collection[str]) -> frozenset[str]:
 
 
 def with_maintenance(world: World) -> Iterator[NodeConfig]:
-    """Yield the configurations that change if they get the `maintenance` of a refused spec, and nothing else.
+    """Apply only the `maintenance` field of a rejected spec, and yield the configurations that this changes.
 
     An administrator must be able to take a router out of service, whatever else is wrong.
     """
@@ -69,7 +69,7 @@ def with_maintenance(world: World) -> Iterator[NodeConfig]:
     wanted = {group["name"]: group.get("maintenance") or () for group in spec.get("groups") or ()}
     for config in () if spec.get("paused") else configs(world):
         groups = tuple(
-            replace(g, maintenance=tuple(m for m in wanted.get(g.name, g.maintenance) if m in g.members))
+            replace(g, maintenance=tuple(member for member in wanted.get(g.name, g.maintenance) if member in g.members))
             for g in config.groups
         )
         if groups != config.groups:

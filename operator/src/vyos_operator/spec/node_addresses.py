@@ -1,7 +1,7 @@
 """Addresses of Nodes, pods and the API server, which no cluster may share. Pure.
 
 A router that adds the address of another Node also receives its packets. That Node loses its connections, and each
-cluster on the two nodes gets two owners. A VyosCluster with such an address is therefore refused.
+cluster on the two nodes gets two owners. A VyosCluster with such an address is therefore rejected.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ PLUGIN_FIXES = {
     "projectcalico.org/IPv4Address": "set Calico's IP_AUTODETECTION_METHOD to kubernetes-internal-ip",
     "projectcalico.org/IPv6Address": "set Calico's IP6_AUTODETECTION_METHOD to kubernetes-internal-ip",
 }
-"""How to change each annotation in which a network plugin publishes where a Node receives the traffic for its pods."""
+"""The Node annotations in which CNI plugins publish their address, each with a hint on how to change it."""
 
 
 class PluginUse(NamedTuple):
     """A network plugin's use of an address."""
 
     owner: str
-    """Such as "the projectcalico.org/IPv4Address of node2"."""
+    """Where the address is published, such as "the projectcalico.org/IPv4Address of node2"."""
     fix: str
 
 
@@ -42,7 +42,7 @@ class UsedAddresses:
     networks: Mapping[ipaddress.IPv4Network | ipaddress.IPv6Network, str] = dataclasses.field(default_factory=dict)
     """The Node of each pod network."""
     plugins: Mapping[str, Sequence[PluginUse]] = dataclasses.field(default_factory=dict)
-    """By address. A plugin keeps its address until it restarts, so several Nodes may publish the same one."""
+    """The CNI plugins that use each address. There may be several, because a plugin keeps one until it restarts."""
 
     def owner(self, address: str) -> str | None:
         """Return the owner of an address, other than a network plugin; None if none is known."""
@@ -55,7 +55,7 @@ class UsedAddresses:
 
 
 class NodeAddress(NamedTuple):
-    """An IP address of a Node, in canonical spelling."""
+    """An IP address of a Node, in canonical form."""
 
     type: str
     """InternalIP, ExternalIP, or a key of `PLUGIN_FIXES`."""
@@ -86,10 +86,10 @@ def of_uplinks(cluster: Mapping[str, Any]) -> dict[str, str]:
 
 def pod_networks(body: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the valid pod networks of a Node."""
-    found = []
+    networks = []
     for text in (body.get("spec") or {}).get("podCIDRs") or ():
         try:
-            found.append(str(ipaddress.ip_network(text)))
+            networks.append(str(ipaddress.ip_network(text)))
         except ValueError:
             continue
-    return tuple(found)
+    return tuple(networks)

@@ -74,28 +74,22 @@ class Rendering:
         nodes = (*self.members, *departing)
         key = (
             tuple(tuple(addresses.get(m, ())) for m in nodes) if cluster.spec.unicast or local_services else (),
-            frozenset(m for m in self.members if m in cordoned),
+            frozenset(member for member in self.members if member in cordoned),
             tuple(departing),
             local_services,
             shared_node_addresses,
             favored,
         )
         if key != self._key:
-            found = [render(cluster, m, addresses, cordoned, departing) for m in nodes]
+            rendered = [render(cluster, member, addresses, cordoned, departing) for member in nodes]
             # The groups and nodes of a spec are the same for all members, so the configurations share one copy
-            groups = tuple(msgspec.structs.replace(g, favored=favored.get(g.name, ())) for g in found[0].groups)
-            shared = (
-                msgspec.structs.replace(
-                    c,
-                    groups=groups,
-                    nodes=found[0].nodes,
-                    shared_node_addresses=shared_node_addresses or msgspec.UNSET,
-                )
-                for c in found
-            )
+            groups = tuple(msgspec.structs.replace(g, favored=favored.get(g.name, ())) for g in rendered[0].groups)
+            shared_ips = shared_node_addresses or msgspec.UNSET
+            common = {"groups": groups, "nodes": rendered[0].nodes, "shared_node_addresses": shared_ips}
+            shared = (msgspec.structs.replace(config, **common) for config in rendered)
             self._configs = tuple(
-                service_checks.add(c, local_services, addresses.get(c.node, ())) if local_services else c
-                for c in shared
+                service_checks.add(config, local_services, addresses.get(config.node, ())) if local_services else config
+                for config in shared
             )
             self._key = key
             self.config_maps.clear()

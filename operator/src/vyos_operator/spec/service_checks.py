@@ -26,7 +26,7 @@ class LocalService(NamedTuple):
     """A Service that a node can serve only if one of its pods runs there."""
 
     path: str
-    """NAMESPACE/NAME."""
+    """The Service's NAMESPACE/NAME."""
     port: int
     """The healthCheckNodePort."""
     version: int

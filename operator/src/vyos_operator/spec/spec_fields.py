@@ -22,14 +22,14 @@ def member(groups: Iterable[Sequence[str]], name: str) -> str:
 
 
 def members(spec: Spec, names: Iterable[str]) -> str:
-    """Return where a spec first names each of some members."""
+    """Return the field paths at which a spec first names these members, joined for a message."""
     groups = [group.members for group in spec.groups]
     return wording.names(member(groups, name) for name in names)
 
 
 def shared_addresses(spec: Spec) -> Iterator[tuple[str, Address]]:
     """Return the path and the content of each shared address."""
-    return ((path, found) for path, _, found in _services(spec) if isinstance(found, Address))
+    return ((path, service) for path, _, service in _services(spec) if isinstance(service, Address))
 
 
 def monitors(spec: Spec) -> dict[str, str]:
@@ -46,22 +46,22 @@ def interface(spec: Spec | None, name: str) -> str:
     """Return all paths of an interface; spec.interfaces if there are none, or if the spec is invalid."""
     if spec is None:
         return "spec.interfaces"
-    found = [f"spec.interfaces[{i}]" for i, text in enumerate(spec.interfaces) if text == name]
-    found += [path for path, _, s in _services(spec) if isinstance(s, Address) and s.interface == name]
-    return wording.names(found) or "spec.interfaces"
+    paths = [f"spec.interfaces[{i}]" for i, text in enumerate(spec.interfaces) if text == name]
+    paths += [path for path, _, s in _services(spec) if isinstance(s, Address) and s.interface == name]
+    return wording.names(paths) or "spec.interfaces"
 
 
 def address(spec: Spec | None, text: str) -> str:
     """Return the path of a shared address, given with or without prefix and interface; spec.groups if there is none."""
-    found = (path for path, a in (shared_addresses(spec) if spec else ()) if is_same(a, text))
-    return next(found, "spec.groups")
+    paths = (path for path, shared in (shared_addresses(spec) if spec else ()) if is_same(shared, text))
+    return next(paths, "spec.groups")
 
 
 def is_same(address: Address, text: str) -> bool:
-    """Return whether an agent means this shared address. The text may have a prefix and an interface."""
-    found, _, interface = (*text.split("/"), "", "")[:3]
-    local = is_link_local(found) and interface and address.interface
-    return found == address.ip and (not local or interface == address.interface)
+    """Return whether `text`, in the form IP[/PREFIX[/INTERFACE]], refers to this shared address."""
+    ip, _, interface = (*text.split("/"), "", "")[:3]
+    local = is_link_local(ip) and interface and address.interface
+    return ip == address.ip and (not local or interface == address.interface)
 
 
 def monitor(spec: Spec | None, text: str) -> str:
@@ -73,23 +73,21 @@ def check(spec: Spec | None, group: str, name: str) -> str:
     """Return the path of a health check of a group; spec.groups if there is none."""
     paths = (
         f"spec.groups[{i}].checks[{j}]"
-        for i, found in enumerate(spec.groups if spec else ())
-        for j, each in enumerate(found.checks)
-        if (found.name, each.name) == (group, name)
+        for i, spec_group in enumerate(spec.groups if spec else ())
+        for j, spec_check in enumerate(spec_group.checks)
+        if (spec_group.name, spec_check.name) == (group, name)
     )
     return next(paths, "spec.groups")
 
 
 def kernel_object(spec: Spec | None, group: str, text: str) -> str:
     """Return the path of a kernel object of a group, given by its text; spec.groups if there is none."""
-    if spec is not None and text.startswith(MACVLAN_TEXT):
-        return next(
-            (f"spec.groups[{i}].virtualMAC" for i, g in enumerate(spec.groups) if g.name == group), "spec.groups"
-        )
+    if text.startswith(MACVLAN_TEXT):
+        return _group_field(spec, group, "virtualMAC")
     paths = (
         f"spec.groups[{i}].{field}[{j}]"
-        for (i, field, j), found in (spec.kernel_objects() if spec else ())
-        if spec and (spec.groups[i].name, found.text) == (group, text)
+        for (i, field, j), route_or_rule in (spec.kernel_objects() if spec else ())
+        if spec and (spec.groups[i].name, route_or_rule.text) == (group, text)
     )
     return next(paths, "spec.groups")
 
@@ -97,8 +95,8 @@ def kernel_object(spec: Spec | None, group: str, text: str) -> str:
 def deferred(spec: Spec | None, group: str, name: str) -> str:
     """Return the path of a deferred edit, whose name is an address, the text of a route or uplink, or "check NAME"."""
     kind, _, rest = name.partition(" ")
-    if kind == "uplink" and spec is not None:
-        return next((f"spec.groups[{i}].uplinks" for i, g in enumerate(spec.groups) if g.name == group), "spec.groups")
+    if kind == "uplink":
+        return _group_field(spec, group, "uplinks")
     if kind == "check":
         return check(spec, group, rest)
     return kernel_object(spec, group, name) if rest else address(spec, name)
@@ -106,8 +104,13 @@ def deferred(spec: Spec | None, group: str, name: str) -> str:
 
 def unit(spec: Spec | None, group: str, name: str) -> str:
     """Return the path of a host service of a group; spec.groups if there is none."""
-    found = _services(spec) if spec else ()
-    return next((path for path, owner, service in found if (owner, service) == (group, Unit(name))), "spec.groups")
+    entries = _services(spec) if spec else ()
+    return next((path for path, owner, service in entries if (owner, service) == (group, Unit(name))), "spec.groups")
+
+
+def _group_field(spec: Spec | None, name: str, field: str) -> str:
+    groups = enumerate(spec.groups if spec else ())
+    return next((f"spec.groups[{i}].{field}" for i, group in groups if group.name == name), "spec.groups")
 
 
 def _services(spec: Spec) -> Iterator[tuple[str, str, Address | Unit]]:

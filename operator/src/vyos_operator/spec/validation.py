@@ -1,7 +1,7 @@
 """Validation of a spec against everything else in the Kubernetes cluster. Pure.
 
-The checks run in order, and the first problem found refuses the spec; the members then keep their configuration. A
-member without a Node or an agent is no reason to refuse a spec (it is only noted): the other members can serve the
+The checks run in order, and the first problem found rejects the spec; the members then keep their configuration. A
+member without a Node or an agent is no reason to reject a spec (it is only noted): the other members can serve the
 groups, and deleting a Node by mistake must not remove the configuration of a running cluster.
 """
 
@@ -23,29 +23,29 @@ from vyos_operator.status import agent_pods, wording
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ValidationResult:
-    """The result of the validation. `configs` and `secret` are empty if the spec is refused or paused.
+    """The result of the validation. `configs` and `secret` are empty if the spec is rejected or paused.
 
     `configs` has the configurations of the members, followed by those of departing nodes.
     """
 
-    refusal: Finding | None
+    rejection: Finding | None
     note: Finding | None = None
-    """A problem for which the spec is not refused."""
+    """A warning that does not prevent the spec from being accepted."""
     paused: bool = False
     """Whether the spec is accepted, but not applied, because of `spec.paused`."""
     configs: tuple[NodeConfig, ...] = ()
     secret: bytes = dataclasses.field(default=b"", repr=False)
     rendering: Rendering | None = dataclasses.field(default=None, repr=False)
-    """The source of `configs`."""
+    """The parsed spec from which `configs` were rendered."""
 
     @property
     def applied(self) -> bool:
         """Whether the operator applies the newest spec. If not, it only encrypts the heartbeat keys for new agents."""
-        return self.refusal is None and not self.paused
+        return self.rejection is None and not self.paused
 
 
-def judge(world: World, known: Status) -> ValidationResult:
-    """Accept or refuse the newest spec. `known`: the status, with the agents' reports."""
+def validate(world: World, status: Status) -> ValidationResult:
+    """Accept or reject the newest spec. `status` provides the agents' reports."""
     rendering = world.rendered()
     cluster = rendering.cluster
     if cluster is None:
@@ -53,22 +53,22 @@ def judge(world: World, known: Status) -> ValidationResult:
     secret = key_rotation.find(world, cluster.spec)
     if isinstance(secret, Finding):
         return ValidationResult(secret)
-    refusal = addresses_foreign(world, cluster.spec) or addresses_free(world, rendering, cluster)
-    if refusal is not None:
-        return ValidationResult(refusal)
+    rejection = conflicts_with_nodes(world, cluster.spec) or conflicts_with_clusters(world, rendering, cluster)
+    if rejection is not None:
+        return ValidationResult(rejection)
     note = (
         nodes_with_shared_addresses(world, cluster.spec)
         or unknown_nodes(world, cluster.spec)
-        or nodes_without_agent(world, cluster.spec, [entry.name for entry in known.nodes])
+        or nodes_without_agent(world, cluster.spec, [entry.name for entry in status.nodes])
     )
     if cluster.spec.paused:
-        return ValidationResult(refusal=None, note=note, paused=True)
-    departing = departures.departing(world, rendering.members, known)
+        return ValidationResult(rejection=None, note=note, paused=True)
+    departing = departures.departing(world, rendering.members, status)
     addresses, shared_node_addresses = (
         last_known.addresses(world, (*rendering.members, *departing)) if cluster.spec.unicast else (world.addresses, ())
     )
     return ValidationResult(
-        refusal=None,
+        rejection=None,
         note=note,
         configs=rendering.configs(
             addresses,
@@ -83,19 +83,19 @@ def judge(world: World, known: Status) -> ValidationResult:
     )
 
 
-def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> Finding | None:
+def conflicts_with_clusters(world: World, rendering: Rendering, cluster: VyosCluster) -> Finding | None:
     """Check that no other cluster holds an address, route or rule of this one on the same node, or claimed it first."""
-    mine = address_conflicts.AddressRequest(
+    request = address_conflicts.AddressRequest(
         cluster=cluster.metadata.name,
         created=world.created,
         requested=rendering.requested,
         held=world.held,
     )
-    taken = address_conflicts.conflicts(mine, world.other_claims)
-    if not taken:
+    conflicts = address_conflicts.conflicts(request, world.other_claims)
+    if not conflicts:
         return None
     by_winner: dict[tuple[str, str, bool], list[str]] = {}
-    for conflict in taken:
+    for conflict in conflicts:
         key = (conflict.place.text, conflict.winner, conflict.held)
         by_winner.setdefault(key, []).append(conflict.place.node)
     fields = {address.scoped: field_ for field_, address in spec_fields.shared_addresses(cluster.spec)}
@@ -107,23 +107,25 @@ def addresses_free(world: World, rendering: Rendering, cluster: VyosCluster) -> 
         entry.ip: f"spec.unicastAddresses[{i}].address" for i, entry in enumerate(cluster.spec.unicast_addresses)
     }
     hints = dict.fromkeys(fields, "remove it from one of the two")
-    lost = {(conflict.place.node, conflict.place.text) for conflict in taken}
+    lost = {(conflict.place.node, conflict.place.text) for conflict in conflicts}
     for (i, kind, j), item in cluster.spec.kernel_objects():
         if any((member, item.text) in lost for member in cluster.spec.groups[i].members):
             fields[item.text], hints[item.text] = f"spec.groups[{i}].{kind}[{j}]", item.HINT
     orphans = {claim.cluster: claim.orphans for claim in world.other_claims}
     parts = []
     for (address, winner, held), nodes in by_winner.items():
-        rival, hint = "held by the" if held else "claimed by the older", hints[address]
+        relation, hint = "held by the" if held else "claimed by the older", hints[address]
         if orphans[winner]:
             delete = f"kubectl --namespace {world.agent_namespace} delete configmap {' '.join(orphans[winner])}"
-            rival = "held by the ConfigMaps of the deleted"
+            relation = "held by the ConfigMaps of the deleted"
             hint = f"run `{delete}`, or name this cluster {winner} to adopt them"
-        parts.append(f"{fields[address]}: {address} on {wording.names(nodes)} is {rival} VyosCluster {winner}: {hint}.")
+        parts.append(
+            f"{fields[address]}: {address} on {wording.names(nodes)} is {relation} VyosCluster {winner}: {hint}."
+        )
     return Finding(AcceptedReason.ADDRESS_CONFLICT, wording.sentences(parts))
 
 
-def addresses_foreign(world: World, spec: Spec) -> Finding | None:
+def conflicts_with_nodes(world: World, spec: Spec) -> Finding | None:
     """Check that no new address belongs to a Node, to pods or to the API server, or is a monitor."""
     held = {place.address for place in world.held if not place.is_target}
     monitors = spec_fields.monitors(spec)
@@ -132,7 +134,7 @@ def addresses_foreign(world: World, spec: Spec) -> Finding | None:
         address = shared.ip
         owner = world.used_addresses.owner(address) if shared.scoped not in held else None
         if owner is not None:
-            parts.append(f"{field_}: {address} is {owner}: use an address that belongs to no machine.")
+            parts.append(f"{field_}: {address} is {owner}: choose an unused address.")
         elif shared.scoped not in held and (uses := world.used_addresses.plugins.get(address)):
             parts += (f"{field_}: {address} is {use.owner}: use another address, or {use.fix}." for use in sorted(uses))
         elif address in monitors:
@@ -180,11 +182,11 @@ def nodes_without_agent(world: World, spec: Spec, reported: Collection[str]) -> 
     """Find members without an agent that have never reported. A member that loses its agent later is Degraded."""
     absent = agent_pods.absences(spec.members, world)
     podless = (agent_pods.NO_POD, agent_pods.NO_DAEMON_SET)
-    bare = [member for member, absence in absent.items() if absence in podless and member not in reported]
-    if not bare:
+    without_agent = [member for member, absence in absent.items() if absence in podless and member not in reported]
+    if not without_agent:
         return None
     message = (
-        f"{spec_fields.members(spec, bare)}: there is no agent pod on {wording.names(bare)}: "
-        f"{absent[bare[0]].fix}.{' The other members run the cluster.' if world.agents else ''}"
+        f"{spec_fields.members(spec, without_agent)}: there is no agent pod on {wording.names(without_agent)}: "
+        f"{absent[without_agent[0]].fix}.{' The other members run the cluster.' if world.agents else ''}"
     )
     return Finding(AcceptedReason.NO_AGENT, message)

@@ -21,7 +21,7 @@ class LeaseState(enum.Enum):
 
     RENEWED = enum.auto()
     UNDECIDED = enum.auto()
-    """This process has not watched it for long enough, so the verdict in the status stays."""
+    """This process has not watched the Lease for long enough to tell, so the status stays as it is."""
     EXPIRED = enum.auto()
 
 
@@ -39,7 +39,7 @@ class AgentLeases:
         self._leases: dict[str, _Lease] = {}
 
     def state(self, node: str) -> LeaseState | None:
-        """Return None if a node has no Lease."""
+        """Return the state of a node's Lease; None if it has no Lease."""
         return self._leases[node].state if node in self._leases else None
 
     def observe(self, node: str, renew_time: str | None) -> None:

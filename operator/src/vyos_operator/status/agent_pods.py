@@ -18,9 +18,9 @@ HEARTBEAT = "heartbeat"
 KUBE_SYNC = "kube-sync"
 """The container that reports to the API server. Without it, the agent still owns groups."""
 CHECK_POD = "check its pod with kubectl describe and kubectl logs"
-SHORT = datetime.timedelta(minutes=10)
+CRASH_LOOP_WINDOW = datetime.timedelta(minutes=10)
 """The kubelet delays the restart of a container that ran for less than this (twice its longest delay)."""
-UNSEEN_END = ("Unknown", "ContainerStatusUnknown")
+NODE_FAILURE_REASONS = ("Unknown", "ContainerStatusUnknown")
 """The reasons that containerd and the kubelet give for a container that ended with its node, as in a loss of power."""
 NO_NODE = Absence("is not a Node of this Kubernetes cluster", "correct its name, or add the Node", dead=False)
 SILENT_NODE = Absence(
@@ -49,17 +49,19 @@ MISSING_HALF = {
         dead=False,
     ),
 }
-"""On a Node with a static pod, the agent consists of two pods. This is its absence if one of them is missing."""
+"""What to report if a Node with a static pod lacks one of its two agent pods, by the missing container."""
 
 
 def half(pod: Body) -> str | None:
     """Return which half of an agent a pod is: HEARTBEAT (a static pod) or KUBE_SYNC; None if it has both containers."""
-    found = [container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()]
-    return next((name for name in MISSING_HALF if name in found and not MISSING_HALF.keys() <= set(found)), None)
+    containers = [container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()]
+    return next(
+        (name for name in MISSING_HALF if name in containers and not MISSING_HALF.keys() <= set(containers)), None
+    )
 
 
 def agents(pods: Collection[tuple[str | None, Absence | None]]) -> list[Absence | None]:
-    """Return the absence of each agent on a Node, from the `half` and the absence of its pods. Two halves are one."""
+    """Return why each agent on a Node is unavailable, or None. A static pod and its kube-sync are one agent."""
     whole = [absence for part, absence in pods if part is None]
     if len(whole) == len(pods):
         return whole
@@ -77,9 +79,9 @@ def of_pod(pod: Body) -> Absence | None:
     containers = {c.get("name"): c for c in status.get("containerStatuses") or ()}
     restarts = "deletionTimestamp" not in pod["metadata"]
     for container in [only] if (only := half(pod)) else [HEARTBEAT, KUBE_SYNC]:
-        found = containers.get(container, {})
-        state = found.get("state") or {}
-        if container == KUBE_SYNC and restarts and (end := _crash(found)) is not None:
+        container_status = containers.get(container, {})
+        state = container_status.get("state") or {}
+        if container == KUBE_SYNC and restarts and (end := _crash(container_status)) is not None:
             why = end.get("reason") or f"exit code {end.get('exitCode')}"
             return Absence(f"has an agent whose {container} container crashes ({why})", CHECK_POD, dead=False)
         # A container that has ended is restarted immediately, or is soon reported as waiting.
@@ -91,24 +93,24 @@ def of_pod(pod: Body) -> Absence | None:
 
 
 def of_node(pods: Collection[Absence | None]) -> Absence | None:
-    """Return the absence of the agent on a Node with these pods. The best one counts: an old pod may be terminating."""
+    """Return why a Node's agent is unavailable, or None. The healthiest pod counts: another may be terminating."""
     return min(pods, key=lambda absence: 0 if absence is None else 1 + absence.dead, default=NO_POD)
 
 
 def absences(members: Iterable[str], world: World) -> dict[str, Absence]:
     """Return the members whose agent does not run or cannot report."""
-    found: dict[str, Absence] = {}
+    by_member: dict[str, Absence] = {}
     for member in members:
         if member not in world.nodes:
-            found[member] = NO_NODE
+            by_member[member] = NO_NODE
         elif member in world.lost:
-            found[member] = SILENT_NODE
+            by_member[member] = SILENT_NODE
         elif absence := world.agents.get(member, NO_POD if world.agents else NO_DAEMON_SET):
-            found[member] = absence
-    return found
+            by_member[member] = absence
+    return by_member
 
 
-def gone(members: Collection[str], absent: Mapping[str, Absence]) -> dict[str, str]:
+def ignored(members: Collection[str], absent: Mapping[str, Absence]) -> dict[str, str]:
     """Return the members whose last report is ignored, with the reason.
 
     The last report of an agent that may be running is used as long as any member's agent can report.
@@ -124,10 +126,15 @@ def _crash(container: Body) -> Body | None:
     """
     states = (container.get(key) or {} for key in ("state", "lastState"))
     ended = next((state["terminated"] for state in states if state.get("terminated")), None)
-    if ended is None or not ended.get("exitCode") or ended.get("reason") in UNSEEN_END or container.get("ready"):
+    if (
+        ended is None
+        or not ended.get("exitCode")
+        or ended.get("reason") in NODE_FAILURE_REASONS
+        or container.get("ready")
+    ):
         return None
     try:
         began, ends = (datetime.datetime.fromisoformat(ended.get(at) or "") for at in ("startedAt", "finishedAt"))
     except ValueError:
         return None
-    return ended if ends - began < SHORT else None
+    return ended if ends - began < CRASH_LOOP_WINDOW else None

@@ -31,12 +31,13 @@ from vyos_operator import external_ips
 from vyos_operator.key_rotation import Rotation
 from vyos_operator.spec.validation import ValidationResult
 from vyos_operator.status import deviations, failover, fast_takeover, wording
-from vyos_operator.status.deviations import Reported
+from vyos_operator.status.deviations import MemberDeviation
 from vyos_operator.status.health import Health
 
 UNKNOWN_OWNER, NO_OWNER = "<unknown>", "<none>"
 NOTHING_RUNS = "No member runs this cluster yet: see the Programmed condition."
-IF_IT_LASTS = "If this lasts, see which member waits for what with `vyos-cluster explain`."
+OVERRIDE = "If this lasts, fix the cause, run helm rollback, or set the chart value agents.protectLastMember=false."
+IF_IT_LASTS = "If this lasts, run `vyos-cluster explain` to see what the members are waiting for."
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -61,13 +62,13 @@ def fields(
     spec: Spec | None,
     foreign_external_ips: Mapping[str, str],
     label_problem: str,
-    rollout_waiting: str,
+    rollout_waiting: Sequence[str],
     now: str,
 ) -> dict[str, Any]:
     """Return the operator's whole part of the status.
 
     `running`: the configuration that the agents run. `health`: its state. `spec`: the newest spec; None if it is
-    invalid. `unusable_keys`: the members whose public key is invalid. `rollout_waiting`: why one waits, or "".
+    invalid. `unusable_keys`: the members whose public key is invalid. `rollout_waiting`: why a rollout waits.
     `label_problem`: why the owners' Nodes cannot be labeled, or "".
     """
     results = [
@@ -75,25 +76,25 @@ def fields(
         programmed(generation, verdict, rotation, unusable_keys, running, health, status),
         available(running, health, spec),
         verified(running, health, spec),
-        with_rollout(degraded(health, spec, foreign_external_ips, label_problem), rollout_waiting),
+        degraded(health, spec, foreign_external_ips, label_problem, rollout_waiting),
         failover_ready(running, health, status, spec),
     ]
     if running is not None and health is not None and running.fast_takeover_ms:
         results.append(Result(ConditionType.FAST_TAKEOVER_ARMED, *fast_takeover.arming(running, health, status)))
     results += progress(*results[:3])
-    before = {c.type: c for c in status.conditions}
-    found: dict[str, Any] = {
+    before = {condition.type: condition for condition in status.conditions}
+    status_fields: dict[str, Any] = {
         "observedGeneration": generation,
-        "conditions": [_condition(s, before.get(s.type), generation, now) for s in results],
+        "conditions": [_condition(result, before.get(result.type), generation, now) for result in results],
     }
     if running is not None and health is not None:
-        found["members"] = f"{len(health.ready)}/{len(health.members)}"
+        status_fields["members"] = f"{len(health.ready)}/{len(health.members)}"
         if health.unknown:
-            found["unknownMembers"] = list(health.unknown)
+            status_fields["unknownMembers"] = list(health.unknown)
         owned = owners(running, health, status)
         if owned:
-            found["owners"] = owned
-    return found
+            status_fields["owners"] = owned
+    return status_fields
 
 
 def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
@@ -101,7 +102,7 @@ def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
     conditions = {c.get("type"): c for c in raw.get("conditions") or () if c.get("type") in list(ConditionType)}
     keys = ("observedGeneration", "members", "unknownMembers", "owners")
     return all(raw.get(key) == fields_.get(key) for key in keys) and (
-        conditions == {c["type"]: c for c in fields_["conditions"]}
+        conditions == {condition["type"]: condition for condition in fields_["conditions"]}
     )
 
 
@@ -113,26 +114,26 @@ def owners(running: NodeConfig, health: Health, status: Status) -> str:
 
 def owner_by_group(running: NodeConfig, health: Health, status: Status) -> dict[str, str]:
     """Return a member, UNKNOWN_OWNER or NO_OWNER for each running group that is in status.groups."""
-    records = {g.name: g.owner for g in status.groups}
+    records = {group.name: group.owner for group in status.groups}
 
     def owner(group: Group) -> str:
         if health.no_agents or health.possible_owners(group):
             return UNKNOWN_OWNER
-        if group.name not in health.ownerless or records[group.name] in health.silent:
+        if group.name not in health.ownerless or records[group.name] in health.never_reported:
             return records[group.name]
         return next(
             (n.name for n in status.nodes if n.name in health.living and n.state(group.name) in OWNING), NO_OWNER
         )
 
-    return {g.name: owner(g) for g in running.groups if g.name in records}
+    return {group.name: owner(group) for group in running.groups if group.name in records}
 
 
 def accepted(generation: int, verdict: ValidationResult) -> Result:
     """Return the condition Accepted: whether the spec can be applied as written."""
-    finding = verdict.refusal or verdict.note
+    finding = verdict.rejection or verdict.note
     if finding is None:
         return Result(ConditionType.ACCEPTED, "True", AcceptedReason.ACCEPTED, f"Generation {generation} is accepted.")
-    return Result(ConditionType.ACCEPTED, "False" if verdict.refusal else "True", finding.reason, finding.message)
+    return Result(ConditionType.ACCEPTED, "False" if verdict.rejection else "True", finding.reason, finding.message)
 
 
 def programmed(
@@ -150,17 +151,17 @@ def programmed(
     if verdict.paused:
         message = f"Generation {generation} is not applied, because spec.paused is true. {kept}"
         return Result(kind, "False", reasons.PAUSED, message)
-    if verdict.refusal is not None:
+    if verdict.rejection is not None:
         message = (
-            f"Generation {generation} is not accepted ({verdict.refusal.reason}): see the Accepted condition. {kept}"
+            f"Generation {generation} is not accepted ({verdict.rejection.reason}): see the Accepted condition. {kept}"
         )
         return Result(kind, "False", reasons.NOT_ACCEPTED, message)
     assert running is not None, "an accepted spec has configurations"
     assert health is not None, "the health of running configurations is assessed"
-    reported = [d for d in health.deviations if d.kind == DeviationKind.CONFIGURATION]
-    refusing = [f"{d.member} refuses its configuration: {d.message}" for d in reported if d.state != reasons.DEFERRED]
-    if refusing:
-        return Result(kind, "False", reasons.REFUSED, wording.sentences(refusing))
+    reported = [deviation for deviation in health.deviations if deviation.kind == DeviationKind.CONFIGURATION]
+    rejections = [f"{d.member} rejects its configuration: {d.message}" for d in reported if d.state != reasons.DEFERRED]
+    if rejections:
+        return Result(kind, "False", reasons.REFUSED, wording.sentences(rejections))
     if unusable_keys:
         message = (
             f"The publicKey of {wording.names(unusable_keys)} in status.nodes is invalid, so the operator cannot send "
@@ -168,11 +169,11 @@ def programmed(
         )
         return Result(kind, "False", reasons.PENDING, message)
     runs = {n.name: n.config_generation for n in status.nodes}
-    if deferred := [d for d in reported if runs.get(d.member) == generation]:
+    if deferred := [deviation for deviation in reported if runs.get(deviation.member) == generation]:
         spec = verdict.rendering.spec if verdict.rendering else None
         return Result(kind, "False", reasons.DEFERRED, _explain(deferred, spec))
     missing = [
-        f"{m} ({'has not reported' if m in health.silent else f'runs generation {runs[m] or 0}'})"
+        f"{m} ({'has not reported' if m in health.never_reported else f'runs generation {runs[m] or 0}'})"
         for m in running.members
         if runs.get(m) != generation
     ]
@@ -189,25 +190,25 @@ def programmed(
 
 
 def available(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
-    """Return the condition Available: whether every group has exactly one owner, seen by every living member."""
+    """Return the condition Available: whether every group has exactly one owner, seen by every live member."""
     kind, reasons = ConditionType.AVAILABLE, AvailableReason
     if running is None or health is None:
         return Result(kind, "False", reasons.PENDING, NOTHING_RUNS)
     if health.no_agents:
-        message = f"{wording.sentences(health.gone.values())} No agent is left to report who owns the groups."
+        message = f"{wording.sentences(health.ignored.values())} No agent is left to report who owns the groups."
         return Result(kind, "Unknown", reasons.NO_AGENTS, message)
-    if len(health.silent) == len(health.members):
+    if len(health.never_reported) == len(health.members):
         return Result(
             kind, "False", reasons.PENDING, "No member has reported yet. If this lasts, check the agent pods."
         )
     if health.split:
         return Result(kind, "False", reasons.SPLIT_BRAIN, _split(health))
-    if mute := [health.gone[member] for group in running.groups for member in health.possible_owners(group)]:
-        message = f"{wording.sentences(mute)} Until then, the owner is unknown."
+    if unreported := [health.ignored[member] for group in running.groups for member in health.possible_owners(group)]:
+        message = f"{wording.sentences(unreported)} Until then, the owner is unknown."
         return Result(kind, "Unknown", reasons.NOT_REPORTING, message)
     ownerless = [group for group in running.groups if group.name in health.ownerless]
 
-    def reported_by_all(kind: DeviationKind) -> dict[str, list[Reported]]:
+    def reported_by_all(kind: DeviationKind) -> dict[str, list[MemberDeviation]]:
         return {g.name: deviations.reported_by_all(kind, g, health.living, health.deviations) for g in ownerless}
 
     for reason, blocked in (
@@ -215,13 +216,13 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
         (reasons.NO_QUORUM, reported_by_all(DeviationKind.QUORUM)),
         (reasons.ADDRESS_OCCUPIED, {g.name: deviations.occupied_addresses(g, health.deviations) for g in ownerless}),
     ):
-        causes = [d for found in blocked.values() for d in found]
+        causes = [deviation for blockers in blocked.values() for deviation in blockers]
         if causes:
-            groups = wording.names(name for name, found in blocked.items() if found)
+            groups = wording.names(name for name, blockers in blocked.items() if blockers)
             message = f"{_explain(causes, spec)} Until then, no member claims group {groups}."
             return Result(kind, "False", reason, message)
-    if resting := [text for group in ownerless if (text := _all_in_maintenance(group, health))]:
-        return Result(kind, "False", reasons.NO_OWNER, wording.sentences(resting))
+    if in_maintenance := [text for group in ownerless if (text := _all_in_maintenance(group, health))]:
+        return Result(kind, "False", reasons.NO_OWNER, wording.sentences(in_maintenance))
     if health.ownerless:
         return Result(kind, "False", reasons.NO_OWNER, f"{wording.sentences(health.ownerless.values())} {IF_IT_LASTS}")
     if in_use := [d for d in health.deviations if (d.kind, d.state) == deviations.IN_USE]:
@@ -233,31 +234,29 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
             for d in health.disagreements
         )
         return Result(kind, "False", reasons.DISAGREEMENT, wording.sentences(parts))
-    return Result(kind, "True", reasons.AVAILABLE, "Every group has one owner, and all living members agree on it.")
+    return Result(kind, "True", reasons.AVAILABLE, "Every group has one owner, and all live members agree on it.")
 
 
 def verified(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
-    """Return the condition Verified: whether each address answers on the LAN, and only from its owner.
+    """Return the condition Verified: whether the owner, and no other host, replies for each address.
 
     Agents check this every 30 seconds.
     """
     kind, reasons = ConditionType.VERIFIED, VerifiedReason
     if running is None or health is None:
         return Result(kind, "Unknown", reasons.NOT_CHECKED, NOTHING_RUNS)
-    found = [d for d in health.deviations if d.kind == DeviationKind.ANSWER]
-    if found:
-        gravest = (reasons.TWO_MACS, reasons.WRONG_MAC, reasons.VIRTUAL_MAC_DROPPED, reasons.NO_ANSWER)
-        reason = next((r for r in gravest if r in {d.state for d in found}), reasons.OTHER)
-        return Result(kind, "False", reason, _explain(found, spec))
+    failures = [deviation for deviation in health.deviations if deviation.kind == DeviationKind.ANSWER]
+    if failures:
+        by_severity = (reasons.TWO_MACS, reasons.WRONG_MAC, reasons.VIRTUAL_MAC_DROPPED, reasons.NO_ANSWER)
+        reason = next((r for r in by_severity if r in {deviation.state for deviation in failures}), reasons.OTHER)
+        return Result(kind, "False", reason, _explain(failures, spec))
     alone = [g.name for g in running.groups if g.addresses and len(health.living.intersection(g.members)) < 2]
-    unowned = [g.name for g in running.groups if g.addresses and g.name in health.ownerless]
+    unowned = [group.name for group in running.groups if group.addresses and group.name in health.ownerless]
     if unowned or alone:
-        why = "has no owner" if unowned else "has no other living member"
+        why = "has no owner" if unowned else "has no other live member"
         message = f"Group {wording.names(unowned or alone)} {why}, so its addresses cannot be checked."
         return Result(kind, "Unknown", reasons.NOT_CHECKED, message)
-    return Result(
-        kind, "True", reasons.VERIFIED, "No member finds an address that a machine other than its owner answers."
-    )
+    return Result(kind, "True", reasons.VERIFIED, "Only the owner replies for each address.")
 
 
 def failover_ready(running: NodeConfig | None, health: Health | None, status: Status, spec: Spec | None) -> Result:
@@ -265,8 +264,8 @@ def failover_ready(running: NodeConfig | None, health: Health | None, status: St
     kind = ConditionType.FAILOVER_READY
     if running is None or health is None:
         return Result(kind, "Unknown", FailoverReason.CHECKING, NOTHING_RUNS)
-    if health.mute or health.no_agents:
-        return Result(kind, "Unknown", FailoverReason.NOT_REPORTING, wording.sentences(health.gone.values()))
+    if health.not_reporting or health.no_agents:
+        return Result(kind, "Unknown", FailoverReason.NOT_REPORTING, wording.sentences(health.ignored.values()))
     if problems := failover.problems(running, health, status, spec):
         return Result(kind, "False", problems[0][0], wording.sentences(sentence for _, sentence in problems))
     if untested := failover.untested(running, health, status):
@@ -284,18 +283,22 @@ def failover_ready(running: NodeConfig | None, health: Health | None, status: St
 
 
 def degraded(
-    health: Health | None, spec: Spec | None, foreign_external_ips: Mapping[str, str], label_problem: str
+    health: Health | None,
+    spec: Spec | None,
+    foreign_external_ips: Mapping[str, str],
+    label_problem: str,
+    rollout_waiting: Sequence[str],
 ) -> Result:
     """Return the condition Degraded: whether there is a problem, even if the addresses are served."""
     kind = ConditionType.DEGRADED
     if health is None:
         return Result(kind, "Unknown", DegradedReason.NOT_RUNNING, NOTHING_RUNS)
-    found: dict[DegradedReason, list[str]] = {}
+    problems: dict[DegradedReason, list[str]] = {}
     if health.split:
-        found[DegradedReason.SPLIT_BRAIN] = [_split(health)]
+        problems[DegradedReason.SPLIT_BRAIN] = [_split(health)]
     if down := _down(health):
-        found[DegradedReason.MEMBER_DOWN] = down
-    reported: dict[DegradedReason, list[Reported]] = {}
+        problems[DegradedReason.MEMBER_DOWN] = down
+    reported: dict[DegradedReason, list[MemberDeviation]] = {}
     for deviation in health.deviations:
         if deviation.kind not in (
             DeviationKind.CONFIGURATION,
@@ -304,24 +307,20 @@ def degraded(
             DeviationKind.GATEWAY,
         ):
             reported.setdefault(deviations.reason(deviation.kind, deviation.state), []).append(deviation)
-    found |= {reason: deviations.explain(each, spec) for reason, each in reported.items()}
+    problems |= {reason: deviations.explain(of_reason, spec) for reason, of_reason in reported.items()}
     if foreign_external_ips:
-        found[DegradedReason.FOREIGN_EXTERNAL_IP] = [external_ips.message(foreign_external_ips)]
+        problems[DegradedReason.FOREIGN_EXTERNAL_IP] = [external_ips.message(foreign_external_ips)]
     if label_problem:
-        found[DegradedReason.OWNER_LABELS_DISABLED] = [label_problem]
-    if not found:
+        problems[DegradedReason.OWNER_LABELS_DISABLED] = [label_problem]
+    sentences = [text for texts in problems.values() for text in texts]
+    if rollout_waiting and not health.split:
+        others = wording.sentences(sentence for sentence in sentences if sentence not in rollout_waiting)
+        message = f"{wording.sentences(rollout_waiting)} {OVERRIDE} {others}".rstrip()
+        return Result(kind, "True", DegradedReason.ROLLOUT_WAITING, message)
+    if not problems:
         return Result(kind, "False", DegradedReason.HEALTHY, "No member reports a problem.")
-    split = DegradedReason.SPLIT_BRAIN in found
-    reason = next(iter(found)) if split or len(found) == 1 else DegradedReason.SEVERAL
-    return Result(kind, "True", reason, wording.sentences(text for texts in found.values() for text in texts))
-
-
-def with_rollout(degraded: Result, waiting: str) -> Result:
-    """Add to the condition Degraded why a rollout waits, if one does."""
-    if not waiting or degraded.reason == DegradedReason.SPLIT_BRAIN:
-        return degraded
-    others = degraded.message if degraded.status == "True" and degraded.message not in waiting else ""
-    return Result(degraded.type, "True", DegradedReason.ROLLOUT_WAITING, f"{waiting} {others}".rstrip())
+    reason = next(iter(problems)) if health.split or len(problems) == 1 else DegradedReason.SEVERAL
+    return Result(kind, "True", reason, wording.sentences(sentences))
 
 
 def progress(accepted: Result, programmed: Result, available: Result) -> list[Result]:
@@ -343,38 +342,38 @@ def timestamp(now: datetime.datetime) -> str:
 
 
 def _all_in_maintenance(group: Group, health: Health) -> str:
-    """Return the sentence for a group whose living members are all in maintenance; "" for another."""
+    """Return the sentence for a group whose live members are all in maintenance; otherwise ""."""
     living = [member for member in group.members if member in health.living]
     if not living or not set(living) <= set(group.maintenance):
         return ""
     return (
-        f"Group {group.name} has no owner, because each living member ({wording.names(living)}) is in maintenance: "
+        f"Group {group.name} has no owner, because each live member ({wording.names(living)}) is in maintenance: "
         "remove one from the group's maintenance."
     )
 
 
-def _explain(found: list[Reported], spec: Spec | None) -> str:
-    return wording.sentences(deviations.explain(found, spec))
+def _explain(reported: list[MemberDeviation], spec: Spec | None) -> str:
+    return wording.sentences(deviations.explain(reported, spec))
 
 
 def _down(health: Health) -> list[str]:
     """Return why members are down or may be unable to report, and whose status entries are out of date."""
-    found = []
-    for member, witnesses in health.dead.items():
-        if member not in health.gone:
-            why = f"{wording.names(witnesses)} received no heartbeats from it" if witnesses else "as last reported"
-            found.append(f"{member} is down ({why}): check the node and its agent pod.")
-    found += health.gone.values()
-    silent = [m for m in health.silent if m not in health.gone]
+    sentences = []
+    for member, reporters in health.dead.items():
+        if member not in health.ignored:
+            why = f"{wording.names(reporters)} received no heartbeats from it" if reporters else "as last reported"
+            sentences.append(f"{member} is down ({why}): check the node and its agent pod.")
+    sentences += health.ignored.values()
+    silent = [member for member in health.never_reported if member not in health.ignored]
     if silent:
         verb = "has" if len(silent) == 1 else "have"
-        found.append(f"{wording.names(silent)} {verb} not reported yet: if this lasts, check the agent pods.")
-    found += health.stale.values()
+        sentences.append(f"{wording.names(silent)} {verb} not reported yet: if this lasts, check the agent pods.")
+    sentences += health.stale.values()
     if health.dead:
-        found.append(f"status.nodes is out of date for {wording.names(health.dead)}.")
+        sentences.append(f"status.nodes is out of date for {wording.names(health.dead)}.")
     if health.stale:
-        found.append(f"status.nodes may be out of date for {wording.names(health.stale)}.")
-    return found
+        sentences.append(f"status.nodes may be out of date for {wording.names(health.stale)}.")
+    return sentences
 
 
 def _split(health: Health) -> str:

@@ -25,7 +25,7 @@ from vyos_operator.status import wording
 
 OCCUPIED = (DeviationKind.ADDRESS, AddressProblem.OCCUPIED)
 IN_USE = (DeviationKind.ADDRESS, AddressProblem.IN_USE)
-"""Pairs of kind and state."""
+"""The kind and state of the deviation for an address that another host uses."""
 SYNC_NOT_RUNNING = "SyncNotRunning"
 REASONS: Mapping[str, DegradedReason] = {
     DeviationKind.HEARTBEAT: DegradedReason.NO_HEARTBEAT_LINK,
@@ -43,7 +43,7 @@ REASONS: Mapping[str, DegradedReason] = {
 """Condition reasons by kind of deviation. Kinds of newer agents are missing here and become OTHER."""
 
 
-class Reported(NamedTuple):
+class MemberDeviation(NamedTuple):
     """One deviation and the member that reports it."""
 
     member: str
@@ -55,11 +55,13 @@ class Reported(NamedTuple):
     cause: str = ""
 
 
-def of_entry(entry: NodeStatus, found: Deviation) -> Reported:
-    """Return a member's deviation. The message of missing votes includes the answer of the Kubernetes API."""
-    answer = WITNESS_TEXTS.get(entry.quorum.witness) if entry.quorum and found.kind == DeviationKind.QUORUM else None
-    message = f"{found.message} ({answer})" if answer else found.message
-    return Reported(entry.name, found.kind, found.name, found.state, found.group, message, found.cause)
+def of_entry(entry: NodeStatus, deviation: Deviation) -> MemberDeviation:
+    """Return a member's deviation. If it is about the quorum, add the witness's vote to the message."""
+    vote = WITNESS_TEXTS.get(entry.quorum.witness) if entry.quorum and deviation.kind == DeviationKind.QUORUM else None
+    message = f"{deviation.message} ({vote})" if vote else deviation.message
+    return MemberDeviation(
+        entry.name, deviation.kind, deviation.name, deviation.state, deviation.group, message, deviation.cause
+    )
 
 
 def reason(kind: str, state: str) -> DegradedReason:
@@ -67,7 +69,7 @@ def reason(kind: str, state: str) -> DegradedReason:
     if (kind, state) in (OCCUPIED, IN_USE):
         return DegradedReason.ADDRESS_OCCUPIED
     if kind == DeviationKind.AGENT:
-        return next((each for each in DegradedReason if each == state), DegradedReason.OTHER)
+        return next((candidate for candidate in DegradedReason if candidate == state), DegradedReason.OTHER)
     return DegradedReason.SERVICE_NOT_ALLOWED if state == NOT_ALLOWED else REASONS.get(kind, DegradedReason.OTHER)
 
 
@@ -88,37 +90,37 @@ def event_reason(kind: str, state: str) -> str | None:
 
 
 def reported_by_all(
-    kind: DeviationKind, group: Group, living: frozenset[str], found: Iterable[Reported]
-) -> list[Reported]:
-    """Return the deviations of a kind if all living members of a group report one; nothing otherwise."""
-    blocked = [d for d in found if d.kind == kind and d.member in group.members]
-    return blocked if living.intersection(group.members) <= {d.member for d in blocked} else []
+    kind: DeviationKind, group: Group, living: frozenset[str], reported: Iterable[MemberDeviation]
+) -> list[MemberDeviation]:
+    """Return the deviations of a kind if all live members of a group report one; nothing otherwise."""
+    blocked = [deviation for deviation in reported if deviation.kind == kind and deviation.member in group.members]
+    return blocked if living.intersection(group.members) <= {deviation.member for deviation in blocked} else []
 
 
-def occupied_addresses(group: Group, found: Iterable[Reported]) -> list[Reported]:
+def occupied_addresses(group: Group, reported: Iterable[MemberDeviation]) -> list[MemberDeviation]:
     """Return which members have an address of the group configured permanently."""
-    occupied = [d for d in found if (d.kind, d.state) == OCCUPIED]
-    return [d for d in occupied if any(spec_fields.is_same(a, d.name) for a in group.addresses)]
+    occupied = [deviation for deviation in reported if (deviation.kind, deviation.state) == OCCUPIED]
+    return [deviation for deviation in occupied if any(spec_fields.is_same(a, deviation.name) for a in group.addresses)]
 
 
-def explain(found: Iterable[Reported], spec: Spec | None) -> list[str]:
+def explain(reported: Iterable[MemberDeviation], spec: Spec | None) -> list[str]:
     """Return one sentence for each deviation, naming all members that report it. `spec`: None if it is invalid."""
-    members: dict[Reported, list[str]] = {}
-    for each in found:
-        members.setdefault(each._replace(member=""), []).append(each.member)
+    members: dict[MemberDeviation, list[str]] = {}
+    for deviation in reported:
+        members.setdefault(deviation._replace(member=""), []).append(deviation.member)
     return [_sentence(what, wording.names(who), spec) for what, who in members.items()]
 
 
-def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
-    kind, name, state, message = found.kind, found.name, found.state, found.message
+def _sentence(deviation: MemberDeviation, members: str, spec: Spec | None) -> str:
+    kind, name, state, message = deviation.kind, deviation.name, deviation.state, deviation.message
     if kind in (DeviationKind.INTERFACE, DeviationKind.HEARTBEAT):
-        return _interface(found, members, spec)
+        return _interface(deviation, members, spec)
     if kind == DeviationKind.ADDRESS:
-        return _address(found, members, spec)
+        return _address(deviation, members, spec)
     if kind == DeviationKind.SERVICE:
-        return _service(found, members, spec)
+        return _service(deviation, members, spec)
     if kind == DeviationKind.ANSWER:
-        return _answer(name, state, found.cause, members)
+        return _verification(name, state, deviation.cause, members)
     if kind == DeviationKind.PEER:
         hint = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
         return f"Heartbeats from {name} do not reach {members}: {hint}."
@@ -129,28 +131,28 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
         )
     if kind == DeviationKind.MONITOR:
         field = spec_fields.monitor(spec, name)
-        return f"Monitor {name} does not answer {members}: check it and the route to it, or correct {field}."
+        return f"Monitor {name} is unreachable from {members}: check it and its route, or correct {field}."
     if kind == DeviationKind.CHECK:
-        return _check(found, members, spec)
+        return _check(deviation, members, spec)
     if kind == DeviationKind.ROUTING:
         return (
-            f"{members} cannot add the {name} of group {found.group} ({message}): correct the node, or "
-            f"{spec_fields.kernel_object(spec, found.group, name)}. To retry at once, use force active."
+            f"{members} cannot add the {name} of group {deviation.group} ({message}): correct the node, or "
+            f"{spec_fields.kernel_object(spec, deviation.group, name)}. To retry at once, use force active."
         )
     if kind == DeviationKind.CONNECTIONS:
-        of_group = f" of group {found.group}" if found.group else ""
-        return f"Connections{of_group} {connections_outcome(state)}, as {members} reports: {message}."
+        of_group = f" of group {deviation.group}" if deviation.group else ""
+        return f"Connections{of_group} {connections_outcome(state)} (reported by {members}): {message}."
     if kind == DeviationKind.GATEWAY:  # the message names the members
-        return f"Group {found.group}: {message}."
+        return f"Group {deviation.group}: {message}."
     if kind == DeviationKind.AGENT:
         return f"On {members}, {message}."
     if kind == DeviationKind.QUORUM:
         return (
-            f"{members} must not own a group with {message}: restore the network between the members, or start those "
-            "that are down."
+            f"{members} cannot own a group with only {message}: restore the network between the members, or start "
+            "those that are down."
         )
     if kind == DeviationKind.CONFIGURATION:
-        field = spec_fields.deferred(spec, found.group, name)
+        field = spec_fields.deferred(spec, deviation.group, name)
         return f"{field} is not applied on {members}: {message}. Correct the field, or the node."
     if kind == DeviationKind.FENCE:
         return f"The nftables fence failed on {members} ({message}): correct this there, or change spec.fence."
@@ -159,26 +161,26 @@ def _sentence(found: Reported, members: str, spec: Spec | None) -> str:
     return f"{what} is {state} on {members}{why}: this operator is too old to explain it, so update the operator."
 
 
-def _check(found: Reported, members: str, spec: Spec | None) -> str:
-    if sentence := service_checks.explain(found.name, found.message, members):
+def _check(deviation: MemberDeviation, members: str, spec: Spec | None) -> str:
+    if sentence := service_checks.explain(deviation.name, deviation.message, members):
         return sentence
-    field = spec_fields.check(spec, found.group, found.name)
-    why = f" ({found.message})" if found.message else ""
+    field = spec_fields.check(spec, deviation.group, deviation.name)
+    why = f" ({deviation.message})" if deviation.message else ""
     return (
-        f"Health check {found.name} of group {found.group} fails on {members}{why}: correct this there, or change "
-        f"{field}."
+        f"Health check {deviation.name} of group {deviation.group} fails on {members}{why}: correct this there, "
+        f"or change {field}."
     )
 
 
-def _interface(found: Reported, members: str, spec: Spec | None) -> str:
-    interface, state = found.name, found.state
+def _interface(deviation: MemberDeviation, members: str, spec: Spec | None) -> str:
+    interface, state = deviation.name, deviation.state
     field = spec_fields.interface(spec, interface)
     if state == "Missing":
         return f"{interface} does not exist on {members}: correct {field}, or create the interface."
     if state == "Down":
         return f"{interface} is down on {members}: connect it and set it up, or correct {field}."
-    if state == "NoAddress" and found.cause:
-        return f"{members} does not have {found.cause}: add it to {interface}, or correct spec.unicastAddresses."
+    if state == "NoAddress" and deviation.cause:
+        return f"{members} does not have {deviation.cause}: add it to {interface}, or correct spec.unicastAddresses."
     if state == "NoAddress":
         group = f" {spec.mcast_group}" if spec else ""
         return (
@@ -187,13 +189,13 @@ def _interface(found: Reported, members: str, spec: Spec | None) -> str:
         )
     if state == "Refused":
         on = f" on {interface}" if interface else ""
-        why = f" ({found.cause})" if found.cause else ""
-        return f"The kernel refuses heartbeats{on} of {members}{why}: check the firewall and the agent's log there."
+        why = f" ({deviation.cause})" if deviation.cause else ""
+        return f"{members} cannot send heartbeats{on}{why}: check the firewall and the agent's log there."
     return f"{interface} is {state} on {members}: check the interface, or correct {field}."
 
 
-def _address(found: Reported, members: str, spec: Spec | None) -> str:
-    text, state, holder = found.name, found.state, found.cause
+def _address(deviation: MemberDeviation, members: str, spec: Spec | None) -> str:
+    text, state, holder = deviation.name, deviation.state, deviation.cause
     field = spec_fields.address(spec, text)
     if state == AddressProblem.OCCUPIED:
         on = f"{holder} of {members}" if holder else members
@@ -208,33 +210,31 @@ def _address(found: Reported, members: str, spec: Spec | None) -> str:
     return f"{members} cannot add {text}: the log of the agent's heartbeat container there gives the reason."
 
 
-def _service(found: Reported, members: str, spec: Spec | None) -> str:
-    unit, group = found.name, found.group
-    if found.state == NOT_ALLOWED:
+def _service(deviation: MemberDeviation, members: str, spec: Spec | None) -> str:
+    unit, group = deviation.name, deviation.group
+    if deviation.state == NOT_ALLOWED:
         return (
-            f"{unit} of group {group} is neither started nor stopped on {members}, because {found.cause}: remove "
+            f"{unit} of group {group} is neither started nor stopped on {members}, because {deviation.cause}: remove "
             f"{spec_fields.unit(spec, group, unit)}, or allow the unit in agents.hostServices.allow of the chart."
         )
-    return (
-        f"A host service of group {group} failed on {members} ({found.message}): check it there with systemctl status."
-    )
+    hint = "check it there with systemctl status"
+    return f"A host service of group {group} failed on {members} ({deviation.message}): {hint}."
 
 
-def _answer(address: str, state: str, mac: str, members: str) -> str:
+def _verification(address: str, state: str, mac: str, members: str) -> str:
     if state == VerifiedReason.NO_ANSWER:
         also = f", which must permit the virtual MAC {mac}" if mac else ""
         hint = f"check the switch port and VLAN of {members}, those of the owner, and the network between them"
-        return f"{address} does not answer {members}: {hint}{also}."
+        return f"{members} got no reply from {address}: {hint}{also}."
     if state == VerifiedReason.VIRTUAL_MAC_DROPPED:
         return (
-            f"The owner of {address} answers {members}, but not at the virtual MAC {mac}: let the switch or the "
+            f"The owner of {address} replies to {members}, but not at the virtual MAC {mac}: let the switch or the "
             "hypervisor permit a second MAC address on the members' ports, or remove virtualMAC."
         )
     if state == VerifiedReason.WRONG_MAC:
-        return f"A machine that is not the owner answers for {address}, as {members} found: remove the address there."
+        return f"A host other than the owner replies for {address} (seen by {members}): remove the address from it."
     if state == VerifiedReason.TWO_MACS:
         return (
-            f"Two machines answer for {address}, as {members} found: remove the address from the one that is not the "
-            "owner."
+            f"Two hosts reply for {address} (seen by {members}): remove the address from the one that is not the owner."
         )
-    return f"{members} found {state} for {address}: this operator is too old to explain it, so update the operator."
+    return f"{members} reported {state} for {address}: this operator is too old to explain it, so update the operator."

@@ -12,7 +12,7 @@ from vyos_api.models.v1alpha1 import Spec
 from vyos_api.states_and_reasons import CONNECTIONS_LOST, OWNING, UNFIT, DeviationKind, FailoverReason
 from vyos_operator.spec import spec_fields
 from vyos_operator.status import deviations, wording
-from vyos_operator.status.deviations import Reported
+from vyos_operator.status.deviations import MemberDeviation
 from vyos_operator.status.health import Health
 
 Problem = tuple[FailoverReason, str]
@@ -22,25 +22,25 @@ Problem = tuple[FailoverReason, str]
 def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | None) -> list[Problem]:
     """Return why clients are cut off, or would be after a failover. Causes come before their effects."""
     reported = [d for d in health.deviations if d.kind == DeviationKind.CONNECTIONS and d.state != CONNECTIONS_LOST]
-    of_gateways = [d for d in health.deviations if d.kind == DeviationKind.GATEWAY]
-    # The sync process also compares NAT and forwarding, for peers of 0.1. Two members word a difference alike.
-    repeated = {(d.member, d.group, d.state) for d in of_gateways}
+    of_gateways = [deviation for deviation in health.deviations if deviation.kind == DeviationKind.GATEWAY]
+    # The sync process also compares NAT and forwarding, for peers of 0.1. Report each difference once.
+    repeated = {(deviation.member, deviation.group, deviation.state) for deviation in of_gateways}
     distinct = [*of_gateways, *(d for d in reported if (d.member, d.group, d.state) not in repeated)]
-    found = list(dict.fromkeys((_reason(d.state), deviations.explain([d], None)[0]) for d in distinct))
+    causes = list(dict.fromkeys((_reason(d.state), deviations.explain([d], None)[0]) for d in distinct))
     explained = {(d.member, d.group) for d in reported if d.state in (*UNFIT, FailoverReason.NOT_RUNNING)}
     living = {entry.name: entry for entry in status.nodes if entry.name in health.living}
-    unhealthy: set[Reported] = set()
+    unhealthy: set[MemberDeviation] = set()
     for group in running.groups:
         members = [living[name] for name in group.members if name in living]
-        found += _of_group(group, members, explained)
+        causes += _of_group(group, members, explained)
         owners = {entry.name for entry in members if entry.state(group.name) in OWNING}
         unrouted = (d for d in health.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
-        sentences = deviations.explain((d for d in unrouted if d.member in owners), spec)
-        found += [(FailoverReason.OWNER_UNHEALTHY, sentence) for sentence in sentences]
+        sentences = deviations.explain((deviation for deviation in unrouted if deviation.member in owners), spec)
+        causes += [(FailoverReason.OWNER_UNHEALTHY, sentence) for sentence in sentences]
         standbys, interfaces = {entry.name for entry in _standbys(group, members)}, needed_interfaces(group, status)
         unhealthy.update(d for d in health.deviations if d.member in standbys and impairs(d, group, interfaces))
-    found += [(FailoverReason.STANDBY_UNHEALTHY, text) for text in deviations.explain(sorted(unhealthy), spec)]
-    return sorted(found, key=lambda problem: list(FailoverReason).index(problem[0]))
+    causes += [(FailoverReason.STANDBY_UNHEALTHY, text) for text in deviations.explain(sorted(unhealthy), spec)]
+    return sorted(causes, key=lambda problem: list(FailoverReason).index(problem[0]))
 
 
 def untested(running: NodeConfig, health: Health, status: Status) -> list[str]:
@@ -55,16 +55,20 @@ def untested(running: NodeConfig, health: Health, status: Status) -> list[str]:
 
 
 def _of_group(group: Group, living: list[NodeStatus], explained: set[tuple[str, str]]) -> Iterator[Problem]:
-    """`living`: in order of preference. `explained`: the members and groups for which a deviation gives the reason."""
+    """Yield a group's standby problems that are not `explained` by a deviation. `living` is sorted by preference."""
     owner = next((entry for entry in living if entry.state(group.name) in OWNING), None)
     standbys = _standbys(group, living)
     if not standbys:
-        resting = [entry.name for entry in living if entry.name in group.maintenance]
-        hint = f"end the maintenance of {wording.names(resting)}" if resting else "see the Degraded condition"
+        in_maintenance = [entry.name for entry in living if entry.name in group.maintenance]
+        hint = (
+            f"end the maintenance of {wording.names(in_maintenance)}"
+            if in_maintenance
+            else "see the Degraded condition"
+        )
         yield FailoverReason.NO_STANDBY, f"Group {group.name} has no standby that could take over: {hint}."
     for entry in (entry for entry in standbys if group.connection_sync and not entry.in_sync(group.name)):
         if explained.isdisjoint({(entry.name, group.name), (entry.name, "")}):
-            yield FailoverReason.NOT_IN_SYNC, f"{entry.name} does not have the connections of group {group.name} yet."
+            yield FailoverReason.NOT_IN_SYNC, f"{entry.name} is still syncing conntrack entries of group {group.name}."
         preferred = owner is not None and living.index(entry) < living.index(owner)
         if group.auto_failback and preferred:
             yield FailoverReason.NOT_IN_SYNC, f"The failback of group {group.name} waits until {entry.name} is in sync."
@@ -77,25 +81,27 @@ def _standbys(group: Group, living: list[NodeStatus]) -> list[NodeStatus]:
 def needed_interfaces(group: Group, status: Status) -> set[str | None]:
     """Return the interfaces that a group needs. Where the spec names none, assume the one that the owner has found."""
     added = (text for record in status.groups if record.name == group.name for text in record.addresses or ())
-    named = {each.interface for each in (*group.addresses, *group.objects)}
+    named = {entry.interface for entry in (*group.addresses, *group.objects)}
     return named.union(*(text.split("/")[2:3] for text in added))
 
 
-def impairs(found: Reported, group: Group, interfaces: set[str | None]) -> bool:
+def impairs(deviation: MemberDeviation, group: Group, interfaces: set[str | None]) -> bool:
     """Return whether a member with this deviation could not take the group, or could not serve its clients."""
-    match found.kind:
+    match deviation.kind:
         case DeviationKind.INTERFACE:
-            return found.name in interfaces and found.state in ("Down", "Missing")
+            return deviation.name in interfaces and deviation.state in ("Down", "Missing")
         case DeviationKind.ADDRESS:
-            return any(spec_fields.is_same(address, found.name) for address in group.addresses)
+            return any(spec_fields.is_same(address, deviation.name) for address in group.addresses)
         case DeviationKind.MONITOR:
-            return found.name in group.monitors
-        case DeviationKind.CHECK:  # that of a Kubernetes Service says nothing about the router
-            has_own_reason = any(check.name == found.name for check in group.forwarding_checks)
-            return found.group == group.name and not (has_own_reason or found.name.startswith(service_checks.PREFIX))
+            return deviation.name in group.monitors
+        case DeviationKind.CHECK:  # the check of a Kubernetes Service says nothing about the router
+            has_own_reason = any(check.name == deviation.name for check in group.forwarding_checks)
+            return deviation.group == group.name and not (
+                has_own_reason or deviation.name.startswith(service_checks.PREFIX)
+            )
         case DeviationKind.ROUTING | DeviationKind.SERVICE:
-            return found.group == group.name and found.state != NOT_ALLOWED
-    return found.kind == DeviationKind.QUORUM
+            return deviation.group == group.name and deviation.state != NOT_ALLOWED
+    return deviation.kind == DeviationKind.QUORUM
 
 
 def _reason(state: str) -> FailoverReason:

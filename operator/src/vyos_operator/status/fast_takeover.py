@@ -9,7 +9,7 @@ from vyos_operator.status.health import Health
 
 
 def arming(running: NodeConfig, health: Health, status: Status) -> tuple[str, Arming, str]:
-    """Return the status, the reason and the message. Both members stand by if each of them owns a group."""
+    """Return the status, reason and message of FastTakeoverArmed. With two groups, both members may be standbys."""
     living = (entry for entry in status.nodes if entry.name in health.living and entry.name in running.members)
     states = {entry.name: entry.fast_takeover.state if entry.fast_takeover else Arming.NOT_ENABLED for entry in living}
     standbys = {name: state for name, state in states.items() if state != Arming.NOT_STANDBY}

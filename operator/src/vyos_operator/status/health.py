@@ -1,6 +1,6 @@
 """The health of a cluster, derived from its agents' reports. Pure; `conditions` turns it into messages.
 
-The reports are compared with the configuration that the agents run. After a refused edit, that is not the spec.
+The reports are compared with the configuration that the agents run. After a rejected edit, that is not the spec.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from vyos_api.models.status import GroupRecord, NodeStatus, Status
 from vyos_api.states_and_reasons import OWNING, DeviationKind, State
 from vyos_operator.observed import Absence
 from vyos_operator.status import agent_pods
-from vyos_operator.status.deviations import Reported, of_entry
+from vyos_operator.status.deviations import MemberDeviation, of_entry
 
 READY = OWNING | {State.STANDBY}
 """States of a member that has the group or could take it."""
@@ -23,7 +23,7 @@ READY = OWNING | {State.STANDBY}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Disagreement:
-    """A living member that sees a different owner of a group than status.groups names."""
+    """A live member that sees a different owner of a group than status.groups names."""
 
     group: str
     member: str
@@ -36,41 +36,40 @@ class Health:
     """Facts about the members and groups of a cluster."""
 
     members: tuple[str, ...]
-    gone: Mapping[str, str]
-    """Members whose last report is ignored, each with the reason (see `agent_pods.gone`)."""
+    ignored: Mapping[str, str]
+    """Members whose last report is ignored, each with the reason (see `agent_pods.ignored`)."""
     unknown: tuple[str, ...]
     """Members whose status entry is ignored, because their agent does not run or its Lease has expired."""
-    mute: tuple[str, ...]
-    """Those of `gone` that may own groups without reporting it: no living member misses their heartbeats."""
+    not_reporting: tuple[str, ...]
+    """Members that cannot report but may still own groups, because no peer has lost their heartbeats."""
     living: frozenset[str]
-    """Members that have reported, are not `gone`, and that no living member reports as dead."""
+    """Members that have reported, are not `ignored`, and that no live member reports as dead."""
     stale: Mapping[str, str]
-    """Living members whose status entry may be out of date because their agent may be unable to report, with the
-    reason."""
+    """Live members whose status entry may be out of date, each with the reason."""
     dead: dict[str, tuple[str, ...]]
-    """Dead members that have a status entry, with the living members that report their death."""
-    silent: tuple[str, ...]
+    """Dead members that have a status entry, with the live members that report their death."""
+    never_reported: tuple[str, ...]
     """Members that have never reported."""
-    away: frozenset[str]
-    """Members whose heartbeats a living member does not receive. Reports of `stale` members are ignored here."""
+    unheard: frozenset[str]
+    """Members whose heartbeats a live member does not receive. Reports of `stale` members are ignored here."""
     ready: frozenset[str]
     """Members that own, or could take over, each of their groups."""
     split: dict[str, tuple[str, ...]]
-    """Groups with more than one living owner that do not all hear each other."""
+    """Groups with more than one live owner that do not all hear each other."""
     ownerless: dict[str, str]
     """Groups without an owner, with a sentence that gives the reason."""
     disagreements: tuple[Disagreement, ...]
-    deviations: tuple[Reported, ...]
-    """Deviations that living members report, except the deaths in `dead`."""
+    deviations: tuple[MemberDeviation, ...]
+    """Deviations that live members report, except the deaths in `dead`."""
 
     @property
     def no_agents(self) -> bool:
         """Whether no member has an agent that can report."""
-        return len(self.gone) == len(self.members)
+        return len(self.ignored) == len(self.members)
 
     def possible_owners(self, group: Group) -> list[str]:
-        """Return the `mute` members of a group that no living member reports to own."""
-        return [member for member in group.members if member in self.mute and group.name in self.ownerless]
+        """If a group has no known owner, return its members that cannot report and may own it."""
+        return [member for member in group.members if member in self.not_reporting and group.name in self.ownerless]
 
 
 def assess(
@@ -88,16 +87,16 @@ def assess(
 
     `expired`: members whose agent has stopped renewing its Lease.
     """
-    entries = {n.name: n for n in status.nodes if n.name in config.members and n.groups is not None}
+    entries = {entry.name: entry for entry in status.nodes if entry.name in config.members and entry.groups is not None}
     absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}
-    gone = agent_pods.gone(config.members, absent)
-    reporters = {name: entry for name, entry in entries.items() if name not in gone and name not in expired}
+    ignored = agent_pods.ignored(config.members, absent)
+    reporters = {name: entry for name, entry in entries.items() if name not in ignored and name not in expired}
     alive = living(reporters, deaths(reporters, absent), config.dead_ms)
     unknown = tuple(sorted(entries.keys() - reporters.keys()))
-    mute = tuple(m for m in unknown if not absent[m].dead and not any(misses(entries[r], m) for r in alive))
-    gone |= {member: absent[member].sentence(member) for member in mute}
+    not_reporting = tuple(m for m in unknown if not absent[m].dead and not any(misses(entries[r], m) for r in alive))
+    ignored |= {member: absent[member].sentence(member) for member in not_reporting}
     dead = frozenset(entries) - alive
-    records = {g.name: g for g in status.groups}
+    records = {group.name: group for group in status.groups}
     split: dict[str, tuple[str, ...]] = {}
     ownerless: dict[str, str] = {}
     disagreements: list[Disagreement] = []
@@ -109,7 +108,7 @@ def assess(
                 split[group.name] = owning
                 continue
             # Owners that hear each other resolve this immediately, so one of the entries is from before a handover
-            owning = tuple(m for m in owning if record is not None and m == record.owner) or owning[:1]
+            owning = tuple(member for member in owning if record is not None and member == record.owner) or owning[:1]
         if group.name in moved and record is not None and record.owner in alive:
             continue
         why = _ownerless(group.name, record, owning, alive, dead)
@@ -117,29 +116,29 @@ def assess(
             ownerless[group.name] = why
         elif record is not None:
             settled = (m for m in group.members if m in alive and entries[m].state(group.name) != State.LISTENING)
-            seen = {m: entries[m].owner(group.name) for m in settled}
+            seen = {member: entries[member].owner(group.name) for member in settled}
             disagreements += [
-                Disagreement(group.name, m, s, record.owner) for m, s in seen.items() if s != record.owner
+                Disagreement(group.name, member, s, record.owner) for member, s in seen.items() if s != record.owner
             ]
     return Health(
         members=config.members,
-        gone=gone,
+        ignored=ignored,
         unknown=unknown,
-        mute=mute,
+        not_reporting=not_reporting,
         living=alive,
         stale={member: absence.sentence(member) for member, absence in absent.items() if member in alive},
-        dead={m: tuple(sorted(r for r in alive if misses(entries[r], m))) for m in sorted(dead)},
-        silent=tuple(m for m in config.members if m not in entries),
-        away=frozenset(d.name for m in alive - absent.keys() for d in entries[m].deviations or () if is_away(d)),
-        ready=frozenset(m for m in alive if _ready(entries[m])),
+        dead={member: tuple(sorted(r for r in alive if misses(entries[r], member))) for member in sorted(dead)},
+        never_reported=tuple(member for member in config.members if member not in entries),
+        unheard=frozenset(d.name for m in alive - absent.keys() for d in entries[m].deviations or () if is_away(d)),
+        ready=frozenset(member for member in alive if _ready(entries[member])),
         split=split,
         ownerless=ownerless,
         disagreements=tuple(disagreements),
         deviations=tuple(
-            of_entry(entries[m], d)
-            for m in sorted(alive)
-            for d in entries[m].deviations or ()
-            if not (d.kind == DeviationKind.PEER and d.name not in alive)
+            of_entry(entries[member], deviation)
+            for member in sorted(alive)
+            for deviation in entries[member].deviations or ()
+            if not (deviation.kind == DeviationKind.PEER and deviation.name not in alive)
         ),
     )
 
@@ -166,4 +165,4 @@ def _ownerless(
 
 
 def _ready(entry: NodeStatus) -> bool:
-    return bool(entry.groups) and all(g.state in READY for g in entry.groups or ())
+    return bool(entry.groups) and all(group.state in READY for group in entry.groups or ())

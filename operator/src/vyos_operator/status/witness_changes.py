@@ -10,11 +10,11 @@ from typing import Any, NamedTuple
 from vyos_api.states_and_reasons import WITNESS_TEXTS, WitnessState
 
 REPEAT_S = 60
-"""The least time between two Events with the same member and reason. An unreliable link can cause many changes."""
+"""The minimum time between two Events with the same member and reason. An unreliable link can cause many changes."""
 
 
 class WitnessChange(NamedTuple):
-    """A change that an Event reports."""
+    """A change of the witness's vote for a member, to be reported in an Event."""
 
     member: str
     reason: str
@@ -27,10 +27,10 @@ class WitnessChange(NamedTuple):
 
 @dataclasses.dataclass(slots=True)
 class WitnessChanges:
-    """The changes in one cluster."""
+    """The recent changes of the witness's vote in one cluster."""
 
     latest: dict[tuple[str, str], WitnessChange] = dataclasses.field(default_factory=dict)
-    """By member and reason."""
+    """The most recent change for each member and reason."""
     _states: dict[str, str | None] = dataclasses.field(default_factory=dict)
 
     def observe(self, cluster: Mapping[str, Any], now: datetime.datetime) -> None:

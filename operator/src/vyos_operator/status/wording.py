@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 LISTED_MAX = 8
-"""Names or sentences that one message lists. The others are only counted."""
+"""The maximum number of names or sentences in one message. The others are only counted."""
 
 
-def names(found: Iterable[str]) -> str:
+def names(texts: Iterable[str]) -> str:
     """Join names: `a`, `a and b`, `a, b and c`, or the first few `and 12 more`."""
-    every = list(found)
-    shown = every[:LISTED_MAX]
-    last = f"{len(every) - LISTED_MAX} more" if len(every) > LISTED_MAX else shown.pop() if len(shown) > 1 else ""
+    items = list(texts)
+    shown = items[:LISTED_MAX]
+    last = f"{len(items) - LISTED_MAX} more" if len(items) > LISTED_MAX else shown.pop() if len(shown) > 1 else ""
     return f"{', '.join(shown)} and {last}" if last else "".join(shown)
 
 
-def sentences(found: Iterable[str]) -> str:
+def sentences(texts: Iterable[str]) -> str:
     """Join sentences without duplicates. If there are many, list only the first few."""
-    every = list(dict.fromkeys(found))
-    more = len(every) - LISTED_MAX
+    items = list(dict.fromkeys(texts))
+    more = len(items) - LISTED_MAX
     rest = "There is 1 more problem." if more == 1 else f"There are {more} more problems."
-    return " ".join([*every[:LISTED_MAX], *([rest] if more > 0 else [])])
+    return " ".join([*items[:LISTED_MAX], *([rest] if more > 0 else [])])

@@ -1,0 +1,326 @@
+test_accepted_condition[a younger one asks for it]:
+- Generation 3 is accepted.
+test_accepted_condition[a younger one holds it]:
+- 'spec.groups[0].services[0]: 192.168.0.123 on node1 and node2 is held by the VyosCluster young: remove it from one of the two.'
+test_accepted_condition[all Nodes are silent]:
+- Generation 3 is accepted.
+test_accepted_condition[an older one asks for it]:
+- 'spec.groups[0].services[0]: 192.168.0.123 on node2 is claimed by the older VyosCluster old: remove it from one of the two.'
+test_accepted_condition[both wrong]:
+- 'spec.groups[0].secondaries[0]: this Kubernetes cluster has no Node named node2: correct the name, or add the Node. The other members run the cluster.'
+test_accepted_condition[empty]:
+- 'spec.preSharedSecret.secretKeyRef: key ''secret'' of Secret release/psk is empty: store the pre-shared secret there.'
+test_accepted_condition[good]:
+- Generation 3 is accepted.
+test_accepted_condition[newer CRD]:
+- spec.colour
+test_accepted_condition[no Secret]:
+- 'spec.preSharedSecret.secretKeyRef: there is no Secret release/psk: create it with the key ''secret''.'
+test_accepted_condition[no agent on a node]:
+- 'spec.groups[0].primary: there is no agent pod on node1: check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. The other members run the cluster.'
+test_accepted_condition[no data]:
+- 'spec.preSharedSecret.secretKeyRef: Secret release/psk has no key ''secret'': add it to the Secret, or correct secretKeyRef.key.'
+test_accepted_condition[no key]:
+- 'spec.preSharedSecret.secretKeyRef: Secret release/psk has no key ''secret'': add it to the Secret, or correct secretKeyRef.key.'
+test_accepted_condition[no such node]:
+- 'spec.groups[0].secondaries[0]: this Kubernetes cluster has no Node named node2: correct the name, or add the Node. The other members run the cluster.'
+test_accepted_condition[one address in two groups]:
+- spec.groups[1].services[0]
+test_accepted_condition[secret by value]:
+- Generation 3 is accepted.
+test_accepted_condition[too big]:
+- 'spec.preSharedSecret.secretKeyRef: key ''secret'' of Secret release/psk holds 1025 bytes: use a secret of at most 1024 bytes.'
+test_accepted_condition[what an older CRD let through]:
+- spec.deadInterval
+test_address_in_use_by_kubernetes_is_refused[taken0]:
+- 'spec.groups[0].services[0]: 192.168.0.123 is the InternalIP of node2: choose an unused address.'
+test_address_in_use_by_kubernetes_is_refused[taken1]:
+- 'spec.groups[0].services[0]: 192.168.0.123 is the ExternalIP of node9: choose an unused address.'
+test_address_in_use_by_kubernetes_is_refused[taken2]:
+- 'spec.groups[0].services[0]: 192.168.0.123 is the address of the API server: choose an unused address.'
+test_address_in_use_by_kubernetes_is_refused[taken3]:
+- 'spec.groups[0].services[0]: 192.168.0.123 is in the pod network of node3: choose an unused address.'
+test_agent_that_refuses_the_configuration:
+- 'node2 rejects its configuration: generation 3: groups[0].members: node1 twice'
+test_available_and_degraded_conditions[a host service that the node needs]:
+- Every group has one owner, and all live members agree on it.
+- 'kubelet.service of group cluster is neither started nor stopped on node1, because a node needs it: remove spec.groups, or allow the unit in agents.hostServices.allow of the chart.'
+test_available_and_degraded_conditions[a kind that is not known here]:
+- Every group has one owner, and all live members agree on it.
+- 'Clock wall is Late on node1: this operator is too old to explain it, so update the operator.'
+test_available_and_degraded_conditions[a living member is not heard by another]:
+- Every group has one owner, and all live members agree on it.
+- 'Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+test_available_and_degraded_conditions[a minute after a handover, the previous owner has not reported]:
+- 'node1 sees node1 as the owner of group cluster, but status.groups names node2: if this lasts, check the network between node1 and node2.'
+- No member reports a problem.
+test_available_and_degraded_conditions[all listen]:
+- No member has claimed group cluster yet. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
+- No member reports a problem.
+test_available_and_degraded_conditions[an address without its interface]:
+- Every group has one owner, and all live members agree on it.
+- 'No interface of node1 is in the subnet of 10.0.0.9/24: add the interface''s name to spec.groups.'
+test_available_and_degraded_conditions[an interface is down]:
+- Every group has one owner, and all live members agree on it.
+- 'eth1 is down on node1: connect it and set it up, or correct spec.interfaces.'
+test_available_and_degraded_conditions[in a handover]:
+- Every group has one owner, and all live members agree on it.
+- No member reports a problem.
+test_available_and_degraded_conditions[just after a handover, no member has reported]:
+- Every group has one owner, and all live members agree on it.
+- No member reports a problem.
+test_available_and_degraded_conditions[just after a handover, only the new owner has reported]:
+- Every group has one owner, and all live members agree on it.
+- No member reports a problem.
+test_available_and_degraded_conditions[no member has reported]:
+- No member has reported yet. If this lasts, check the agent pods.
+- 'node1, node2 and node3 have not reported yet: if this lasts, check the agent pods.'
+test_available_and_degraded_conditions[no record yet]:
+- node1 owns group cluster, but has not recorded this in status.groups yet. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
+- No member reports a problem.
+test_available_and_degraded_conditions[no side has a quorum]:
+- 'node1 and node2 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down. Until then, no member claims group cluster.'
+- 'node3 has not reported yet: if this lasts, check the agent pods. node1 and node2 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down.'
+'test_available_and_degraded_conditions[no split brain: the last report of a dead owner]':
+- Every group has one owner, and all live members agree on it.
+- 'node2 is down (node1 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node2.'
+test_available_and_degraded_conditions[one does not know the group yet]:
+- 'node3 sees no member as the owner of group cluster, but status.groups names node1: if this lasts, check the network between node3 and node1.'
+- No member reports a problem.
+test_available_and_degraded_conditions[one does not see the owner]:
+- 'node3 sees no member as the owner of group cluster, but status.groups names node1: if this lasts, check the network between node3 and node1.'
+- No member reports a problem.
+test_available_and_degraded_conditions[one has not reported]:
+- Every group has one owner, and all live members agree on it.
+- 'node3 has not reported yet: if this lasts, check the agent pods.'
+test_available_and_degraded_conditions[one side has a quorum]:
+- Every group has one owner, and all live members agree on it.
+- 'node2 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down.'
+test_available_and_degraded_conditions[only unicast arrives]:
+- Every group has one owner, and all live members agree on it.
+- 'Multicast heartbeats from node2 do not reach node1, only unicast does: check IGMP snooping on the switches, which needs a querier.'
+test_available_and_degraded_conditions[several things]:
+- Every group has one owner, and all live members agree on it.
+- 'eth1 is down on node1: connect it and set it up, or correct spec.interfaces. Monitor 10.0.0.1 is unreachable from node1: check it and its route, or correct spec.groups.'
+test_available_and_degraded_conditions[split brain]:
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them.'
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+test_available_and_degraded_conditions[taken over from a dead one]:
+- Every group has one owner, and all live members agree on it.
+- 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'
+test_available_and_degraded_conditions[the owner is dead and no member has taken over]:
+- node1, the last owner of group cluster, is down, and no member has reported a takeover. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
+- 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'
+test_available_and_degraded_conditions[the owner released the group]:
+- node1 released group cluster, and no member has reported a takeover. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
+- No member reports a problem.
+test_available_and_degraded_conditions[the owner's entry is gone]:
+- node1, the last owner of group cluster, does not report. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
+- 'node1 has not reported yet: if this lasts, check the agent pods.'
+test_available_and_degraded_conditions[the record is behind]:
+- node2 owns group cluster, but status.groups still names node1. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
+- No member reports a problem.
+test_available_and_degraded_conditions[well]:
+- Every group has one owner, and all live members agree on it.
+- No member reports a problem.
+test_cluster_created_paused_starts_when_resumed:
+- Generation 3 is not applied, because spec.paused is true. No member runs this cluster yet.
+test_conflict_with_a_new_node_is_reported_and_the_address_kept:
+- 'spec.groups[0].services[0]: 192.168.0.123 is now the InternalIP of node3, too: set the kubelet''s --node-ip, or use another shared address.'
+test_deviation_is_explained_with_cause_and_fix[reported0]:
+- 'eth7 does not exist on node1: correct spec.groups[0].services[0], or create the interface.'
+test_deviation_is_explained_with_cause_and_fix[reported10]:
+- 'node1 cannot add 192.168.0.123/24/eth7: the log of the agent''s heartbeat container there gives the reason.'
+test_deviation_is_explained_with_cause_and_fix[reported11]:
+- 'ssh.service of group cluster is neither started nor stopped on node1, because it is not allowed: remove spec.groups[0].services[2], or allow the unit in agents.hostServices.allow of the chart.'
+test_deviation_is_explained_with_cause_and_fix[reported12]:
+- 'A host service of group cluster failed on node1 (ssh.service does not exist): check it there with systemctl status.'
+test_deviation_is_explained_with_cause_and_fix[reported13]:
+- 'node1 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down.'
+test_deviation_is_explained_with_cause_and_fix[reported14]:
+- 'The nftables fence failed on node1 (nft: not found): correct this there, or change spec.fence.'
+test_deviation_is_explained_with_cause_and_fix[reported1]:
+- 'eth1 is down on node1: connect it and set it up, or correct spec.interfaces[1].'
+test_deviation_is_explained_with_cause_and_fix[reported2]:
+- 'eth1 on node1 has no address of the same IP version as spec.mcastGroup 239.251.252.253: add an address to the interface, or change spec.mcastGroup.'
+test_deviation_is_explained_with_cause_and_fix[reported3]:
+- 'node1 cannot send heartbeats on eth1 (EPERM): check the firewall and the agent''s log there.'
+test_deviation_is_explained_with_cause_and_fix[reported4]:
+- 'node1 cannot send heartbeats: check the firewall and the agent''s log there.'
+test_deviation_is_explained_with_cause_and_fix[reported5]:
+- 'Monitor 192.168.0.1 is unreachable from node1: check it and its route, or correct spec.groups[0].monitors[0].'
+test_deviation_is_explained_with_cause_and_fix[reported6]:
+- 'Health check web of group cluster fails on node1 (port 80: Connection refused): correct this there, or change spec.groups[0].checks[0].'
+test_deviation_is_explained_with_cause_and_fix[reported7]:
+- 'Service default/web fails its health check on node1 (status 503, not 200 to 399). Status 503 means that it has no ready pod there: run one, or set its externalTrafficPolicy to Cluster. For any other error, check that kube-proxy runs.'
+test_deviation_is_explained_with_cause_and_fix[reported8]:
+- 'Service default/web fails its health check on node1 (port 30001: Connection refused). Status 503 means that it has no ready pod there: run one, or set its externalTrafficPolicy to Cluster. For any other error, check that kube-proxy runs.'
+test_deviation_is_explained_with_cause_and_fix[reported9]:
+- 'No interface of node1 is in the subnet of 10.0.0.9/24: add the interface''s name to spec.groups[0].services[1].'
+test_deviation_without_a_readable_spec_names_the_list:
+- 'eth7 does not exist on node1: correct spec.interfaces, or create the interface.'
+test_equal_deviations_of_several_members_are_merged:
+- 'eth7 does not exist on node1, node2 and node3: correct spec.groups[0].services[0], or create the interface.'
+test_invalid_edit_keeps_the_previous_configuration_and_its_conditions:
+- 'Generation 4 is not accepted (InvalidSpec): see the Accepted condition. The members keep generation 3.'
+test_link_local_address_is_identified_by_its_interface:
+- 'fe80::1 is configured permanently on eth1 of node1: remove it there, or remove spec.groups[1].services[0].'
+test_member_heard_by_its_peers_is_alive_without_its_node[deleted]:
+- 'node2 is not a Node of this Kubernetes cluster (spec.groups[0].secondaries[0]): correct its name, or add the Node. status.nodes may be out of date for node2.'
+test_member_heard_by_its_peers_is_alive_without_its_node[silent]:
+- 'node2 has a kubelet that does not report: check the Node and its connection to the API server. status.nodes may be out of date for node2.'
+test_members_without_heartbeat_links_are_not_reported_as_dead:
+- 'eth9 does not exist on node1 and node2: correct spec.interfaces, or create the interface. Until then, no member claims group cluster.'
+test_message_names_only_the_first_members:
+- 'node00, node01, node02, node03, node04, node05, node06, node07 and 12 more have not reported yet: if this lasts, check the agent pods.'
+test_missing_agent_that_reported_before_keeps_the_spec_accepted:
+- 'spec.groups[0].secondaries[1]: there is no agent pod on node3: check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. The other members run the cluster.'
+test_missing_member_is_reported_with_the_reason:
+- 'node1 has a heartbeat container that crashes: read its log. node2 has a kubelet that does not report: check the Node and its connection to the API server. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. No agent is left to report who owns the groups.'
+test_move_creates_an_event[entry0-previous0-Takeover-Warning]:
+- node1 sent no heartbeats for the dead interval, so node2 took over group cluster (epoch 7).
+test_move_creates_an_event[entry1-previous1-Takeover-Warning]:
+- The previous owner sent no heartbeats for the dead interval, so node2 took over group cluster (epoch 7).
+test_move_creates_an_event[entry10-previous10-Settlement-Normal]:
+- node1 and node2 both owned group cluster, so node2 released it and node1 keeps it (epoch 7).
+test_move_creates_an_event[entry11-previous11-FromAFuture-Normal]:
+- node1 owns group cluster (epoch 7).
+test_move_creates_an_event[entry2-previous2-Takeover-Normal]:
+- node1 left the cluster, so node2 took over group cluster (epoch 7).
+test_move_creates_an_event[entry3-previous3-Takeover-Normal]:
+- The previous owner released group cluster, so node2 took it over (epoch 7).
+test_move_creates_an_event[entry4-previous4-FirstClaim-Normal]:
+- Group cluster had no owner, so node1 claimed it (epoch 1).
+test_move_creates_an_event[entry5-previous5-FirstClaim-Normal]:
+- node1 owned group cluster before node2 was recorded as its owner, and keeps it (epoch 9).
+test_move_creates_an_event[entry6-previous6-Failback-Normal]:
+- node1 is preferred to node2 and is available again, so it took back group cluster (epoch 7).
+test_move_creates_an_event[entry7-previous7-Handover-Normal]:
+- A user requested the handover, so node1 took over group cluster from node2 (epoch 7).
+test_move_creates_an_event[entry8-previous8-Handover-Normal]:
+- node1 reaches more monitors than node2, so it took over group cluster (epoch 7).
+test_move_creates_an_event[entry9-previous9-Handover-Normal]:
+- A health check failed on node2, so node1 took over group cluster (epoch 7).
+test_obstacle_to_a_first_claim_creates_one_event[deviation0-NoHeartbeatLink]:
+- 'eth0 does not exist on node1: correct spec.interfaces[0] and spec.groups[0].services[0], or create the interface.'
+test_obstacle_to_a_first_claim_creates_one_event[deviation1-AddressOccupied]:
+- '192.168.0.123 is configured permanently on eth0 of node1: remove it there, or remove spec.groups[0].services[0].'
+test_obstacle_to_a_first_claim_creates_one_event[deviation2-AddressOccupied]:
+- '192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: if that is a member, repair the heartbeats; otherwise remove it there, or remove spec.groups[0].services[0].'
+test_obstacle_to_a_first_claim_creates_one_event[deviation3-None]: []
+test_obstacles_to_a_first_claim_set_conditions[an address of another host]:
+- '192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: if that is a member, repair the heartbeats; otherwise remove it there, or remove spec.groups[0].services[0].'
+- '192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: if that is a member, repair the heartbeats; otherwise remove it there, or remove spec.groups[0].services[0].'
+test_obstacles_to_a_first_claim_set_conditions[an address that a member has permanently]:
+- '192.168.0.123 is configured permanently on eth0 of node2: remove it there, or remove spec.groups[0].services[0]. Until then, no member claims group cluster.'
+- '192.168.0.123 is configured permanently on eth0 of node2: remove it there, or remove spec.groups[0].services[0].'
+test_obstacles_to_a_first_claim_set_conditions[an address that the owner has permanently]:
+- Every group has one owner, and all live members agree on it.
+- '192.168.0.123 is configured permanently on eth0 of node1: remove it there, or remove spec.groups[0].services[0].'
+test_obstacles_to_a_first_claim_set_conditions[an owner goes on without a link]:
+- Every group has one owner, and all live members agree on it.
+- 'eth9 does not exist on node1: correct spec.interfaces, or create the interface.'
+test_obstacles_to_a_first_claim_set_conditions[no heartbeat link anywhere]:
+- 'eth9 does not exist on node1, node2 and node3: correct spec.interfaces, or create the interface. Until then, no member claims group cluster.'
+- 'eth9 does not exist on node1, node2 and node3: correct spec.interfaces, or create the interface.'
+test_obstacles_to_a_first_claim_set_conditions[no heartbeat link at one]:
+- No member has claimed group cluster yet. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
+- 'eth9 does not exist on node1: correct spec.interfaces, or create the interface.'
+test_older_service_has_precedence[another address]: []
+test_older_service_has_precedence[another port]: []
+test_older_service_has_precedence[another protocol]: []
+test_older_service_has_precedence[one of several ports]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP: use another port, or select another address with the annotation cluster.vyos.io/address.'
+'test_older_service_has_precedence[the same age: by name]': []
+test_older_service_has_precedence[the same port]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP: use another port, or select another address with the annotation cluster.vyos.io/address.'
+test_programmed_condition[generations0-expected0]:
+- All members run generation 3.
+test_programmed_condition[generations1-expected1]:
+- Waiting for generation 3 on node2 (runs generation 2) and node3 (has not reported). If this lasts, check the agent pods.
+test_programmed_condition[generations2-expected2]:
+- Waiting for generation 3 on node2 (runs generation 0). If this lasts, check the agent pods.
+test_recreated_cluster_ignores_former_reports:
+- 'Generation 3 is not accepted (SecretNotFound): see the Accepted condition. No member runs this cluster yet.'
+test_refusal_names_the_field[body0-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/group]: is not set: set it to the names of a VyosCluster and one of its groups, such as edge/cluster.'
+test_refusal_names_the_field[body1-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/group]: ''edge'' is not CLUSTER/GROUP: set it to the names of a VyosCluster and one of its groups, such as edge/cluster.'
+test_refusal_names_the_field[body10-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/address]: has more than 1504 characters: name fewer addresses.'
+test_refusal_names_the_field[body11-NoAddress]:
+- 'metadata.annotations[cluster.vyos.io/address]: 10.0.0.1 is not an address of edge/cluster: use 192.168.0.123, 192.168.0.124 and 2001:db8::1.'
+test_refusal_names_the_field[body12-NoAddress]:
+- 'spec.ipFamilies: edge/units has no IPv4 address: add one to the group, or change ipFamilies or ipFamilyPolicy.'
+test_refusal_names_the_field[body13-NoAddress]:
+- 'spec.ipFamilies: edge/v4 has no IPv6 address: add one to the group, or change ipFamilies or ipFamilyPolicy.'
+test_refusal_names_the_field[body14-NoAddress]:
+- 'spec.ipFamilies: edge/v4 has no IPv6 address: add one to the group, or change ipFamilies or ipFamilyPolicy.'
+test_refusal_names_the_field[body15-NoAddress]:
+- 'spec.ipFamilies: edge/cluster has no IPv4 address that cluster.vyos.io/address selects: add one to the group, or change ipFamilies or ipFamilyPolicy.'
+test_refusal_names_the_field[body2-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/group]: ''/cluster'' is not CLUSTER/GROUP: set it to the names of a VyosCluster and one of its groups, such as edge/cluster.'
+test_refusal_names_the_field[body3-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/group]: ''edge/cluster/x'' is not CLUSTER/GROUP: set it to the names of a VyosCluster and one of its groups, such as edge/cluster.'
+test_refusal_names_the_field[body4-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/group]: ''edge/xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx'' is not CLUSTER/GROUP: set it to the names of a VyosCluster and one of its groups, such as edge/cluster.'
+test_refusal_names_the_field[body5-GroupNotFound]:
+- 'metadata.annotations[cluster.vyos.io/group]: there is no VyosCluster ''other'': correct the name, or create the VyosCluster.'
+test_refusal_names_the_field[body6-GroupNotFound]:
+- 'metadata.annotations[cluster.vyos.io/group]: VyosCluster edge has no group ''x'': use one of cluster, v4 and units.'
+test_refusal_names_the_field[body7-NotAllowed]:
+- 'metadata.annotations[cluster.vyos.io/group]: namespace shop may not use closed/cluster: an administrator must add to the group: namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}'
+test_refusal_names_the_field[body8-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/address]: ''web'' is not an IP address: write one, or several separated by commas.'
+test_refusal_names_the_field[body9-InvalidAnnotation]:
+- 'metadata.annotations[cluster.vyos.io/address]: '''' is not an IP address: write one, or several separated by commas.'
+test_shared_address_that_is_also_a_monitor_is_refused:
+- 'spec.groups[0].services[0]: 192.168.0.123 is also spec.groups[0].monitors[0]: monitor an address of another machine.'
+test_status_entry_of_a_dead_agent_is_out_of_date[a standby has lost its pod]:
+- 'node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. status.nodes is out of date for node3.'
+test_status_entry_of_a_dead_agent_is_out_of_date[its peers report it as dead, and it cannot report]:
+- 'node3 is down (node1 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node3.'
+test_status_entry_of_a_dead_agent_is_out_of_date[no agent is left]:
+- 'node1 has no agent pod (spec.groups[0].primary): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. node2 has no agent pod (spec.groups[0].secondaries[0]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. status.nodes is out of date for node1, node2 and node3.'
+test_status_entry_of_a_dead_agent_is_out_of_date[one is dead, and another cannot report]:
+- 'node3 has a heartbeat container that crashes: read its log. node2 has a kube-sync container that crashes: read its log. status.nodes is out of date for node3. status.nodes may be out of date for node2.'
+test_status_entry_of_a_dead_agent_is_out_of_date[one never had an agent, so has no entry that could be stale]:
+- 'node1 has a heartbeat container that crashes: read its log. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. status.nodes is out of date for node1.'
+test_status_entry_of_a_dead_agent_is_out_of_date[the owner is alive and cannot report]:
+- 'node1 has a kube-sync container that crashes: read its log. status.nodes may be out of date for node1.'
+test_status_entry_of_a_dead_agent_is_out_of_date[the owner is dead, and its peers have not reported it yet]:
+- 'node1 has a heartbeat container that crashes: read its log. status.nodes is out of date for node1.'
+test_status_entry_of_a_dead_agent_is_out_of_date[the report of a dead member is ignored]:
+- 'node1 has a heartbeat container that crashes: read its log. status.nodes is out of date for node1.'
+test_unusable_public_key_is_reported_without_affecting_other_members:
+- 'The publicKey of node1 in status.nodes is invalid, so the operator cannot send heartbeat keys there: restart the agent pod, which publishes a new one.'
+test_vanished_member_does_not_count_as_split_brain[a partition in which all members restarted]:
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2, node3 and node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+test_vanished_member_does_not_count_as_split_brain[a partition that also separates one Node from Kubernetes]:
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. node1 has a kubelet that does not report: check the Node and its connection to the API server. status.nodes may be out of date for node1. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2, node3 and node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+'test_vanished_member_does_not_count_as_split_brain[a partition: its pod runs and its Node answers]':
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2, node3 and node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+test_vanished_member_does_not_count_as_split_brain[a third member hears it]:
+- 'Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+test_vanished_member_does_not_count_as_split_brain[the last member failed with its Node after the others, which are back]:
+- 'node1 is down (node2, node3 and node4 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'
+test_vanished_member_does_not_count_as_split_brain[the other members restarted after one had failed]:
+- 'node1 is down (node2, node3 and node4 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'
+test_vanished_member_does_not_count_as_split_brain[two members failed that had heard each other]:
+- 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. node4 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1 and node4.'
+test_verified_condition[a rival]:
+- 'Two hosts reply for 192.168.0.123 (seen by node1): remove the address from the one that is not the owner. A host other than the owner replies for 192.168.0.123 (seen by node2): remove the address from it.'
+test_verified_condition[no answer]:
+- 'node2 got no reply from 192.168.0.123: check the switch port and VLAN of node2, those of the owner, and the network between them.'
+test_verified_condition[no member reports a problem]:
+- Only the owner replies for each address.
+test_verified_condition[no other member]:
+- Group cluster has no other live member, so its addresses cannot be checked.
+test_verified_condition[no owner]:
+- Group cluster has no owner, so its addresses cannot be checked.
+test_without_reporting_agents_no_key_is_removed[all Nodes are gone]:
+- 'The heartbeat key is being changed, step 2 of 3: the members start to send with the new key. Waiting for node2.'
+test_without_reporting_agents_no_key_is_removed[all Nodes are silent]:
+- 'The heartbeat key is being changed, step 2 of 3: the members start to send with the new key. Waiting for node2.'
+test_without_reporting_agents_no_key_is_removed[no agent has a pod]:
+- 'The heartbeat key is being changed, step 2 of 3: the members start to send with the new key. Waiting for node2.'
