@@ -327,6 +327,7 @@ def _forge(identifier: int, secret: bytes, number: int = 5) -> None:
         sock.sendto(head[:2] + total + head[4:] + tail, ("192.0.2.9", 0))
 
 
+@pytest.mark.e2e_long
 async def test_hundreds_of_monitors_need_little_cpu_time(own_netns: None) -> None:
     """300 echoes per second need little CPU time. The limit allows for a busy machine."""
     ip("addr", "add", "198.51.100.0/23", "dev", "lo")

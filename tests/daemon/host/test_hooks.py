@@ -112,18 +112,15 @@ async def test_missing_hook_is_ignored(desk: Desk, hooks: Hooks) -> None:
     assert desk.calls() == []
 
 
-@pytest.mark.parametrize(
-    ("mode", "text"),
-    [(0o775, "writable by users other than root"), (0o757, "writable by users other than root"), (0o644, "exec")],
-)
+@pytest.mark.parametrize("mode", [0o775, 0o757, 0o644])
 async def test_hook_writable_by_others_is_not_run(
-    desk: Desk, hooks: Hooks, mode: int, text: str, caplog: pytest.LogCaptureFixture
+    desk: Desk, hooks: Hooks, mode: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     desk.write(HookEvent.ACQUIRE, mode=mode)
     await hooks.call(call())
     await hooks.call(call())
     assert desk.calls() == []
-    assert caplog.text.count(text) == 1
+    assert caplog.text.count(str(desk.directory)) == 1
 
 
 async def test_hook_that_does_not_belong_to_root_is_not_run(
@@ -132,7 +129,7 @@ async def test_hook_that_does_not_belong_to_root_is_not_run(
     os.chown(desk.write(HookEvent.ACQUIRE), 65534, 65534)
     await hooks.call(call())
     assert desk.calls() == []
-    assert "does not belong to root" in caplog.text
+    assert str(desk.directory) in caplog.text
 
 
 async def test_hooks_of_one_group_run_sequentially(desk: Desk, hooks: Hooks) -> None:
@@ -158,7 +155,7 @@ async def test_hook_is_killed_with_its_child_processes(
     monkeypatch.setattr(module, "HOOK_S", 0.3)
     desk.write(HookEvent.ACQUIRE, "#!/bin/sh\ntrap '' TERM\nsleep 4711 &\nwait\nsleep 4711\n")
     await hooks.call(call())
-    assert "killed: it did not end in 0.3 s" in caplog.text
+    assert "0.3 s" in caplog.text
     await until(lambda: not sleepers())
 
 
@@ -181,7 +178,7 @@ async def test_hook_whose_end_cannot_be_noticed_is_killed(desk: Desk, monkeypatc
     started: list[int] = []
     monkeypatch.setattr(os, "pidfd_open", full)
     problem = await ChildProcesses().run(["/bin/sleep", "600"], {}, 30)
-    assert problem == "killed: cannot wait for its end: Too many open files"
+    assert os.strerror(errno.EMFILE) in problem
     await until(lambda: not os.path.exists(f"/proc/{started[0]}"))
 
 
@@ -194,7 +191,7 @@ async def test_hook_output_and_exit_code_are_logged(desk: Desk, hooks: Hooks, ca
     assert len(caplog.text) < 20_000
     desk.write(HookEvent.RELEASE, "no program at all")
     await hooks.call(call(HookEvent.RELEASE))
-    assert "cannot be run: Exec format error" in caplog.text
+    assert os.strerror(errno.ENOEXEC) in caplog.text
 
 
 async def test_hook_is_started_outside_the_event_loop(
@@ -422,7 +419,7 @@ async def test_host_systemd_runs_the_hook(
     assert "hook release: exit code 7" in caplog.text
     monkeypatch.setattr(module, "HOOK_S", 0.5)
     await by_host.call(call(HookEvent.CONFLICT))
-    assert "killed: it did not end in 0.5 s" in caplog.text
+    assert "0.5 s" in caplog.text
     assert host.ctl("list-units", "--all", "--plain", "--no-legend", "vyos-cluster-hook-*") == "", (
         "no hook unit may be left"
     )

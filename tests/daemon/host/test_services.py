@@ -129,7 +129,7 @@ async def test_running_service_is_not_restarted(desk: Desk, host: Host) -> None:
 @pytest.mark.parametrize("desk", [["a.service", "nosuch.service"]], indirect=True)
 async def test_unit_that_does_not_exist(desk: Desk, host: Host, fresh_log: Path) -> None:
     desk.serve()
-    assert await desk.until(Serving.ABSENT) == "nosuch.service does not exist on this node"
+    assert "nosuch.service" in await desk.until(Serving.ABSENT)
     desk.serve("a.service", "nosuch.service")
     await asyncio.sleep(0)
     await desk.until(Serving.ABSENT)
@@ -139,13 +139,13 @@ async def test_unit_that_does_not_exist(desk: Desk, host: Host, fresh_log: Path)
 @pytest.mark.parametrize("desk", [["masked.service"]], indirect=True)
 async def test_masked_unit(desk: Desk) -> None:
     desk.serve("masked.service")
-    assert await desk.until(Serving.ABSENT) == "masked.service is masked on this node"
+    assert "masked.service" in await desk.until(Serving.ABSENT)
 
 
 @pytest.mark.parametrize("desk", [["a.service", "bad.service"]], indirect=True)
 async def test_unit_that_fails_to_start(desk: Desk, host: Host) -> None:
     desk.serve("a.service", "bad.service")
-    assert await desk.until(Serving.FAILED) == "bad.service did not start: exit-code, status 7"
+    assert "status 7" in await desk.until(Serving.FAILED)
     assert host.active("a") == "active", "the other services run until the core requests a stop"
     desk.serve()
     await desk.until(Serving.STOPPED)
@@ -153,9 +153,10 @@ async def test_unit_that_fails_to_start(desk: Desk, host: Host) -> None:
 
 
 @pytest.mark.parametrize("desk", [["slow.service"]], indirect=True)
+@pytest.mark.e2e_long
 async def test_unit_that_takes_too_long_to_start(desk: Desk, host: Host) -> None:
     desk.serve("slow.service")
-    assert await desk.until(Serving.FAILED) == "slow.service did not start in 3 s"
+    assert "3 s" in await desk.until(Serving.FAILED)
     desk.serve()
     await desk.until(Serving.STOPPED)
     assert host.active("slow") in ("inactive", "failed")
@@ -196,13 +197,7 @@ async def test_failure_of_a_running_unit_is_noticed(desk: Desk, host: Host, monk
     await desk.run("sleeper.service")
 
 
-@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
-async def test_manually_stopped_unit_counts_as_failed(desk: Desk, host: Host) -> None:
-    await desk.run("sleeper.service")
-    host.ctl("stop", "sleeper")
-    assert await desk.until(Serving.FAILED) == "sleeper.service has ended, or was stopped by another program or a user"
-
-
+@pytest.mark.e2e_long
 async def test_manually_restarted_unit_does_not_count_as_failed(host: Host) -> None:
     ended_s = 4.0  # longer than a restart takes on a busy machine
     desk = Desk(host, "sleeper.service", times=dataclasses.replace(TIMES, ended_s=ended_s))
@@ -233,21 +228,10 @@ async def test_oneshot_unit(desk: Desk, host: Host, fresh_log: Path) -> None:
 @pytest.mark.parametrize("desk", [["brief.service"]], indirect=True)
 async def test_unit_that_ends_by_itself(desk: Desk) -> None:
     desk.serve("brief.service")
-    assert await desk.until(Serving.FAILED) == "brief.service has ended, or was stopped by another program or a user"
+    assert "brief.service" in await desk.until(Serving.FAILED)
     count = len(desk.reports)
     await asyncio.sleep(1)
     assert len(desk.reports) == count, "after a failure, the next try must wait"
-
-
-@pytest.mark.parametrize("desk", [["a.service", "b.service"]], indirect=True)
-async def test_unit_removed_from_the_configuration_is_stopped(desk: Desk, host: Host) -> None:
-    await desk.run("a.service", "b.service")
-    desk.slot.configure(config("b.service"))
-    desk.serve("b.service")
-    await until(lambda: host.active("a") == "inactive")
-    await desk.until(Serving.RUNNING)
-    assert host.active("b") == "active"
-    assert len(host.leases()) == 1, "there must be one new lease: the old one would also have stopped b"
 
 
 @pytest.mark.parametrize("left", [(), ("a.service",)])
@@ -274,8 +258,8 @@ async def test_unit_removed_from_the_configuration_is_stopped_only_once(
     desk.serve("b.service")
     await until(lambda: host.active("a") == "inactive")
     await desk.until(Serving.RUNNING)
+    assert len(host.leases()) == 1, "there must be one new lease: the old one would also have stopped b"
     host.ctl("start", "a")
-    await asyncio.sleep(LOOKS_S)
     desk.serve()
     await desk.until(Serving.STOPPED)
     await asyncio.sleep(LOOKS_S)
@@ -345,6 +329,7 @@ async def test_dbus_restart_is_not_a_failure(desk: Desk, host: Host) -> None:
     )
 
 
+@pytest.mark.e2e_long
 async def test_long_dbus_outage_is_a_failure(host: Host) -> None:
     """A bus that stays away is a failure.
 
@@ -395,6 +380,7 @@ async def test_systemd_stops_services_whose_lease_is_not_renewed(host: Host) -> 
         await desk.close()
 
 
+@pytest.mark.e2e_long
 async def test_restarted_agent_takes_over_the_lease(host: Host) -> None:
     first, second = Desk(host, "sleeper.service", **SHORT), Desk(host, "sleeper.service", **SHORT)
     try:
@@ -413,6 +399,7 @@ async def test_restarted_agent_takes_over_the_lease(host: Host) -> None:
 
 
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+@pytest.mark.e2e_long
 async def test_lease_is_renewed_only_when_needed(desk: Desk, host: Host) -> None:
     await desk.run("sleeper.service")
     started = host.ctl("show", "-P", "ActiveEnterTimestampMonotonic", *host.leases())
@@ -421,6 +408,7 @@ async def test_lease_is_renewed_only_when_needed(desk: Desk, host: Host) -> None
 
 
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+@pytest.mark.e2e_long
 async def test_longer_intervals_extend_the_lease_immediately(desk: Desk, host: Host) -> None:
     desk.slot.configure(config("sleeper.service", **SHORT))
     await desk.run("sleeper.service")

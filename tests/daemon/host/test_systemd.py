@@ -108,7 +108,7 @@ async def test_hanging_systemd_counts_as_disconnected(desk: Desk, monkeypatch: p
     desk.fake.hangs.add("ListUnitsByNames")
     with monkeypatch.context() as patch:  # only for this call, because others are answered later on a busy machine
         patch.setattr(systemd, "CALL_S", 0.2)
-        with pytest.raises(SystemdUnreachable, match=r"no answer to ListUnitsByNames in 0\.2 s"):
+        with pytest.raises(SystemdUnreachable, match="ListUnitsByNames"):
             await desk.systemd.state("a.service")
     await until(lambda: len(desk.links) >= 3)
     assert desk.links[-1] is None, "the client must connect again"
@@ -175,8 +175,8 @@ async def test_missing_bus(tmp_path: Path) -> None:
     desk = Desk(f"unix:path={tmp_path}/nothing")
     desk.systemd.start()
     await until(lambda: desk.links)
-    assert desk.links[0] == "there is no system bus (is /run/dbus of the host mounted?)"
-    with pytest.raises(SystemdUnreachable, match="no system bus"):
+    assert "/run/dbus" in str(desk.links[0])
+    with pytest.raises(SystemdUnreachable, match="/run/dbus"):
         await desk.systemd.state("a.service")
     await desk.systemd.close()
 
@@ -187,7 +187,7 @@ async def test_refused_lease_is_reported_once(desk: Desk, caplog: pytest.LogCapt
     for _ in range(3):
         await lease.arm(("a.service",), 1500, 0)
     lease.renew(10_000, 500)
-    assert caplog.text.count("will not be stopped if this process dies: systemd says: not you") == 1
+    assert caplog.text.count("not you") == 1
     assert "RestartUnit" not in desk.fake.calls
 
 

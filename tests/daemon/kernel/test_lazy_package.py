@@ -25,18 +25,16 @@ def test_only_used_modules_are_loaded() -> None:
     "code",
     [
         "from pyroute2 import IPRoute",
-        "import pyroute2; IPRoute = pyroute2.IPRoute",
         "import pyroute2.iproute; IPRoute = pyroute2.iproute.IPRoute",
-        "import pyroute2; assert pyroute2.netns.__name__ == 'pyroute2.netns'; IPRoute = pyroute2.IPRoute",
-        "import pyroute2; assert pyroute2.__version__[0].isdigit(); IPRoute = pyroute2.IPRoute",
+        "import pyroute2; assert pyroute2.__version__[0].isdigit() and pyroute2.netns; IPRoute = pyroute2.IPRoute",
     ],
 )
 def test_complete_library_can_still_be_imported(code: str) -> None:
     ours = "from vyos_agent.daemon.kernel.rtnetlink import ifaddrmsg, Kernel"
     use = (
-        "with IPRoute() as route: found = route.get_addr(index=1)\n"
-        "assert all(type(message) is ifaddrmsg for message in found)\n"
-        "Kernel().addresses(1); print(len(found) == len(Kernel().addresses(1)))"
+        "with IPRoute() as route: addresses = route.get_addr(index=1)\n"
+        "assert all(type(message) is ifaddrmsg for message in addresses)\n"
+        "Kernel().addresses(1); print(len(addresses) == len(Kernel().addresses(1)))"
     )
     assert python(f"{ours}\n{code}\n{use}") == "True"
     assert python(f"{code}\n{ours}\n{use}") == "True", "it must also work if the complete library was loaded first"

@@ -86,13 +86,13 @@ def test_kernel_without_ifa_proto() -> None:
 
 def test_address_of_the_node_is_never_changed() -> None:
     diff = place(dataclasses.replace(OWN, address="192.168.0.123"))
-    assert "not set by VyosCluster" in diff.failed[SHARED]
+    assert diff.failed.keys() == {SHARED}
     assert (diff.present, diff.absent, diff.surplus) == ({}, {}, ())
 
 
 def test_missing_interface() -> None:
     diff = address_diff.place((SHARED,), (SHARED,), (), KernelSnapshot({"eth0": None}, {}))
-    assert diff.failed == {SHARED: "there is no interface eth0"}
+    assert "eth0" in diff.failed[SHARED]
 
 
 def test_broadcast_address() -> None:

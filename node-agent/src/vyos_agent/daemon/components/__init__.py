@@ -1,1 +1,1 @@
-"""The parts of a cluster that follow this member's role in its groups."""
+"""The parts of a running cluster that carry out the core's decisions: addresses, hooks, host services and so on."""

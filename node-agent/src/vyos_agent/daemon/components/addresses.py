@@ -28,7 +28,7 @@ class AddressComponent(Component):
         self._node_addresses = node_addresses
         self._failed: frozenset[Address] = frozenset()
         self._lifetimes_ms: Mapping[Address, int] = {}
-        """Of the last Hold."""
+        """The address lifetimes in the core's latest Hold effect."""
         self._occupied: dict[Address, str] = {}
         """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
         self._scope = AddressScope(member.desired.config.cluster, self._named(), member.may_hold, self._held, release)
@@ -76,34 +76,30 @@ class AddressComponent(Component):
         self._worker.close(self._scope, keep=keep)
 
     def _hold_uplinks(self) -> None:
-        """An owner keeps its uplinks even while an edit leaves it without an address: they would lose their routes."""
+        """Keep an owner's uplinks up even while an edit leaves it without an address, so that their routes stay."""
         uplinks: dict[Macvlan, bool] = {}
         for group in (group for group in self._member.desired.core.groups if group.uplinks):
-            owns = any(
-                (report.name, report.state) == (group.name, State.OWNER) for report in self._member.node.report().groups
-            )
+            reports = self._member.node.report().groups
+            owns = any(report.name == group.name and report.state is State.OWNER for report in reports)
             lifetimes_ms = [self._lifetimes_ms[address] for address in group.addresses if address in self._lifetimes_ms]
             if owns or lifetimes_ms:  # a lifetime of 0: a restarted daemon may still adopt the group
                 uplinks |= {uplink.macvlan: owns or any(lifetimes_ms) for uplink in group.uplinks if uplink.macvlan}
         self._worker.hold_uplinks(self._scope, uplinks)
 
     def _protect(self) -> None:
-        routed = (peer for peer in self._member.peer_addresses() if not is_link_local(peer.address))
-        self._worker.protect(
-            self._scope, frozenset(MemberPath(peer.member, peer.address, peer.source) for peer in routed)
-        )
+        paths = (MemberPath(peer.member, peer.address, peer.source) for peer in self._member.peer_addresses())
+        self._worker.protect(self._scope, frozenset(path for path in paths if not is_link_local(path.address)))
 
     def _named(self) -> frozenset[Address]:
         return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)
 
     def _find_occupied(self) -> Occupied:
-        self._occupied = {
-            address: name for address in sorted(self._named()) if (name := self._node_addresses.permanent_on(address))
-        }
+        permanent_on = self._node_addresses.permanent_on
+        self._occupied = {address: name for address in sorted(self._named()) if (name := permanent_on(address))}
         return Occupied(frozenset(address.scoped for address in self._occupied))
 
     def _held(self, held: Held) -> None:
-        # A refused address is no longer asked for, so it counts as failed until it is held or the spec changes.
+        # A rejected address is no longer requested, so it counts as failed until it is held or the spec changes.
         self._failed = self._failed.union(held.failed) - held.addresses
         self._member.notify(held)
         self._member.turn(held)

@@ -29,7 +29,7 @@ class Announced:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DuplicateAddress:
-    """Another host, with this MAC address, answers for an address of a group that this member owns."""
+    """Another host, with this MAC address, replies for an address that this member owns."""
 
     address: Address
     mac: bytes
@@ -37,7 +37,7 @@ class DuplicateAddress:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Verified:
-    """The owner of an address has answered for it on the LAN."""
+    """The owner of an address has replied to an ARP or NDP probe for it."""
 
     address: Address
     owner: str
@@ -45,31 +45,31 @@ class Verified:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class PeerAddress:
-    """An address from which the authentic frames of another member have come."""
+    """A source address of another member's authenticated heartbeats."""
 
     member: str
     interface: str | None
-    """None: by unicast."""
+    """The interface on which the heartbeats arrive, or None if they are unicast."""
     address: str
     source: str | None
-    """The address from which that member gets this node's frames, if there is one."""
+    """The source address of this node's heartbeats to that member, if there is one."""
 
 
 class Change(enum.Enum):
-    """Something that a component may have to read again."""
+    """The part of the daemon's state that has changed."""
 
     REPORT = enum.auto()
-    """The core's report."""
+    """The core's report of groups and peers."""
     INTERFACES = enum.auto()
     NODE_ADDRESSES = enum.auto()
 
 
 Notice = Decided | Held | Announced | DuplicateAddress | Verified | Change
-"""Something that has happened. Every component learns of it."""
+"""A notification that is passed to every component."""
 
 
 class LocalMember(Protocol):
-    """This node as a member of one cluster: all that a component may use of it. No method waits."""
+    """The interface through which a component uses its cluster. No method blocks."""
 
     desired: DesiredCluster
     """The configuration in use."""
@@ -94,7 +94,7 @@ class LocalMember(Protocol):
         """Ask all components for their deviations again."""
 
     def preparation_changed(self) -> None:
-        """Ask all components again for which groups they are unprepared."""
+        """Collect `unprepared` from all components again."""
 
     def crashed(self, error: Exception) -> None:
         """End the cluster because of an internal error. The daemon starts it again."""
@@ -108,7 +108,7 @@ class Component:
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
-        """Begin to carry out an effect of the turn at `at_ms`, if it is this component's. An error ends the cluster."""
+        """Start to carry out an effect of the core, if it concerns this component. An error ends the cluster."""
 
     def observe(self, notice: Notice) -> None:
         """React to a notice. An error is only logged, so that a mere observer cannot take the addresses away."""
@@ -118,8 +118,8 @@ class Component:
         return ()
 
     def deviations(self) -> Iterable[Deviation]:
-        """Return the present problems, in any order."""
+        """Return the current problems, in any order."""
         return ()
 
     async def close(self, *, keep: bool) -> None:
-        """End, and undo what this component has set up. With `keep`, leave that to the next incarnation instead."""
+        """Stop, and undo this component's changes to the node. With `keep`, leave them for the restarted daemon."""

@@ -1,4 +1,4 @@
-"""Configure the sync process to copy the connections of each group from its owner, and report what it achieves."""
+"""Configure the sync process to copy the conntrack entries of each group from its owner, and report its state."""
 
 from __future__ import annotations
 
@@ -34,19 +34,19 @@ from vyos_api.states_and_reasons import (
 logger = logging.getLogger(__name__)
 
 CATCH_UP_S = 60.0
-"""How long a member that has just started is not ready while it lacks the connections. A rollout waits for it."""
+"""The longest time that a new member reports itself not ready while it waits for conntrack entries."""
 LOSS_REPORT_MS = 60_000
 """How long a failed merge is reported: long enough for an Event, and too short for the alert."""
 LATE = f"it could not pass its conntrack entries to the owner within {MERGE_S:g} s: see the condition FailoverReady"
 
 
 class _Merge(NamedTuple):
-    """This member has lost a group, and has yet to pass its entries to the owner (docs/protocol.md [SYNC-11])."""
+    """A pending transfer of a previous owner's conntrack entries to the new owner (docs/protocol.md [SYNC-11])."""
 
     until_ms: int
-    """It also identifies the request."""
+    """The deadline, which also serves as the ID of the request."""
     contested: bool
-    """Whether there were two owners. Otherwise, the next owner reports whether it lacks connections."""
+    """Whether there were two owners. Otherwise, the next owner reports whether it lacks entries."""
 
 
 class ConnectionComponent(Component):
@@ -54,7 +54,7 @@ class ConnectionComponent(Component):
 
     def __init__(self, member: LocalMember, process: SyncProcess, links: Links, uplinks: Uplinks) -> None:
         self.catching_up = any(group.connection_sync is not None for group in member.desired.core.my_groups)
-        """Whether this member has just started, and still waits for its first copy of a group's connections."""
+        """Whether this member has just started, and still waits for its first copy of the conntrack entries."""
         self._member = member
         self._process = process
         self._links = links
@@ -62,7 +62,7 @@ class ConnectionComponent(Component):
         self._histories: dict[str, AddressHistory] = {}
         self._id = member.desired.core.cluster_id.hex()
         self._owners: dict[str, str | None] = {}
-        """For each group whose connections this member sends or receives."""
+        """The owner of each group whose conntrack entries this member sends or receives."""
         self._in_sync: frozenset[str] = frozenset()
         self._listing = False
         self._lost: frozenset[str] = frozenset()
@@ -104,11 +104,8 @@ class ConnectionComponent(Component):
     def _configure_process(self) -> None:
         desired, peers = self._member.desired, self._member.peer_addresses()
         wanted = any(group.is_gateway for group in desired.core.groups)
-        self._histories = {
-            group.name: self._histories.get(group.name, AddressHistory())
-            for group in desired.core.groups
-            if group.uplinks
-        }
+        with_uplinks = (group.name for group in desired.core.groups if group.uplinks)
+        self._histories = {name: self._histories.get(name, AddressHistory()) for name in with_uplinks}
         reports = {group.name: group for group in self._member.node.report().groups} if wanted else {}
         groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
         self._owners = {group.name: group.owner for group in groups if group.members}
@@ -165,9 +162,8 @@ class ConnectionComponent(Component):
 
     def _with_uplinks(self, sync_config: GroupSyncConfig, group: Group, report: CoreGroupReport) -> GroupSyncConfig:
         """Add the addresses that the owner has from the provider ([UPLINK-2])."""
-        history, held = self._histories[group.name], {}
-        if report.state in OWNING:
-            held = self._uplinks.addresses(group)
+        history = self._histories[group.name]
+        held = self._uplinks.addresses(group) if report.state in OWNING else {}
         owner_profile = profile.decode(report.profiles.get(report.owner or "", b""))
         history.update(group, owner_profile.uplink_addresses if owner_profile else held)
         return msgspec.structs.replace(
@@ -180,7 +176,7 @@ class ConnectionComponent(Component):
         )
 
     def _state(self, name: str) -> GroupState | None:
-        """Return the process's report on a group, unless that refers to a former owner."""
+        """Return the process's report on a group, unless that refers to a previous owner."""
         state = self._process.states.get((self._id, name))
         return state if state is not None and state.owner == self._owners[name] else None
 
@@ -196,7 +192,7 @@ class ConnectionComponent(Component):
                     self._failed_merges[name] = now() + LOSS_REPORT_MS, problem
 
     def _must_disarm(self) -> bool:
-        """Even a cluster without connection sync shares the kernel that is listed (docs/protocol.md [SYNC-17])."""
+        """Return whether a conntrack dump for any cluster disarms the fast takeover (docs/protocol.md [SYNC-17])."""
         return self._process.listing and bool(self._member.desired.config.fast_takeover_ms)
 
     def _review(self) -> None:
@@ -209,12 +205,9 @@ class ConnectionComponent(Component):
         if before != self._deviations:
             self._member.deviations_changed()
         for deviation in (deviation for deviation in self._deviations if deviation not in before and deviation.group):
-            self._log(deviation.group).log(
-                logging.INFO if deviation.state == FailoverReason.NOT_IN_SYNC else logging.WARNING,
-                "connections %s: %s",
-                connections_outcome(deviation.state),
-                deviation.message,
-            )
+            level = logging.INFO if deviation.state == FailoverReason.NOT_IN_SYNC else logging.WARNING
+            outcome = connections_outcome(deviation.state)
+            self._log(deviation.group).log(level, "connections %s: %s", outcome, deviation.message)
         for name in in_sync - self._in_sync:
             self._log(name).info("in sync with %s", self._owners[name])
         me = self._member.desired.core.me

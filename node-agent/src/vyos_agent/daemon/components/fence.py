@@ -7,7 +7,7 @@ egress rule updates the set and drops the packet. A renewal takes 4 microseconds
 generation. Transactions every 10 ms would prevent other users of nftables from listing a large ruleset: `nft list
 ruleset` with 3,000 chains did not finish within 30 s.
 
-A virtual MAC address is fenced as a whole, on the real interface, which all frames of its macvlan pass.
+A virtual MAC address is fenced as a whole, on the parent interface, which all frames of its macvlan pass.
 
 The nft program loads the rules of `daemon.kernel.nftables.fence_rules`. A daemon in a container runs the host's nft.
 """
@@ -46,25 +46,23 @@ logger = logging.getLogger(__name__)
 NFT = "/usr/sbin/nft"
 NFT_S = 10.0
 SO_MARK = 36
-NOWHERE = b"\x02\x00\x00\x00\x00\x00"
-"""A hardware address that no host has."""
+UNUSED_MAC = b"\x02\x00\x00\x00\x00\x00"
 STALL_MS = 100
-"""How late a renewal may be, if the intervals allow it. The timeouts of set elements are as precise as the kernel's
-ticks (4 ms at 250 Hz)."""
-AGAIN_S, REMOVED_AGAIN_S = 30.0, 1.0
-"""The delays before another attempt: if nft has failed, and if its table was removed at once."""
+"""How late a renewal may be, if the intervals allow it. Set elements expire with the kernel's tick (4 ms at 250 Hz)."""
+RETRY_S, REMOVED_RETRY_S = 30.0, 1.0
+"""The retry delays after nft has failed, and after another program has removed the new table."""
 REMOVED = "another program has removed the table"
 
 
 def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
-    """Return how long an address answers without a renewal: until a member that missed the owner's last two frames may
-    take over, but always longer than a keepalive interval."""
+    """Return how long the fence stays open without a renewal. It closes before a member that missed two heartbeats may
+    take over, but never within one keepalive interval."""
     return max(dead_ms - 2 * keepalive_ms, keepalive_ms + min(keepalive_ms, STALL_MS))
 
 
 FOREIGN = FenceTable(frozenset(), frozenset(), 0)
-"""The contents of a table that an earlier run or a saved ruleset has left. Nothing renews it, so it would drop the
-packets for the addresses for good."""
+"""A placeholder for a table left by a previous run or a saved ruleset. It must be replaced, or it would block the
+addresses permanently."""
 
 
 def open_socket() -> socket.socket:
@@ -114,8 +112,7 @@ class FenceComponent(Component):
 
 
 class NftablesFence:
-    """The fence of one cluster. Call `configure` when the configuration or an interface changes, and `renew` with each
-    Hold and RenewFence."""
+    """The nftables table that fences the addresses of one cluster."""
 
     def __init__(
         self,
@@ -129,7 +126,7 @@ class NftablesFence:
     ) -> None:
         self.problem = ""
         """Why the fence is missing although it is configured; "" if it is not missing."""
-        self._name = name
+        self._name, self._log = name, ClusterLogger(logger, name)
         self._table = f"{PREFIX}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
         self._executor = executor
         self._ruleset = ruleset
@@ -155,16 +152,13 @@ class NftablesFence:
         life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
         links = frozenset(link for address in addresses if (link := self._find_link(address.interface)) is not None)
         interfaces = frozenset((link.index, link.name) for link in links)
-        self._wanted = (
-            FenceTable(frozenset(addresses), interfaces, life)
-            if core.fence is FenceKind.NFTABLES and addresses
-            else None
-        )
+        table = FenceTable(frozenset(addresses), interfaces, life)
+        self._wanted = table if core.fence is FenceKind.NFTABLES and addresses else None
         if self._wanted != self._loaded or self._task is not None:
             self._begin()
 
     def renew(self, addresses: Iterable[Address]) -> None:
-        """Let these addresses answer for one more lifetime. Never blocks."""
+        """Open the fence for these addresses for one more lifetime. Never blocks."""
         if self._wanted is None:
             return
         at_ms = self._clock()
@@ -173,7 +167,7 @@ class NftablesFence:
             self._send(address)
 
     async def close(self, *, keep: bool = False) -> None:
-        """Remove the table, unless `keep`: it then fences the addresses that are left to the next incarnation."""
+        """Remove the table. With `keep`, it stays and fences the addresses until the daemon has restarted."""
         self._ruleset.listeners.discard(self._tables_changed)
         self._wanted = self._loaded if keep else None
         self._changed.set()
@@ -191,9 +185,7 @@ class NftablesFence:
     def _tables_changed(self, tables: Tables) -> None:
         """Restore the table if a firewall has changed it, and remove a saved copy that is no longer wanted."""
         if self._task is None and tables.get(self._table) != self._known:
-            ClusterLogger(logger, self._name).warning(
-                "another program has changed the table of the fence: correcting it"
-            )
+            self._log.warning("another program has changed the table of the fence: correcting it")
             self._loaded = FOREIGN
             self._begin()
 
@@ -215,13 +207,13 @@ class NftablesFence:
                 since_ms = max(began_ms, self._clock() - self._keepalive_ms)
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
-                ClusterLogger(logger, self._name).info("fence %s", "is up" if wanted else "is removed")
+                self._log.info("fence %s", "is up" if wanted else "is removed")
             self._set_problem(f"nft: {problem}" if problem and wanted is not None else "")
             if problem and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
             if problem:
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(REMOVED_AGAIN_S if problem == REMOVED else AGAIN_S):
+                    async with asyncio.timeout(REMOVED_RETRY_S if problem == REMOVED else RETRY_S):
                         await self._changed.wait()
         self._task = None
 
@@ -241,19 +233,13 @@ class NftablesFence:
     def _set_problem(self, problem: str) -> None:
         if problem != self.problem:
             if problem:
-                ClusterLogger(logger, self._name).error("no fence: %s; trying again", problem)
+                self._log.error("no fence: %s; trying again", problem)
             self.problem = problem
             self._on_change()
 
     def _send(self, address: Address) -> None:
-        link = self._find_link(address.interface)
-        loaded = self._loaded
-        if (
-            link is None
-            or loaded is None
-            or address not in loaded.addresses
-            or (link.index, link.name) not in loaded.links
-        ):
+        link, table = self._find_link(address.interface), self._loaded
+        if not (link and table and address in table.addresses and (link.index, link.name) in table.links):
             return  # no rule exists yet; a new table contains the live addresses from the start
         assert self._sock is not None, "it is opened before a table is loaded"
         try:
@@ -277,6 +263,6 @@ def frame(address: str, mac: bytes) -> bytes:
     ip = ipaddress.ip_address(address)
     if ip.version == 4:
         head = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20, 0, 0, 1, PROTOCOL, 0, bytes(4), ip.packed)
-        return NOWHERE + mac + struct.pack("!H", 0x0800) + head
+        return UNUSED_MAC + mac + struct.pack("!H", 0x0800) + head
     head = struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, 1, bytes(16), ip.packed)
-    return NOWHERE + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head
+    return UNUSED_MAC + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head

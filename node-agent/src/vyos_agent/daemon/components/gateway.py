@@ -41,11 +41,10 @@ class GatewayComponent(Component):
             for examiner in self._examiners.values():
                 examiner.inspect_soon()
         elif notice is Change.NODE_ADDRESSES:
-            for name in self._examiners.keys() & {
-                group.name for group in self._member.desired.core.groups if group.uplinks
-            }:
-                self._examiners[name].inspect_soon()
-                self._member.deviations_changed()  # the report has the addresses
+            for gateway in self._member.desired.core.groups:
+                if gateway.uplinks and gateway.name in self._examiners:
+                    self._examiners[gateway.name].inspect_soon()
+                    self._member.deviations_changed()  # the report has the addresses
         elif notice is Change.REPORT and (self._examiners or self._reported.gateways):
             report = self._member.node.report()
             for group in (group for group in report.groups if group.name in self._examiners):
@@ -65,18 +64,17 @@ class GatewayComponent(Component):
         if self._deviations != before:
             self._log_changes(before)
             self._member.deviations_changed()
-        examined = Examined(
-            {name: result for name, examiner in self._examiners.items() if (result := examiner.examination())}
-        )
+        results = {name: examiner.examination() for name, examiner in self._examiners.items()}
+        examined = Examined({name: result for name, result in results.items() if result})
         if examined != self._reported:
             self._reported = examined
             self._member.turn(examined)
 
     def _log_changes(self, before: list[Deviation]) -> None:
         lasting = {(deviation.group, deviation.name, deviation.state) for deviation in self._deviations}
-        for deviation in (
-            deviation for deviation in (*before, *self._deviations) if deviation.kind == DeviationKind.GATEWAY
-        ):
+        for deviation in (*before, *self._deviations):
+            if deviation.kind != DeviationKind.GATEWAY:
+                continue
             log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{deviation.group}")
             if deviation not in before:
                 log.warning("%s: %s", deviation.state, deviation.message)

@@ -29,17 +29,15 @@ class HealthComponent(Component):
         """`scope()` returns the index of the interface for link-local monitors."""
         self._member = member
         self._scope = scope
-        self._monitors = monitors.open(
-            member.desired.config.cluster, lambda reachable: member.turn(Monitored(reachable))
-        )
+        self._monitors = monitors.open(member.desired.config.cluster, lambda results: member.turn(Monitored(results)))
         self._all_checks = checks
         self._checks: ClusterChecks | None = None
-        """Opened for the first check, because checks need a thread."""
+        """None until a check is configured, because checks need a thread."""
         self._results: Results = {}
         self._problems: Problems = {}
         self._links = links
         self._carriers: dict[tuple[str, str], str] = {}
-        """What is wrong with each check of a link, by group and name; "" if it passes."""
+        """The error of each link check, by group and check name; "" if it passes."""
         self._owned: set[str] = set()
 
     def configure(self) -> list[Checked]:
@@ -79,12 +77,11 @@ class HealthComponent(Component):
 
     def _configured(self) -> Iterator[tuple[str, Check]]:
         config = self._member.desired.config
-        return (
-            (group.name, check) for group in config.groups if config.node in group.members for check in group.checks
-        )
+        my_groups = (group for group in config.groups if config.node in group.members)
+        return ((group.name, check) for group in my_groups for check in group.checks)
 
     def _read_carriers(self) -> bool:
-        """Judge the checks of links. Returns whether a result has changed."""
+        """Evaluate the link checks. Returns whether a result has changed."""
         config = self._member.desired.config
         before, self._carriers = self._carriers, {}
         for group, check in self._configured():

@@ -1,4 +1,4 @@
-"""Run the administrator's hooks when a group moves. While before-acquire runs, this member is not prepared for it."""
+"""Run the administrator's hooks when a group moves, and delay its addresses while before-acquire runs."""
 
 from __future__ import annotations
 
@@ -23,20 +23,18 @@ class HookComponent(Component):
         self._claims: dict[str, Decided] = {}
         """How this member got each group that it owns."""
         self._acquired: set[str] = set()
-        """Those of them for which acquire has run."""
+        """The owned groups whose acquire hook has run."""
         self._started: set[str] = set()
         """The groups in which this member has had a role since it started."""
         self._preparations: dict[str, asyncio.Future[None]] = {}
         """For each group that is offered or owned: completed when its addresses no longer wait for before-acquire."""
         self._addresses: dict[str, tuple[Address, ...]] = {}
-        """By group, also for a removed one whose release is still to come."""
+        """The addresses of each group, including removed groups whose release hook has yet to run."""
         programs.listeners.append(member.preparation_changed)
 
     def configure(self) -> tuple[()]:
         core = self._member.desired.core
-        previous = {
-            name: addresses for name, addresses in self._addresses.items() if name in {*self._claims, *self._offers}
-        }
+        previous = {name: self._addresses[name] for name in self._addresses.keys() & {*self._claims, *self._offers}}
         self._addresses = previous | {group.name: group.addresses for group in core.groups}
         self._started &= {group.name for group in core.my_groups}
         return ()
@@ -67,7 +65,7 @@ class HookComponent(Component):
                 self._release(group, notice)
             case Decided(group, State.LISTENING, State.STANDBY) if group not in self._started:
                 self._started.add(group)
-                if self._member.node.state(group) not in OWNING:  # a first owner is a standby for no time
+                if self._member.node.state(group) not in OWNING:  # a first owner only passes through Standby
                     self._call(HookEvent.STANDBY, group, notice)
             case DuplicateAddress(address, mac):
                 config = self._member.desired.config
@@ -79,9 +77,8 @@ class HookComponent(Component):
     def unprepared(self) -> list[str]:
         running = [name for name, preparation in self._preparations.items() if not preparation.done()]
         groups = self._member.desired.core.groups if self._programs.delays_addresses else ()
-        return running + [
-            group.name for group in groups if group.name not in self._preparations and group.name not in self._claims
-        ]
+        begun = {*self._preparations, *self._claims}
+        return running + [group.name for group in groups if group.name not in begun]
 
     async def close(self, *, keep: bool) -> None:
         self._programs.listeners.remove(self._member.preparation_changed)

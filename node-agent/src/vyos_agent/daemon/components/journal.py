@@ -43,18 +43,11 @@ class Journal(Component):
         return ClusterHistory(config.cluster, self._since_ms, tuple(sorted(groups)), self._history.report())
 
     def _decided(self, decision: Decided) -> None:
-        desired = self._member.desired
-        details = [decision.reason.value, f"epoch {decision.epoch}", *([decision.peer] if decision.peer else [])]
-        log = ClusterLogger(
-            logger,
-            f"{desired.config.cluster}/{decision.group}",
-            epoch=decision.epoch,
-            peer=decision.peer,
-            reason=decision.reason,
-        )
+        desired, group = self._member.desired, decision.group
+        epoch, peer, reason = decision.epoch, decision.peer, decision.reason
+        log = ClusterLogger(logger, f"{desired.config.cluster}/{group}", epoch=epoch, peer=peer, reason=reason)
+        details = [reason.value, f"epoch {epoch}", *([peer] if peer else [])]
         log.info("%s -> %s (%s)", decision.before, decision.after, ", ".join(details))
         self.transitions.decided(decision)
-        heard_ms = None if decision.peer is None else self._member.node.last_heard_ms(decision.peer)
-        self._history.decided(
-            decision, MoveContext(now(), wall_ms(), desired.core.addresses_of(decision.group), heard_ms)
-        )
+        heard_ms = None if peer is None else self._member.node.last_heard_ms(peer)
+        self._history.decided(decision, MoveContext(now(), wall_ms(), desired.core.addresses_of(group), heard_ms))

@@ -1,4 +1,4 @@
-"""Announce the addresses on the LAN, and find out whether other hosts answer for them."""
+"""Announce the addresses on the LAN, and find out whether other hosts reply for them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ logger = logging.getLogger(__name__)
 
 TEACH_S = 1.0
 """How often an owner sends a frame from each virtual MAC address, as VRRP does by default. That repairs the entry of a
-switch that has forgotten it, or has learned it from a former owner."""
+switch that has forgotten it, or has learned it from a previous owner."""
 
 
 class LanComponent(Component):
@@ -42,7 +42,7 @@ class LanComponent(Component):
         self._member = member
         self._announcer = announcer
         self._in_use: dict[Address, bytes] = {}
-        """Shared addresses that other hosts had at the latest check of the LAN, and the first MAC found for each."""
+        """The shared addresses that the latest probe found on other hosts, with the MAC address of each host."""
         self._sources: Mapping[str, Mapping[str | None, str]] = {}
         self._without_macvlan: Collection[Macvlan] = ()
         self._timer: asyncio.TimerHandle | None = None
@@ -86,12 +86,8 @@ class LanComponent(Component):
                 DeviationKind.ADDRESS, address.text, AddressProblem.IN_USE, message=message, cause=mac.hex(":")
             )
         for text, state in self._verifier.failures.items():
-            macs = (
-                address.mac
-                for group in self._member.desired.core.groups
-                for address in group.addresses
-                if address.scoped == text
-            )
+            groups = self._member.desired.core.groups
+            macs = (address.mac for group in groups for address in group.addresses if address.scoped == text)
             yield Deviation(DeviationKind.ANSWER, text, state, cause=next(macs, None) or "")
 
     async def close(self, *, keep: bool) -> None:
@@ -104,7 +100,7 @@ class LanComponent(Component):
         return self._announcer.announce(dataclasses.replace(address, mac=None) if real else address)
 
     def _teach_now(self) -> None:
-        """Repair the switches, which have just learned the port of another holder from its reply to a probe."""
+        """Correct the switches' MAC tables after another host has sent a frame from our virtual MAC address."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = asyncio.get_running_loop().call_later(0, self._teach)  # once for all replies that are read
@@ -112,18 +108,13 @@ class LanComponent(Component):
     def _teach(self) -> None:
         uplinks = {group.name: group.uplinks for group in self._member.desired.core.groups}
         groups = (group for group in self._member.node.report().groups if group.addresses)
-        held = [
-            (group.state, macvlan)
-            for group in groups
-            for macvlan in macvlans(*group.addresses, *uplinks.get(group.name, ()))
-        ]
+        held = {
+            (group.state, link) for group in groups for link in macvlans(*group.addresses, *uplinks.get(group.name, ()))
+        }
         self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach) if held else None
-        for state, macvlan in set(held):
-            if (
-                state in (State.OWNER, State.ASKING)
-                and macvlan not in self._without_macvlan
-                and self._member.may_hold(now())
-            ):
+        for state, macvlan in held:
+            serving = state in (State.OWNER, State.ASKING) and macvlan not in self._without_macvlan
+            if serving and self._member.may_hold(now()):
                 self._announcer.teach_switches(macvlan)
 
     def _probed(self, asked: tuple[Address, ...], duplicates: Mapping[Address, bytes]) -> None:

@@ -1,9 +1,9 @@
-"""Report the routes, rules and macvlans that the kernel refuses, and let the address worker try them again.
+"""Report the routes, rules and macvlans that the kernel rejects, and let the address worker retry them.
 
-A refusal counts as a failed check, so a better member gets the group. The former owner cannot try again, and would get
-the group back only to fail again. It therefore keeps the refusal until something has changed that may hint it, or until
-a back-off ends. A standby has the macvlans too, and sees most routes of other programs that are in the way, so those
-are always current.
+Such a failure counts as a failed check, so a better member gets the group. The previous owner cannot retry, and would
+get the group back only to fail again. It therefore remembers the failure until a relevant setting changes, or until a
+back-off ends. Errors of macvlans and conflicts with other programs' routes are always current, because a standby can
+check them too.
 """
 
 from __future__ import annotations
@@ -28,30 +28,29 @@ from vyos_api.states_and_reasons import DeviationKind
 logger = logging.getLogger(__name__)
 
 GRACE_MS = 2_000
-"""How long a refusal must last before it counts. A host service of the group may still be creating the interface."""
+"""How long a failure must last before it counts. A host service of the group may still be creating the interface."""
 RETRY_S = 2.0
 REVIEW_S = 10.0
-"""How often the objects are checked without a cause. The kernel sends no event when a setting for ARP changes, and
-those for the routes of other programs are too many to read."""
+"""The interval of the periodic check. ARP settings change without an event, and route events are too many to read."""
 BACKOFF_MS, BACKOFF_MAX_MS = 30_000, 3_600_000
-"""How long a previous owner remembers its first refusal, and the limit of the doubling. Each attempt can interrupt the
-clients for GRACE_MS and a move."""
+"""The initial and the longest time for which a previous owner remembers a failure. Each new attempt can interrupt the
+clients for GRACE_MS plus one move."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Failure:
     errors: dict[KernelObject | Macvlan, str]
     circumstances: object
-    """What the kernel's answer may depend on."""
+    """The settings at the time of the failure. If they change, another attempt may succeed."""
 
 
 @dataclasses.dataclass(slots=True)
 class _Backoff:
-    """How long a group's refusal is remembered."""
+    """How long a group's failure is remembered."""
 
     delay_ms: int = BACKOFF_MS
     observed_ms: int = 0
-    """When the kernel last refused an object."""
+    """When the kernel last rejected an object."""
 
     def observe(self) -> None:
         if now() > self.observed_ms + self.delay_ms + BACKOFF_MAX_MS:  # not the same fault
@@ -67,7 +66,7 @@ class _Backoff:
 
 
 class RoutingComponent(Component):
-    """The refused kernel objects of one cluster."""
+    """Tracks the routes, rules and macvlans of one cluster that the kernel rejects."""
 
     def __init__(
         self, member: LocalMember, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]
@@ -80,9 +79,9 @@ class RoutingComponent(Component):
         self._macvlans: Mapping[Macvlan, str] = {}
         self._conflicts: Mapping[KernelObject, str] = {}
         self._since_ms: dict[str, int] = {}
-        """For each group that has a refused object now."""
+        """When each group's current errors began."""
         self._failures: dict[str, _Failure] = {}
-        """Those that count, by group."""
+        """The failures that have outlasted GRACE_MS, by group."""
         self._backoffs: dict[str, _Backoff] = {}
         self._retry_timer: asyncio.TimerHandle | None = None
         self._review_timer: asyncio.TimerHandle | None = None
@@ -132,7 +131,7 @@ class RoutingComponent(Component):
             self._member.turn(Refused(frozenset(self._failures)))
 
     def _update_failures(self) -> bool:
-        """Decide which refusals count. Returns whether they have changed."""
+        """Update the failures that are reported to the core. Returns whether they have changed."""
         if not (self._since_ms or self._failures):
             return False
         before, self._failures = self._failures, {}
@@ -153,16 +152,12 @@ class RoutingComponent(Component):
         return self._failures != before
 
     def _current_errors(self, group: Group) -> dict[KernelObject | Macvlan, str]:
-        """Return the group's refusals in the address worker's latest answer."""
-        errors: dict[KernelObject | Macvlan, str] = {
-            macvlan: error for macvlan, error in self._macvlans.items() if macvlan in group.macvlans
-        }
-        rejected = {**self._conflicts, **self._latest.get(group.name, {})}
-        errors.update((obj, error) for obj, error in rejected.items() if obj in group.objects)
-        return errors
+        """Return the group's errors in the address worker's latest result."""
+        errors = (*self._macvlans.items(), *self._conflicts.items(), *self._latest.get(group.name, {}).items())
+        return {obj: error for obj, error in errors if obj in group.macvlans or obj in group.objects}
 
     def _circumstances(self, group: Group) -> object:
-        """Return the group's configuration, interfaces and conflicts, and the own addresses beside its next routers."""
+        """Return everything that may decide whether the kernel accepts the group's routes and rules."""
         names = [obj.interface for obj in (*group.addresses, *group.objects)]
         next_hops = [ipaddress.ip_address(obj.via) for obj in group.objects if isinstance(obj, Route) and obj.via]
         own = {entry for entry in self._addresses.entries if any(hop in entry.network for hop in next_hops)}

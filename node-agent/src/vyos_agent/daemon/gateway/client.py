@@ -25,7 +25,7 @@ from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
 from vyos_api.agent.node_config import Address, ForwardingProbe, is_link_local
 
 WAITS = (0.25, 0.25, 0.5)
-"""The share of the timeout that follows each request of a run. A reply to an earlier request still counts."""
+"""The fraction of the timeout to wait after each echo request. A reply to an earlier request still counts."""
 TTL, DONT_FRAGMENT = 64, 0x4000
 _ECHO = struct.Struct("!BxHHH4s8s")
 """Type, checksum, identifier, sequence number, a tag for the socket's filter, and a random token for each request."""
@@ -52,7 +52,7 @@ class _Path(NamedTuple):
 
 
 class Inconclusive(Exception):
-    """A run says nothing about the owner. The message has the cause and the fix."""
+    """The check could not tell whether the owner forwards. The message has the cause and the fix."""
 
 
 class OwnerSilent(Inconclusive):
@@ -67,10 +67,10 @@ class Client:
         self._sockets: dict[int, socket.socket] = {}
         self._identifiers = itertools.count(secrets.randbits(16))
         self._pending: dict[bytes, asyncio.Event] = {}
-        """What the reply to each request of this run sets, by token."""
+        """The event to set when the reply to a request arrives, by the request's token."""
 
     async def run(self, probe: ForwardingProbe, macs: Mapping[Address, bytes], timeout_s: float) -> bool:
-        """Return whether any address replies. `macs`: the owner's, for each shared address. Raises Inconclusive."""
+        """Return whether any target replies through the owner, whose MAC addresses are `macs`. Raises Inconclusive."""
         targets = [ipaddress.ip_address(text) for text in probe.addresses]
         paths = {target.version: self._path(probe, macs, target.version) for target in targets}
         forwarded, owner_replies = asyncio.Event(), list[tuple[_Path, asyncio.Event]]()
@@ -110,13 +110,10 @@ class Client:
         raise Inconclusive(f"{link.name} has no address of its own in the network of {gateways[0].ip}: {hint}")
 
     def _source(self, link: Link, gateway: Address, gateways: Sequence[Address]) -> IpAddress | None:
-        """Return an own address such as a client has. The owner may rightly drop packets from any other one."""
+        """Return this node's address in the clients' subnet. The owner may drop packets from other sources."""
         shared = ipaddress.ip_address(gateway.ip)
-        own = [
-            entry
-            for entry in self._addresses.entries
-            if entry.index == link.index and entry.ip.version == shared.version
-        ]
+        on_link = (entry for entry in self._addresses.entries if entry.index == link.index)
+        own = [entry for entry in on_link if entry.ip.version == shared.version]
         any_network = all(is_link_local(address.ip) for address in gateways)
         usable = [entry for entry in own if not entry.ip.is_link_local and (any_network or shared in entry.network)]
         return min(usable, key=lambda entry: (entry.deprecated, entry.address.startswith("fd"))).ip if usable else None

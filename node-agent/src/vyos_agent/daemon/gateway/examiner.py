@@ -13,14 +13,14 @@ from vyos_agent.core.events import Examination
 from vyos_agent.core.model import MemberId, wire_id
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway import profile
-from vyos_agent.daemon.gateway.forwarding_check import ForwardingTester
+from vyos_agent.daemon.gateway.forwarding_check import OwnerTests
 from vyos_agent.daemon.gateway.inspector import Inspector
 from vyos_agent.daemon.gateway.profile import GatewayProblem, Inspection, Profile
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import ForwardingProbe, Group, NodeConfig
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason, State
+from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason
 
 logger = logging.getLogger(__name__)
 
@@ -42,14 +42,14 @@ GRACE_MS = {
     FailoverReason.RULESET_DIFFERS: 17_000,
 }
 """How long a problem must last until it is reported, and until it counts against an owner."""
-_LACKS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
-"""What remains true of this member while the other one is down."""
+_OWN_FAULTS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
+"""The problems that are still reported while the member used for the comparison is down."""
 _UNKNOWN = Inspection(Profile())
 """The result after an internal error."""
 
 
 class Examiner:
-    """One group. Call `update` with each new report of the core, and `close` at the end."""
+    """Finds this member's problems as a gateway of one group. Call `update` with each new report of the core."""
 
     def __init__(self, inspector: Inspector, config: NodeConfig, group: Group, on_change: Callable[[], None]) -> None:
         """`on_change` is called when `examination` or `deviations` may have changed, but not by `update`."""
@@ -58,20 +58,15 @@ class Examiner:
         self._results: Mapping[str, bool | None] = {}
         self._mine: Inspection | None = None
         self._peers: dict[str, Profile] = {}
-        """The last profile of each. It outlasts a restart of that member."""
+        """The latest profile of each peer. It is kept while the peer restarts."""
         self._problems: dict[GatewayProblem, int] = {}
-        """Since when each has lasted."""
+        """When each current problem was first seen."""
         self._differed: bool | None = None
         """Whether this standby's settings differed from another member's after it had failed a forwarding check."""
         self._others_failed = False
-        """Whether another owner has failed since then."""
+        """Whether another owner has failed a forwarding check since this member did."""
         self._repairs = 0
-        self._claim = "", 0
-        """The owner and the epoch that `_checks` test."""
-        self._checks: dict[ForwardingTester, asyncio.Task[None]] = {}
-        self._checked: object = None
-        self._handed_over_for: set[str] = set()
-        """During a handover: the checks that fail on this owner. It must have replied to a standby for that."""
+        self._tests = OwnerTests(inspector.client, on_change)
         self._alert_until_ms = 0
         self._wake = asyncio.Event()
         self._task = asyncio.get_running_loop().create_task(self._repeat(), name="inspection")
@@ -88,7 +83,7 @@ class Examiner:
         self._wake.set()
 
     def update(self, report: CoreGroupReport, results: Mapping[str, bool | None]) -> None:
-        """Follow the core. `results`: of this member's checks in the group."""
+        """Apply the core's latest report, and this member's check results for the group."""
         before, self._report, self._results = self._report, report, results
         peers = report.profiles.keys() & self._group.members
         if before is None or _relevant(before) != _relevant(report) or not peers <= self._peers.keys():
@@ -97,18 +92,18 @@ class Examiner:
                     self._peers[name] = decoded
             self._compare()
             self.inspect_soon()
-        self._start_checks(report)
+        self._tests.update(self._group, report, self._peers, results)
 
     def close(self) -> None:
         """Stop inspecting and checking."""
-        for task in (self._task, *self._checks.values()):
+        for task in (self._task, *self._tests.testers.values()):
             task.cancel()
 
     def examination(self) -> Examination | None:
-        """Return what the core must know, or None before the first inspection."""
+        """Return the results for the core, or None before the first inspection."""
         if self._mine is None:
             return None
-        mine, (owner, epoch) = self._mine.profile, self._claim
+        mine, owner = self._mine.profile, self._tests.owner
         if mine.ruleset and any(peer.ruleset not in (None, mine.ruleset) for peer in self._peers.values()):
             mine = msgspec.structs.replace(mine, sketch=profile.sketch(self._mine.firewall))
         exempt = {check.name: True for check in self._group.forwarding_checks if owner and not check.runs_on(owner)}
@@ -118,9 +113,9 @@ class Examiner:
             unfit=any(problem.unfit for problem in (self._lasting() if self._owns else self._problems)),
             repairs=self._repairs,
             owner=MemberId(wire_id(owner)),
-            epoch=epoch,
-            results=exempt | {check.spec.name: check.passes for check in self._checks},
-            passed_late=any(check.passed_late for check in self._checks),
+            epoch=self._tests.epoch,
+            results=exempt | {check.spec.name: check.passes for check in self._tests.testers},
+            passed_late=any(check.passed_late for check in self._tests.testers),
         )
 
     def deviations(self) -> Iterator[Deviation]:
@@ -130,8 +125,8 @@ class Examiner:
             yield Deviation(kind, "", FailoverReason.OTHER, group, f"{me} cannot examine itself: see its agent's log")
         for problem in {(problem.reason, problem.name): problem for problem in self._lasting()}.values():
             yield Deviation(kind, problem.name, problem.reason, group, problem.message)
-        for running in (check for check in self._checks if check.obstacle):
-            message = f"{me} cannot test {self._claim[0]}, because {running.obstacle}"
+        for running in (check for check in self._tests.testers if check.obstacle):
+            message = f"{me} cannot test {self._tests.owner}, because {running.obstacle}"
             yield Deviation(kind, running.spec.name, FailoverReason.FORWARDING_UNKNOWN, group, message)
         for check in (check for check in self._group.checks if check.name in self._failed):
             assert isinstance(check.probe, ForwardingProbe)
@@ -168,9 +163,8 @@ class Examiner:
             try:
                 await self._inspect()
             except Exception:  # an unforeseen rule of the firewall must not keep this member from being ready
-                ClusterLogger(logger, f"{self._config.cluster}/{self._group.name}").exception(
-                    "cannot examine the gateway"
-                )
+                log = ClusterLogger(logger, f"{self._config.cluster}/{self._group.name}")
+                log.exception("cannot examine the gateway")
                 self._mine = _UNKNOWN
             self._on_change()
             with contextlib.suppress(TimeoutError):
@@ -182,55 +176,36 @@ class Examiner:
         mine = self._mine = await self._inspector.inspect(self._group, self._config, owns=self._owns)
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
-        lacked = any(problem.unfit for problem in self._problems)
+        was_unfit = any(problem.unfit for problem in self._problems)
         self._compare()
         if not failed or before is None:
             self._differed, self._others_failed = None, False
         elif self._differed is None:  # what has changed until now is the fault itself
             self._differed = any(peer.settings != mine.profile.settings for peer in self._peers.values())
         else:
-            cured = lacked and not any(problem.unfit for problem in self._problems)
-            self._notice_repair(changed=before.profile.settings != mine.profile.settings, cured=cured)
+            recovered = was_unfit and not any(problem.unfit for problem in self._problems)
+            self._notice_repair(changed=before.profile.settings != mine.profile.settings, recovered=recovered)
 
-    def _notice_repair(self, *, changed: bool, cured: bool) -> None:
-        """Count a repair ([GATEWAY-5]). `changed`: the settings have. `cured`: this member is no longer unfit."""
-        owner_fails = any(check.passes is False for check in self._checks)
+    def _notice_repair(self, *, changed: bool, recovered: bool) -> None:
+        """Count a repair if this member's settings have `changed`, or it has `recovered` ([GATEWAY-5])."""
+        owner_fails = any(check.passes is False for check in self._tests.testers)
         self._others_failed |= owner_fails
         # The next hop also returns at the end of an outage. And settings with which another member passes are no cause.
-        self._repairs += (cured and not self._others_failed) or (changed and (self._differed or owner_fails))
+        self._repairs += (recovered and not self._others_failed) or (changed and (self._differed or owner_fails))
 
     def _compare(self) -> None:
-        """Compare a standby with the owner, and any other member with all."""
+        """Compare this member's profile with the owner's, or with all peers' if no other member is the owner."""
         if self._mine is None or self._report is None:
             return
         group, me, owner = self._group, self._config.node, self._report.owner
         problems = list(profile.own_problems(group, me, self._mine, self._config.port))
         for peer in [owner] if owner in self._peers else sorted(self._peers):
             compared = profile.compare(group, me, self._mine, peer, self._peers[peer])
-            problems += (problem for problem in compared if peer in self._report.profiles or problem.reason in _LACKS)
+            problems += (
+                problem for problem in compared if peer in self._report.profiles or problem.reason in _OWN_FAULTS
+            )
         since_ms = {problem._replace(message=""): at_ms for problem, at_ms in self._problems.items()}
         self._problems = {problem: since_ms.get(problem._replace(message=""), now()) for problem in problems}
-
-    def _start_checks(self, report: CoreGroupReport) -> None:
-        owner = report.owner if report.state is State.STANDBY and report.owner in self._peers else ""
-        specs = [check for check in self._group.forwarding_checks if owner and check.runs_on(owner)]
-        macs = self._peers[owner].macs(self._group) if specs else {}
-        checked = owner, report.epoch, specs, macs
-        if checked != self._checked:
-            for task in self._checks.values():
-                task.cancel()
-            self._checked, self._claim, self._checks = checked, (owner, report.epoch), {}
-            for spec in specs:
-                check = ForwardingTester(spec, lan_works=spec.name in self._handed_over_for)
-                runs = check.repeat(self._inspector.client(), macs, self._on_change)
-                self._checks[check] = asyncio.get_running_loop().create_task(runs, name=f"check {check.spec.name}")
-        for check in self._checks if self._group.uplinks else ():
-            addresses = self._peers[owner].uplink_addresses.values()
-            check.set_dialing(dialing=not any(len(packed) == 4 for of_uplink in addresses for packed in of_uplink))
-        if report.state is State.GIVING:
-            self._handed_over_for = {name for name, passes in self._results.items() if passes is False}
-        elif report.state is not State.YIELDING:
-            self._handed_over_for = set()
 
 
 def _relevant(report: CoreGroupReport) -> object:

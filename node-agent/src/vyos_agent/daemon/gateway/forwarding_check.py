@@ -1,4 +1,4 @@
-"""Run one forwarding check through one owner, and keep its verdict (docs/protocol.md [GATEWAY-1])."""
+"""Run the forwarding checks through the owner, and keep their verdicts (docs/protocol.md [GATEWAY-1])."""
 
 from __future__ import annotations
 
@@ -6,16 +6,54 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
 
+from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway.client import Client, Inconclusive, OwnerSilent
-from vyos_api.agent.node_config import Address, Check, ForwardingProbe
+from vyos_agent.daemon.gateway.profile import Profile
+from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group
+from vyos_api.states_and_reasons import State
 
 DIAL_S = 30.0
 """How long an owner may lack an uplink address until its failures count. A DHCP client has sent four requests by then
 (RFC 2131 section 4.1)."""
 
 
+class OwnerTests:
+    """The forwarding checks with which a standby tests the current owner of one group."""
+
+    def __init__(self, new_client: Callable[[], Client], on_change: Callable[[], None]) -> None:
+        self.owner, self.epoch = "", 0
+        self.testers: dict[ForwardingTester, asyncio.Task[None]] = {}
+        self._new_client, self._on_change = new_client, on_change
+        self._settings: object = None
+        self._handed_over_for: set[str] = set()
+        """The failed checks that made this member hand the group over. They prove that it replies on the LAN."""
+
+    def update(
+        self, group: Group, report: CoreGroupReport, peers: Mapping[str, Profile], results: Mapping[str, bool | None]
+    ) -> None:
+        """Restart the checks if the claim or the configuration has changed. `results` are this member's verdicts."""
+        owner = report.owner if report.state is State.STANDBY and report.owner and report.owner in peers else ""
+        specs = [check for check in group.forwarding_checks if owner and check.runs_on(owner)]
+        macs = peers[owner].macs(group) if specs else {}
+        if (settings := (owner, report.epoch, specs, macs)) != self._settings:
+            for task in self.testers.values():
+                task.cancel()
+            self._settings, self.owner, self.epoch, self.testers = settings, owner, report.epoch, {}
+            for spec in specs:
+                tester = ForwardingTester(spec, lan_works=spec.name in self._handed_over_for)
+                runs = tester.repeat(self._new_client(), macs, self._on_change)
+                self.testers[tester] = asyncio.get_running_loop().create_task(runs, name=f"check {spec.name}")
+        for tester in self.testers if group.uplinks else ():
+            addresses = peers[owner].uplink_addresses.values()
+            tester.set_dialing(dialing=not any(len(packed) == 4 for of_uplink in addresses for packed in of_uplink))
+        if report.state is State.GIVING:
+            self._handed_over_for = {name for name, passes in results.items() if passes is False}
+        elif report.state is not State.YIELDING:
+            self._handed_over_for = set()
+
+
 class ForwardingTester:
-    """One check on a standby. Each new claim of the group gets a new one."""
+    """Runs one forwarding check through one owner, and keeps its verdict."""
 
     def __init__(self, spec: Check, *, lan_works: bool) -> None:
         """`lan_works`: this node has just replied on the LAN, so an owner that is silent from the start is at fault."""
@@ -28,21 +66,21 @@ class ForwardingTester:
         """Why there is no verdict although there were enough runs, and the fix."""
         self._passes_in_row = self._failures_in_row = self._runs_since_pass = 0
         self._dialing = False
-        self._excused_until_s = 0.0
+        self._grace_until_s = 0.0
         self._passed_s = asyncio.get_running_loop().time()
-        """When the last run has passed, or else this check has begun."""
+        """When the check last passed; initially, when it was started."""
 
     def set_dialing(self, *, dialing: bool) -> None:
         """State whether the owner waits for the address of its uplink ([UPLINK-4])."""
         if dialing != self._dialing:
             # The run that is under way when the address arrives may still fail.
-            excused_s = DIAL_S if dialing else self.spec.timeout_ms / 1000
-            # A session that keeps ending must not renew the excuse for ever.
+            grace_s = DIAL_S if dialing else self.spec.timeout_ms / 1000
+            # A session that keeps ending must not extend the grace period forever.
             limit_s = self._passed_s + self.spec.interval_ms / 1000 + DIAL_S
-            self._dialing, self._excused_until_s = dialing, min(asyncio.get_running_loop().time() + excused_s, limit_s)
+            self._dialing, self._grace_until_s = dialing, min(asyncio.get_running_loop().time() + grace_s, limit_s)
 
     async def repeat(self, client: Client, macs: Mapping[Address, bytes], on_change: Callable[[], None]) -> None:
-        """Run the check until the task is cancelled, and then close the client. `macs`: as for `Client.run`."""
+        """Run the check through the owner's `macs` until the task is cancelled, and then close the client."""
         loop, spec = asyncio.get_running_loop(), self.spec
         assert isinstance(spec.probe, ForwardingProbe)
         with contextlib.closing(client):
@@ -52,7 +90,7 @@ class ForwardingTester:
                     passed = await client.run(spec.probe, macs, spec.timeout_ms / 1000)
                     if passed:
                         self._passed_s = loop.time()
-                    if passed or loop.time() >= self._excused_until_s:
+                    if passed or loop.time() >= self._grace_until_s:
                         self._record(passed=passed)
                     self._lan_works = False
                 except Inconclusive as error:

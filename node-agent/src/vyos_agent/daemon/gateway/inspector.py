@@ -31,13 +31,13 @@ from vyos_api.agent.node_config import Group, NodeConfig, Route, subnets
 PROBE_WAITS_S = (0.05, 0.25, 0.5)
 """How long to wait after each probe of a next hop. The first goes to its known MAC address, the others to all hosts."""
 PATIENT_WAITS_S = (*PROBE_WAITS_S, 0.5, 0.25)
-"""The same for a next hop that has replied before. It may limit the rate, and have just replied to another member."""
+"""Longer waits for a next hop that has replied before, because it may be rate-limiting its replies."""
 PROBE_GAP_S = 4.0
-"""For how long the result of the probes is used, however often the node is inspected."""
+"""How long the result of probing a next hop is cached."""
 READ_PAUSE = 20
-"""The ruleset is not read again for this multiple of the CPU time that it took. A large blocklist takes long."""
+"""The pause between two reads of the ruleset, as a multiple of the CPU time of the last read."""
 UNUSED_S = 60.0
-"""After this time, the sockets for a next hop and a reading of the ruleset are dropped unless they are used."""
+"""How long an unused next-hop probe or cached ruleset is kept."""
 
 T = TypeVar("T")
 
@@ -56,7 +56,7 @@ class _NextHopProbe:
         self.listener = NeighborListener(link)
         self.listener.want([address])
         self.mac: bytes | None = None
-        """Of the last reply."""
+        """The MAC address in the next hop's latest reply."""
         self.used_s = time.monotonic() - PROBE_GAP_S
         self._state = NextHop.UNKNOWN
         self._address = address
@@ -93,7 +93,7 @@ class Inspector:
         self._probes: dict[tuple[int, IpAddress], _NextHopProbe] = {}
         self._netlink: NetlinkSocket | None = None
         self._readings: dict[tuple[str, ...], _Reading] = {}
-        """By the ignored chains. Only the worker uses this, and `_netlink`."""
+        """The cached ruleset for each list of ignored chains. Only the worker thread uses it."""
 
     def client(self) -> Client:
         """Return a client for one forwarding check."""
@@ -104,9 +104,8 @@ class Inspector:
         for unused in [key for key, probe in self._probes.items() if time.monotonic() > probe.used_s + UNUSED_S]:
             self._probes.pop(unused).listener.close()
         ruleset = await self._in_worker(lambda: self._read_firewall(config.ignored_chains))
-        routes = {
-            profile.key(obj.via, obj.interface): obj for obj in group.objects if isinstance(obj, Route) and obj.via
-        }
+        via_next_hop = (obj for obj in group.objects if isinstance(obj, Route) and obj.via)
+        routes = {profile.key(route.via, route.interface): route for route in via_next_hop}
         results = await asyncio.gather(*(self._next_hop(group, route, owns=owns) for route in routes.values()))
         mine = Profile(
             interfaces={
@@ -178,17 +177,12 @@ class Inspector:
         return NextHop.UNKNOWN, ""
 
     async def _link_to(self, address: IpAddress, route: Route, group: Group) -> Link | None:
-        """Return the interface on which this member, as the owner, would have a next hop, if it may probe there."""
+        """Return the interface on which to probe a next hop, or None if it is unknown or must not be probed."""
         networks = [(text, shared.interface) for shared in group.addresses for text in subnets([shared])]
         networks += [(obj.to, obj.interface) for obj in group.objects if isinstance(obj, Route) and not obj.via]
-        name = route.interface or next(
-            (device for text, device in networks if device and address in ipaddress.ip_network(text)), None
-        )
-        if name is None:
-            name = next(
-                (socket.if_indextoname(entry.index) for entry in self._addresses.entries if address in entry.network),
-                None,
-            )
+        of_group = (device for text, device in networks if device and address in ipaddress.ip_network(text))
+        of_node = (socket.if_indextoname(entry.index) for entry in self._addresses.entries if address in entry.network)
+        name = route.interface or next(of_group, None) or next(of_node, None)
         if any(uplink.mac and name in uplink.names for uplink in group.uplinks):
             return None  # [UPLINK-1]
         return None if name is None else self._links.get(name) or await self._in_worker(lambda: _read_link(name))

@@ -1,4 +1,4 @@
-"""What the members of a gateway tell each other about themselves, and the problems that a comparison shows. Pure."""
+"""The profile that each member of a gateway sends to its peers, and the comparison of two profiles. Pure."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from vyos_api.agent.node_config import Address, Group, Route
 from vyos_api.states_and_reasons import FailoverReason
 
 INTERFACES_MAX, INTERFACES_BESIDE_UPLINKS = 40, 24
-"""With these, 32 next hops and a sketch, a profile fits into one part of a frame."""
+"""The most interfaces in a profile, without and with uplinks. A profile must fit into one part of a frame."""
 ROWS, COLUMNS = 6, 16
-"""The shape of a sketch. If three chains differ, each other one is named by mistake with a chance of 1 in 30,000."""
+"""The size of a ruleset's `sketch`. If three chains differ, the false positive rate is 1 in 30,000."""
 NAMED_MAX = 3
 """How many chains a message names. The status has room for 256 characters."""
 
@@ -34,7 +34,7 @@ class NextHop(enum.IntEnum):
     REPLIES = 1
     SILENT = 2
     UNRESOLVED = 3
-    """It does not reply to the owner's kernel either."""
+    """The next hop replies neither to probes nor to the owner's kernel."""
 
 
 class Interface(msgspec.Struct, frozen=True, array_like=True):
@@ -43,41 +43,38 @@ class Interface(msgspec.Struct, frozen=True, array_like=True):
     forwards: bool
     mtu: int
     mac: bytes
-    """To which clients send while this member is the owner."""
+    """The MAC address that clients send to while this member is the owner."""
 
 
 class Profile(msgspec.Struct, frozen=True, array_like=True):
-    """One member of one group. Frames contain it as MessagePack, so only append fields, with defaults."""
+    """A member's forwarding settings for one group. Frames contain it, so only append fields, with defaults."""
 
     interfaces: dict[int, Interface] = {}
-    """By the keys of `interfaces`."""
+    """The group's interfaces, keyed as in the function `interfaces`."""
     next_hops: dict[int, int] = {}
     """The NextHop of each `key(route.via, route.interface)`."""
     nat: bool | None = None
-    """Whether it has source NAT for the group. None, here and in `ruleset`: it cannot read its ruleset."""
+    """Whether the member has source NAT for the group, or None if it cannot read its ruleset."""
     ruleset: bytes | None = None
-    """The digest of the whole."""
+    """The digest of the nftables ruleset, or None if the member cannot read it."""
     sketch: bytes = b""
-    """The result of `sketch`, while another member has another ruleset."""
+    """A summary of the chains (see `sketch`). It is sent only while a peer's ruleset differs."""
     configuration: int = 0
-    """The result of `configuration`; 0: unknown."""
+    """A hash of the group's configuration, or 0 if it is unknown."""
     uplinks: dict[int, Interface] = {}
-    """By the keys of `uplinks`. They are no `settings`, because a client may create them."""
+    """The group's uplinks, keyed as in the function `uplinks`. Not part of `settings`: a PPP client may create them."""
     uplink_addresses: UplinkAddresses = {}
-    """Of an owner."""
+    """The addresses that the provider has assigned. Empty on a standby."""
 
     @property
     def settings(self) -> object:
-        """What an administrator sets, and should be equal on all members."""
+        """The settings that should be equal on all members: forwarding, MTUs and the ruleset."""
         return {key: (link.forwards, link.mtu) for key, link in self.interfaces.items()}, self.ruleset
 
     def macs(self, group: Group) -> dict[Address, bytes]:
         """Return this member's MAC address for each shared address; empty if it lacks the interface."""
         known = {use: link.mac for key, use in interfaces(group).items() if (link := self.interfaces.get(key))}
-        return {
-            address: known.get(InterfaceUse(address.interface or "", address.device or "", address.version), b"")
-            for address in group.addresses
-        }
+        return {address: known.get(_use(address), b"") for address in group.addresses}
 
 
 class InterfaceUse(NamedTuple):
@@ -85,30 +82,30 @@ class InterfaceUse(NamedTuple):
 
     interface: str
     device: str
-    """Its macvlan, or else the same."""
+    """The name of the interface's macvlan, or of the interface itself if it has none."""
     version: int
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Inspection:
-    """This node's profile, and what only this node needs of the details."""
+    """This node's profile, with the details that are not sent to peers."""
 
     profile: Profile
     firewall: Firewall = dataclasses.field(default_factory=Firewall)
     next_hops: Mapping[int, str] = dataclasses.field(default_factory=dict)
-    """Such as "203.0.113.1 on eth1", by the keys of the profile."""
+    """A description of each next hop in the profile, such as "203.0.113.1 on eth1"."""
     uplink_problems: tuple[GatewayProblem, ...] = ()
 
 
 class GatewayProblem(NamedTuple):
-    """Why this member may not forward as another one does."""
+    """A fault or a difference that may prevent this member from forwarding traffic."""
 
     reason: FailoverReason
     name: str
     """The affected interface, next hop or other member."""
     message: str
     unfit: bool = False
-    """Whether it ranks this member lower."""
+    """Whether the problem makes this member a worse candidate."""
 
 
 def decode(encoded: bytes) -> Profile | None:
@@ -120,12 +117,12 @@ def decode(encoded: bytes) -> Profile | None:
 
 
 def key(*names: object) -> int:
-    """Return the 32 bits that stand for something in a profile."""
+    """Hash names to a 32-bit key for a profile."""
     return zlib.crc32(" ".join(str(name) for name in names if name).encode())
 
 
 def configuration(group: Group) -> int:
-    """Return the key of what all members of a group must agree on. Without Kubernetes, each reads its own file."""
+    """Hash the configuration that all members must share. Without Kubernetes, each member reads its own file."""
     parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
     parts += (key(obj.to, obj.table, obj.via if isinstance(obj, Route) else obj.source) for obj in group.objects)
     parts += (key(check.name) for check in group.checks if not check.of_service)
@@ -134,12 +131,10 @@ def configuration(group: Group) -> int:
 
 
 def interfaces(group: Group) -> dict[int, InterfaceUse]:
-    """Return the interfaces of a group. The key is from the first address, because their names may differ by node."""
+    """Return a group's interfaces, keyed by their first address, because their names may differ between nodes."""
     keys: dict[InterfaceUse, int] = {}
     for address in (address for address in group.addresses if address.interface):
-        keys.setdefault(
-            InterfaceUse(address.interface or "", address.device or "", address.version), key(address.scoped)
-        )
+        keys.setdefault(_use(address), key(address.scoped))
     for route in (route for route in group.objects if isinstance(route, Route)):
         version = 6 if ":" in route.to else 4
         if route.interface and all((use.interface, use.version) != (route.interface, version) for use in keys):
@@ -181,12 +176,16 @@ def sketch(firewall: Firewall) -> bytes:
     return bytes(cells)
 
 
+def _use(address: Address) -> InterfaceUse:
+    return InterfaceUse(address.interface or "", address.device or "", address.version)
+
+
 def _cells(name: str) -> list[int]:
     return [2 * (row * COLUMNS + byte % COLUMNS) for row, byte in enumerate(digest(name)[:ROWS])]
 
 
 def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile) -> Iterator[GatewayProblem]:
-    """Yield what this member lacks of another one, and how the two differ. Both word a difference alike."""
+    """Yield the problems that a comparison with a peer's profile shows. Both members word a difference alike."""
     both = " and ".join(sorted((me, peer)))
     if theirs.configuration not in (0, configuration(group)):
         message = f"{both} run different addresses, routes, uplinks, checks or connectionSync: apply the same manifest"
@@ -232,22 +231,16 @@ def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -
             next_hop, hint = mine.next_hops[number], "check the route's via, the interface, its VLAN and the provider"
             message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
             yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message)
-    on_ethernet = {
-        use.interface
-        for number, use in uplinks(group).items()
-        if (link := mine.profile.uplinks.get(number)) and link.mac
-    }
+    with_mac = {number for number, link in mine.profile.uplinks.items() if link.mac}
+    on_ethernet = {use.interface for number, use in uplinks(group).items() if number in with_mac}
     for macvlan in sorted(other for other in group.macvlans if not other.of_uplink or other.interface in on_ethernet):
         chains = []
         for chain, rules in mine.firewall.rules.items():
             # Heartbeats do use the parent interface.
-            named = {
-                name for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants for name in rule.interfaces
-            }
-            of_parent = (other.name for other in group.macvlans if other.interface == macvlan.interface)
-            if macvlan.interface in named and not any(
-                fnmatch.fnmatchcase(other, pattern) for other in of_parent for pattern in named
-            ):
+            for_clients = (rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants)
+            named = {name for rule in for_clients for name in rule.interfaces}
+            siblings = [other.name for other in group.macvlans if other.interface == macvlan.interface]
+            if macvlan.interface in named and not any(fnmatch.filter(siblings, pattern) for pattern in named):
                 chains.append(chain)
         if chains:
             message = f'rules for {macvlan.interface} miss {macvlan.name} on {me}: write "{macvlan.interface}*" in '

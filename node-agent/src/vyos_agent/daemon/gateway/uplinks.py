@@ -31,7 +31,7 @@ class Uplinks:
         return addresses
 
     def texts(self, group: Group) -> tuple[str, ...]:
-        """Return the same addresses as ADDRESS/PREFIX/INTERFACE."""
+        """Return this node's addresses on the uplinks of a group, as ADDRESS/PREFIX/INTERFACE."""
         return tuple(f"{entry.address}/{entry.prefix}/{uplink.interface}" for uplink, entry in self._assigned(group))
 
     def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[GatewayProblem]:
@@ -46,11 +46,8 @@ class Uplinks:
             message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
             yield GatewayProblem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
         for uplink, entry in self._assigned(group) if owns else ():
-            lans = map(
-                ipaddress.ip_network,
-                subnets(address for address in group.addresses if address.interface != uplink.interface),
-            )
-            for lan in filter(entry.network.overlaps, lans):
+            lans = subnets(address for address in group.addresses if address.interface != uplink.interface)
+            for lan in filter(entry.network.overlaps, map(ipaddress.ip_network, lans)):
                 message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
                 yield GatewayProblem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
         for uplink in group.uplinks:
@@ -75,9 +72,7 @@ class Uplinks:
     def _assigned(self, group: Group) -> list[tuple[Uplink, KernelAddress]]:
         shared = {address.ip for address in group.addresses}  # kernels before 5.18 do not mark them
         entries = ((uplink, entry) for uplink in group.uplinks for name in uplink.names for entry in self._on(name))
-        usable = [
-            (uplink, entry) for uplink, entry in entries if not entry.ip.is_link_local and entry.address not in shared
-        ]
+        usable = [(uplink, own) for uplink, own in entries if not own.ip.is_link_local and own.address not in shared]
         return sorted(usable, key=lambda pair: pair[1].ip.version)[: limits.UPLINK_ADDRESSES]
 
     def _on(self, interface: str) -> list[KernelAddress]:
@@ -101,7 +96,7 @@ class AddressHistory:
 
     @property
     def current(self) -> tuple[str, ...]:
-        """The group's addresses, also while a new owner has yet to get them."""
+        """The latest uplink addresses. They stay current while a new owner waits for its own."""
         return ips(self._latest)
 
     @property

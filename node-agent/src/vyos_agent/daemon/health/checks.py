@@ -88,17 +88,10 @@ class ClusterChecks:
     # -- called in the heartbeat thread
 
     def set(self, config: NodeConfig, owned: frozenset[str] = frozenset()) -> None:
-        """Run exactly this member's periodic checks. Those that remain keep their verdicts.
-
-        `owned`: the groups that this member owns, for checks that run only on the owner.
-        """
+        """Set the periodic checks, keeping existing verdicts. `owned` are the groups that this member owns."""
         mine = [group for group in config.groups if config.node in group.members]
-        wanted = {
-            (group.name, check.name): check
-            for group in mine
-            for check in group.checks
-            if check.runs_on(config.node) and check.periodic
-        }
+        checks = {(group.name, check.name): check for group in mine for check in group.checks}
+        wanted = {key: check for key, check in checks.items() if check.runs_on(config.node) and check.periodic}
         self._checks.post(self._set, wanted, config.node, owned)
 
     def own(self, group: str, *, owns: bool) -> None:
@@ -183,10 +176,9 @@ async def _cancel_all() -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _limited(probe: Callable[[], Any], limit_s: float) -> str | None:
+async def _limited(probe: Probe, limit_s: float) -> str | None:
     try:
         async with asyncio.timeout(limit_s):
-            problem: str | None = await probe()
-            return problem
+            return await probe()
     except TimeoutError:
-        return f"no answer in {limit_s:g} s"
+        return f"timed out after {limit_s:g} s"

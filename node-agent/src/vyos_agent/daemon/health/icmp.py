@@ -17,6 +17,7 @@ from typing import NamedTuple
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.daemon.lan.announcer import ICMPV6, checksum
 from vyos_agent.netlink import socket_filter
+from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_B_IND, LD_H, LD_H_IND, LDX_MSH
 
 ECHO_REQUEST, ECHO_REPLY = 8, 0
 """Message types of RFC 792."""
@@ -97,9 +98,8 @@ class Pinger:
 
 def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -> bytes:
     """Encode a request for a raw socket. The kernel computes only ICMPv6's checksum, which covers the addresses."""
-    request = (
-        ECHO.pack(ECHO_REQUEST if version == 4 else ECHO_REQUEST_V6, 0, 0, identifier, sequence & 0xFFFF) + payload
-    )
+    kind = ECHO_REQUEST if version == 4 else ECHO_REQUEST_V6
+    request = ECHO.pack(kind, 0, 0, identifier, sequence & 0xFFFF) + payload
     return request[:2] + struct.pack("!H", checksum(request)) + request[4:] if version == 4 else request
 
 
@@ -121,18 +121,5 @@ def _open(version: int, identifier: int) -> socket.socket:
 def _filter(v4: bool, identifier: int) -> bytes:
     """Build the filter for echo replies with this identifier. A raw IPv4 socket also receives the IP header."""
     if v4:
-        reads = [
-            (socket_filter.LDX_MSH, 0),
-            (socket_filter.LD_B_IND, 0),
-            (socket_filter.JEQ, ECHO_REPLY),
-            (socket_filter.LD_H_IND, 4),
-            (socket_filter.JEQ, identifier),
-        ]
-    else:
-        reads = [
-            (socket_filter.LD_B, 0),
-            (socket_filter.JEQ, ECHO_REPLY_V6),
-            (socket_filter.LD_H, 4),
-            (socket_filter.JEQ, identifier),
-        ]
-    return socket_filter.program(reads)
+        return socket_filter.program([(LDX_MSH, 0), (LD_B_IND, 0), (JEQ, ECHO_REPLY), (LD_H_IND, 4), (JEQ, identifier)])
+    return socket_filter.program([(LD_B, 0), (JEQ, ECHO_REPLY_V6), (LD_H, 4), (JEQ, identifier)])

@@ -1,4 +1,4 @@
-"""Ping each monitored address once per keepalive interval, and judge whether it is reachable.
+"""Ping each monitored address once per keepalive interval, and decide whether it is reachable.
 
 An address is undecided until its first reply, or until it has been pinged for `monitorDeadInterval` without one. It is
 unreachable when `monitorDeadInterval` has passed since the oldest unanswered request. If this process was paused, that
@@ -14,7 +14,7 @@ import itertools
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from vyos_agent.daemon.health.icmp import EchoReply, Pinger
+from vyos_agent.daemon.health.icmp import Pinger
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.daemon.process.clock import now
 from vyos_api.runtime.log_format import ClusterLogger
@@ -45,9 +45,9 @@ class MonitorTarget:
         self.unanswered_ms: int | None = None
         """When the oldest request without a later reply was sent."""
         self.answered = 0
-        """The latest sequence number that was answered."""
+        """The highest sequence number that got a reply."""
         self.queued_ms = NEVER_MS
-        """Identifies the valid entry of this target in the queue."""
+        """The time of this target's valid queue entry. Entries with other times are stale."""
 
     def due_ms(self) -> int:
         """Return when this target must be processed next."""
@@ -67,7 +67,7 @@ class MonitorTarget:
         """Process a reply. Returns whether it changes the verdict."""
         behind = (self.sequence - sequence) & 0xFFFF
         if behind >= self.sequence - self.answered:
-            return False  # answered already, or never sent
+            return False  # a duplicate, or never sent
         self.answered = self.sequence - behind
         self.unanswered_ms = None
         changed = self.verdict is not True
@@ -93,7 +93,7 @@ class ClusterMonitors:
     def __init__(self, monitors: Monitors, name: str, on_result: Callable[[Mapping[str, bool]], None]) -> None:
         self.name = name
         self.interval_ms = self.dead_ms = 0
-        self.scope: Callable[[], int] = _no_scope
+        self.scope: Callable[[], int] = lambda: 0
         self.targets: dict[str, MonitorTarget] = {}
         self._monitors = monitors
         self._on_result = on_result
@@ -105,7 +105,7 @@ class ClusterMonitors:
 
     def close(self) -> None:
         """Stop monitoring. The cluster gets no further verdicts."""
-        self._on_result = _nobody
+        self._on_result = lambda verdicts: None
         self._monitors.set(self, {})
 
     @property
@@ -175,7 +175,7 @@ class Monitors:
         for target in self._due(at_ms):
             if target.times_out(at_ms):
                 changed[target.cluster] = None
-                ClusterLogger(logger, target.cluster.name).warning("monitor %s does not answer", target.ip)
+                ClusterLogger(logger, target.cluster.name).warning("monitor %s does not reply", target.ip)
             if target.next_ms <= at_ms:
                 self._ping(target, at_ms)
             self._enqueue(target)
@@ -237,29 +237,17 @@ class Monitors:
     def _read(self) -> dict[ClusterMonitors, None]:
         changed: dict[ClusterMonitors, None] = {}
         for reply in self._pinger.drain():
-            target = self._of(reply)
-            if target is None:
+            target = self._targets.get(reply.number)
+            if target is None or reply.source != target.ip.packed:
                 continue
             dead = target.verdict is False
             if target.record_reply(reply.sequence):
                 changed[target.cluster] = None
                 if dead:
-                    ClusterLogger(logger, target.cluster.name).info("monitor %s answers again", target.ip)
+                    ClusterLogger(logger, target.cluster.name).info("monitor %s replies again", target.ip)
         return changed
-
-    def _of(self, reply: EchoReply) -> MonitorTarget | None:
-        target = self._targets.get(reply.number)
-        return target if target is not None and reply.source == target.ip.packed else None
 
     def _log_once(self, text: str) -> None:
         if text not in self._logged:
             self._logged.add(text)
             logger.error(text)
-
-
-def _no_scope() -> int:
-    return 0
-
-
-def _nobody(verdicts: Mapping[str, bool]) -> None:
-    pass

@@ -17,9 +17,9 @@ ROUNDS = 8
 """After a missing reply, this many requests go out on each link. With two links and 5 % loss each way, all of them fail
 once in 10^16 times."""
 ASKING_ROUNDS = (2, 6)
-"""The rounds in which a frame asks the owner's daemon, too. A single lost request does not wake it."""
+"""The retry rounds in which a frame also queries the owner's daemon. A single lost ping does not wake it."""
 ARM_AFTER = 20
-"""Pings in a row with a reply within the timeout. That is more than the default burst of a rate limit in nftables."""
+"""The consecutive replies that arm the fast takeover. This exceeds the default burst of an nftables rate limit."""
 RECENT_PINGS = 30
 """For how many pings a link counts after its last reply. The links of a failing owner may die one after the other."""
 DISARMED_GAP_MS = 1_000.0
@@ -36,7 +36,7 @@ class EchoLinks(Protocol):
         """Return whether an interface or an address has changed since `reopen`."""
 
     def reopen(self) -> Mapping[str, Set[object]]:
-        """Use the members' present addresses. Returns the usable links, and the physical devices below each one."""
+        """Use the members' current addresses. Returns the usable links, and the physical devices below each one."""
 
     def send(self, link: str) -> bool:
         """Send an echo request. Returns whether the kernel has accepted it."""
@@ -71,7 +71,7 @@ class OwnerPings:
             yield DISARMED_GAP_MS
 
     def _at_full_rate(self) -> Generator[Step, None, Arming]:
-        """Ping on the links in turn. Returns why that has ended."""
+        """Ping on the links in turn. Returns the reason for disarming."""
         gap_ms = self._timeout_ms / PINGS_PER_TIMEOUT
         for number in itertools.count(1):
             link = [*self._devices][number % len(self._devices)]

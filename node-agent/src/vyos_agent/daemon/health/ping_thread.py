@@ -1,4 +1,4 @@
-"""The sockets and the thread that carry out `owner_pings`. The event loop would need half as much CPU time again."""
+"""The sockets and the thread for the pings of the fast takeover. The event loop would need 50 % more CPU time."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class _Link(NamedTuple):
 
 
 class PingThread:
-    """The `EchoLinks` to one owner. Only the thread uses the sockets."""
+    """Pings one owner from a separate thread (implements `EchoLinks`). Only that thread uses the sockets."""
 
     def __init__(self) -> None:
         self.addresses: Mapping[str, tuple[int, str, str]] = {}
@@ -54,7 +54,7 @@ class PingThread:
         self._processed = threading.Semaphore(0)
 
     def start(self, steps: Iterator[Step], turn: Callable[[Event], None]) -> None:
-        """Begin to take these steps. `turn` gets their events in the event loop's thread, but none after `stop`."""
+        """Run the steps in a new thread. Until `stop`, their events are passed to `turn` in the event loop."""
         loop = asyncio.get_running_loop()
 
         def process(event: Event) -> None:
@@ -71,7 +71,7 @@ class PingThread:
         loop.run_in_executor(None, thread.start)  # it blocks until the new thread gets a processor
 
     def stop(self) -> None:
-        """Let the thread end after its present step."""
+        """Let the thread end after its current step."""
         self._stopped = True
         self._processed.release()
 
@@ -100,7 +100,7 @@ class PingThread:
             return False
 
     def reply_ms(self, link: str) -> float | None:
-        """Return the round trip by the kernel's timestamp; 0: only late replies have arrived; None: none has."""
+        """Return the round-trip time of the last request, 0 if only older ones got a reply, or None if none did."""
         _, receiver, _, secret = self._links[link]
         late_ms = None
         for _ in range(REPLIES_MAX):
@@ -155,7 +155,7 @@ class PingThread:
 
 
 def _reply_filter(version: int, secret: bytes) -> bytes:
-    """Accept the replies to one request by its secret, because NAT may change the identifier. They have no options."""
+    """Build a socket filter that matches echo replies by their secret, because NAT may change the identifier."""
     icmp_at, kind = (20, icmp.ECHO_REPLY) if version == 4 else (40, icmp.ECHO_REPLY_V6)
     checks = [(LD_B, icmp_at), (JEQ, kind)]
     return socket_filter.program([*checks, (LD_W, icmp_at + icmp.ECHO.size), (JEQ, int.from_bytes(secret[:4]))])

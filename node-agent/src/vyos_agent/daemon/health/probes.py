@@ -1,6 +1,6 @@
-"""One run of a check. The caller limits its time, and this module the bytes that it reads.
+"""Run a health check once. The caller sets the timeout, and this module limits how many bytes are read.
 
-Servers are not trusted, so no answer may cause an unexpected exception or use much memory.
+Servers are not trusted, so no response may cause an unexpected exception or use much memory.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from vyos_api.agent.node_config import HttpProbe, LinkProbe, TcpProbe, UnitProbe
 LINE_MAX = 1024
 """Longest status line."""
 REST_MAX, REST_S = 65_536, 0.1
-"""How much of an answer is read after the status line, and for how long. The check does not need the rest, but some
+"""How much of a response is read after the status line, and for how long. The check does not need the rest, but some
 servers log an error if the client does not read it."""
 STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
 
@@ -52,10 +52,10 @@ async def http(probe: HttpProbe) -> str:
         writer.write("\r\n".join((*lines, "", "")).encode("ascii"))
         status_line = STATUS.match(await reader.readline())
         if status_line is None:
-            return f"port {probe.port}: the answer is not HTTP"
+            return f"port {probe.port}: the response is not HTTP"
         await _read_rest(reader)
     except ValueError:  # the first line is too long
-        return f"port {probe.port}: the answer is not HTTP"
+        return f"port {probe.port}: the response is not HTTP"
     except OSError as error:
         return f"port {probe.port}: {_text(error)}"
     finally:

@@ -15,7 +15,7 @@ from vyos_api.runtime.log_format import ClusterLogger
 logger = logging.getLogger(__name__)
 
 GRACE_S = 1.0
-"""Time for a run to end after its time limit. One that needs longer counts as failed, and delays the next one."""
+"""How long a run may exceed its timeout. A run that takes longer counts as failed, and delays the next one."""
 
 Probe = Callable[[], Awaitable[str | None]]
 """One run of a check. Returns what went wrong, "" for success, or None if it could not be run."""
@@ -29,9 +29,8 @@ class ScheduledCheck:
         self.spec = spec
         self.problem = ""
         """Why the check fails; "" if it does not."""
-        self._result = ""
-        """The result of the latest run."""
-        self._name = name
+        self._latest_result = ""
+        self._log = ClusterLogger(logger, name)
         self._on_change = on_change
         self._verdict = CheckVerdict(spec.fall, spec.rise)
         self._owned = asyncio.Event()
@@ -103,22 +102,22 @@ class ScheduledCheck:
         except Exception:
             if not self._broken:
                 self._broken = True
-                ClusterLogger(logger, self._name).exception("check %s cannot be run", self.spec.name)
+                self._log.exception("check %s cannot be run", self.spec.name)
         finally:
             running.cancel()
 
     def _record(self, problem: str | None) -> None:
-        """Process the result of a run. A failed check reports another cause after two runs in a row with it."""
+        """Record the result of a run. A failing check reports a new error only after it has occurred twice in a row."""
         if problem is None:
             return
-        repeated, self._result = problem == self._result, problem
+        repeated, self._latest_result = problem == self._latest_result, problem
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
         if not (self._verdict.record(not problem, now()) or new_cause):
             return
         before, self.problem = self.problem, problem
         if problem:
-            ClusterLogger(logger, self._name).warning("check %s fails: %s", self.spec.name, problem)
+            self._log.warning("check %s fails: %s", self.spec.name, problem)
         elif before:
-            ClusterLogger(logger, self._name).info("check %s passes again", self.spec.name)
+            self._log.info("check %s passes again", self.spec.name)
         self._on_change()

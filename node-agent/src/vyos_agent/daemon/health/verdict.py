@@ -15,7 +15,7 @@ class CheckVerdict:
         self.rise = rise
         self.passes: bool | None = None
         self._streak = 0
-        """The number of the latest results in a row that contradict the verdict."""
+        """The number of consecutive results that contradict the verdict."""
         self._recovered_ms: int | None = None
         self._doublings = 0
 

@@ -42,7 +42,7 @@ class ChildProcesses:
         return await self._run(argv, environment, limit_s, subprocess.DEVNULL)
 
     async def _run(self, argv: list[str], environment: dict[str, str], limit_s: float, output: int) -> str:
-        """Run an executable, and kill it and its children at the time limit.
+        """Run an executable, and kill it and its children at the timeout.
 
         Returns only when the process has ended, so that processes that cannot be killed do not accumulate.
         """
@@ -125,7 +125,7 @@ async def _log(output: IO[bytes], name: str) -> None:
 
 
 async def _ends(process: subprocess.Popen[bytes], limit_s: float) -> bool:
-    """Wait for a process to end. Returns whether it ended within the time limit."""
+    """Wait for a process to end. Returns whether it ended within the timeout."""
     loop = asyncio.get_running_loop()
     ended = asyncio.Event()
     pidfd = os.pidfd_open(process.pid)

@@ -6,10 +6,10 @@ They are in one directory and have the following names. All are optional.
     acquire          runs when the kernel has the group's addresses, and again whenever one had to be added again
     release          runs when the group has been released, or a planned move is cancelled after before-acquire
     standby          runs when this member starts as a standby of the group
-    conflict         runs when another host on the LAN answers for one of the group's addresses
+    conflict         runs when another host on the LAN replies for one of the group's addresses
 
 Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal environment and the details in VYOS_CLUSTER_*
-variables. The hooks of one group run one at a time, in the order of the events, and are killed at their time limit.
+variables. The hooks of one group run one at a time, in the order of the events, and are killed at their timeout.
 Output goes to the log; the exit code has no effect. A daemon in a container has the host's systemd run them, because
 the container has none of the host's programs.
 
@@ -65,13 +65,13 @@ class HookCall:
 
 
 class Executor(Protocol):
-    """Runs an executable and kills it at its time limit."""
+    """Runs an executable and kills it at its timeout."""
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         """Run an executable. Returns what went wrong, or "" for success; its failure raises no exception."""
 
     async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
-        """Do the same without any output. Returns None if the executable could not be tried, and thus did not fail."""
+        """Run an executable, and discard its output. Returns the error, "" for success, or None if it was not tried."""
 
 
 class Hooks:
@@ -119,9 +119,8 @@ class Hooks:
             self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key, queue), name=f"hooks of {key}")
         if queue.qsize() >= QUEUE_MAX:
             dropped, waiter = queue.get_nowait()
-            ClusterLogger(logger, f"{dropped.cluster}/{dropped.group}").error(
-                "hook %s skipped: too many are waiting", dropped.event
-            )
+            log = ClusterLogger(logger, f"{dropped.cluster}/{dropped.group}")
+            log.error("hook %s skipped: too many are waiting", dropped.event)
             _end(waiter)
         queue.put_nowait((call, done))
         return done
@@ -178,10 +177,8 @@ class Hooks:
         limit_s = BEFORE_S if call.event == HookEvent.BEFORE_ACQUIRE else HOOK_S
         problem = await self._executor.run(call.argv(path), call.environment(), limit_s)
         took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
-        level = logging.WARNING if problem else logging.INFO
-        ClusterLogger(logger, f"{call.cluster}/{call.group}").log(
-            level, "hook %s: %s (%d ms)", call.event, problem or "done", took_ms
-        )
+        log = ClusterLogger(logger, f"{call.cluster}/{call.group}")
+        (log.warning if problem else log.info)("hook %s: %s (%d ms)", call.event, problem or "done", took_ms)
 
     def _path(self, name: str) -> Path | None:
         """Return the executable if only root can change it. May block on a slow disk."""

@@ -17,7 +17,7 @@ USEC = 1_000_000
 KILL_S = 1.0
 """Time for the unit to end after SIGTERM, before systemd sends SIGKILL."""
 SLACK_S = 5.0
-"""Additional time for a busy host."""
+"""The extra time that systemd gets to end a unit on a busy host."""
 QUIET: Properties = {
     "StandardOutput": Variant("s", "null"),
     "StandardError": Variant("s", "null"),
@@ -27,10 +27,7 @@ QUIET: Properties = {
 
 
 async def run(systemd: Systemd, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
-    """Run an executable, and return what went wrong, or "" for success.
-
-    Its output is in the host's journal, under the unit's name.
-    """
+    """Run an executable with its output in the host's journal. Returns what went wrong, or "" for success."""
     try:
         return await _run(systemd, "hook", argv, _properties(argv, environment, limit_s), limit_s)
     except SystemdUnreachable as error:
@@ -53,9 +50,9 @@ async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Prop
             await systemd.start_transient(unit, properties)
             return await _end(systemd, unit, limit_s)
     except TimeoutError:
-        return f"{unit} does not end"
+        return f"{unit} did not stop after its timeout"
     except SystemdError as error:
-        return f"systemd refuses: {error}"
+        return f"systemd rejected the request: {error}"
 
 
 async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:

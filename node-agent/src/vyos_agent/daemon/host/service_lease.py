@@ -52,6 +52,7 @@ class ServiceLease:
     def __init__(self, systemd: Systemd, cluster: str, group: str) -> None:
         self._systemd = systemd
         self._group = f"{cluster}/{group}"
+        self._log = ClusterLogger(logger, self._group)
         self._name = f"{cluster}-{group}-{_digest(cluster, group)}"
         self._units: tuple[str, ...] = ()
         self._life_ms = 0
@@ -61,8 +62,7 @@ class ServiceLease:
         self._logged = False
 
     async def arm(self, units: tuple[str, ...], life: int, at_ms: int) -> None:
-        """Stop these units unless `renew` is called regularly. Raises SystemdUnreachable; a refusal is logged
-        once."""
+        """Let systemd stop these units unless `renew` is called regularly. Raises SystemdUnreachable."""
         if (units, life) == (self._units, self._life_ms) and self._armed is not None:
             return
         try:
@@ -75,8 +75,7 @@ class ServiceLease:
         except SystemdError as error:
             if not self._logged:
                 self._logged = True
-                text = "its host services will not be stopped if this process dies: systemd says: %s"
-                ClusterLogger(logger, self._group).error(text, error)
+                self._log.error("the host services will not be stopped if this process dies: %s", error)
 
     @property
     def unit(self) -> str | None:
@@ -124,9 +123,7 @@ class ServiceLease:
         except SystemdError as error:
             if error.name == NO_SUCH_UNIT and self._armed == lease:
                 self._armed = None
-                ClusterLogger(logger, self._group).warning(
-                    "its host services were stopped because the lease was renewed too late"
-                )
+                self._log.warning("the host services were stopped because the lease was renewed too late")
         except SystemdUnreachable:
             pass  # `Systemd` reports the lost connection; the lease expires if it is not restored
         finally:
@@ -143,7 +140,7 @@ class ServiceLease:
             await self._systemd.stop_unit(lease)
         except SystemdError as error:
             if error.name != NO_SUCH_UNIT:
-                ClusterLogger(logger, self._group).warning("cannot end %s: %s", lease, error)
+                self._log.warning("cannot end %s: %s", lease, error)
 
     def _lease(self, stopper: str, life: int) -> Properties:
         return {

@@ -91,7 +91,7 @@ class ClusterServices:
             group.lease.renew(now(), self._keepalive_ms)
 
     def prepared_end(self, groups: Collection[str]) -> Calls:
-        """Return how the guardian ends the leases of these groups."""
+        """Return the D-Bus calls with which the guardian ends the leases of these groups."""
         if not self._groups:
             return "", ()
         leases = [group.lease.unit for name, group in self._groups.items() if name in groups]
@@ -121,7 +121,7 @@ class ClusterServices:
         return {group: units for group, units in self._forbidden.items() if units and group in self._units}
 
     def set_forbidden(self, group: str, units: Mapping[str, str]) -> None:
-        """Set the refused units of a group."""
+        """Set the forbidden units of a group."""
         self._forbidden[group] = units
         self._on_change()
 
@@ -140,9 +140,8 @@ class ClusterServices:
                 for group in stopping:
                     await group.idle.wait()
         except TimeoutError:
-            ClusterLogger(logger, self.name).error(
-                "its host services do not stop in %g s; their lease ends them", CLOSE_S
-            )
+            log = ClusterLogger(logger, self.name)
+            log.error("the host services did not stop within %g s; systemd stops them when their lease ends", CLOSE_S)
         for group in groups:
             group.task.cancel()
         await asyncio.gather(*(group.task for group in groups), return_exceptions=True)
@@ -176,7 +175,7 @@ class HostServices:
         on_crash: Callable[[Exception], None],
         on_change: Callable[[], None] = lambda: None,
     ) -> ClusterServices:
-        """Add a cluster. `on_change` is called when the refused units change."""
+        """Add a cluster. `on_change` is called when the forbidden units change."""
         cluster = ClusterServices(self, name, on_result, on_crash, on_change)
         self._clusters.append(cluster)
         return cluster
@@ -186,7 +185,7 @@ class HostServices:
         self._clusters.remove(cluster)
 
     def prepared_kills(self, units: tuple[str, ...]) -> Calls:
-        """Return how another process kills these units."""
+        """Return the D-Bus calls with which another process can kill these units."""
         if not units:
             return "", ()
         return systemd.socket_path(self._address or systemd.address()), systemd.prepared_kills(units)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import contextlib
 import logging
 import subprocess
 import sys
@@ -23,11 +22,11 @@ from vyos_api.states_and_reasons import SyncError
 logger = logging.getLogger(__name__)
 
 LATE_S, START_S = 4 * REPORT_S, 30.0
-"""Without a report for this long, the process counts as hung. For its first report, it has to load its modules."""
+"""The timeouts for a report from the process, and for its first report, which takes longer."""
 HUNG_S = 90.0
-"""After this much longer, it is killed. Until then, it may only be waiting for a processor."""
+"""How long an unresponsive process gets before it is killed. It may only be waiting for a processor."""
 END_S = 10.0
-"""How long it may clean up the table before it ends. A standby with 200,000 copies needs several seconds."""
+"""How long the process may clean up conntrack entries before it exits. 200,000 entries take several seconds."""
 RETRY_MS, RETRY_MAX_MS = 1_000, 30_000
 
 
@@ -36,21 +35,21 @@ class SyncProcess:
 
     def __init__(self, addresses: NodeAddresses) -> None:
         self.states: dict[GroupKey, GroupState] = {}
-        """By its latest report; none while it does not report."""
+        """The state of each group in the latest report. Empty while the process does not report."""
         self.problem = ""
-        """Why it does not report; "" if it does, or is starting for the first time."""
+        """Why the process does not report; "" if it does, or is starting for the first time."""
         self.listeners: set[Callable[[], None]] = set()
-        """Called after each report, and when they cease."""
+        """Called after each report, and when the process stops reporting."""
         self._addresses = addresses
         self._clusters: dict[str, tuple[str, ClusterSyncConfig]] = {}
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._ending: set[asyncio.Task[None]] = set()
         self._errors: collections.Counter[str] = collections.Counter()
-        """Those of former processes."""
+        """The error counts of previous sync processes."""
         self._reported_errors: dict[str, int] = {}
         self._listing = self._announced = 0
-        """The present and the last `SyncReport.listing` of this process."""
+        """The IDs of the running conntrack dump, and of the latest one that was announced to the peers."""
         self._has_copies = False
         addresses.listeners.add(self._changed.set)
 
@@ -62,7 +61,7 @@ class SyncProcess:
 
     @property
     def listing(self) -> bool:
-        """Whether a process may be listing the conntrack table. One that is ending does so without asking."""
+        """Whether a sync process may be dumping the conntrack table. An exiting process does so unannounced."""
         return bool(self._listing or self._ending)
 
     def configure(self, name: str, cluster: ClusterSyncConfig) -> None:
@@ -81,9 +80,8 @@ class SyncProcess:
         await asyncio.gather(*self._ending, return_exceptions=True)
 
     def _apply(self) -> None:
-        needed = any(
-            group.members or group.has_routes for _, cluster in self._clusters.values() for group in cluster.groups
-        )
+        groups = (group for _, cluster in self._clusters.values() for group in cluster.groups)
+        needed = any(group.members or group.has_routes for group in groups)
         needed |= self._has_copies and bool(self._clusters)
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
@@ -122,8 +120,8 @@ class SyncProcess:
         # Starting blocks. If this is cancelled meanwhile, the process ends because its pipes are closed.
         process = await asyncio.to_thread(_start)
         reading, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), process.stdout)
-        writing, flow = await loop.connect_write_pipe(asyncio.streams.FlowControlMixin, process.stdin)
-        sending = loop.create_task(self._send_config(asyncio.StreamWriter(writing, flow, None, loop)))
+        writing, flow = await loop.connect_write_pipe(_FlowControl, process.stdin)
+        sending = loop.create_task(self._send_config(writing, flow.writable))
         try:
             hung = await self._read_reports(reader)
         finally:
@@ -134,17 +132,14 @@ class SyncProcess:
             await asyncio.shield(asyncio.to_thread(_end, process))
         return "has hung" if hung else f"has ended with code {process.returncode}"
 
-    async def _send_config(self, writer: asyncio.StreamWriter) -> None:
-        with contextlib.suppress(ConnectionError):
-            while True:
-                self._changed.clear()
-                clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda named: named[0]))
-                config = SyncConfig(
-                    tuple(entry.address for entry in self._addresses.entries), clusters, self._announced
-                )
-                writer.write(msgspec.json.encode(config) + b"\n")
-                await writer.drain()
-                await self._changed.wait()
+    async def _send_config(self, pipe: asyncio.WriteTransport, writable: asyncio.Event) -> None:
+        while not pipe.is_closing():
+            self._changed.clear()
+            clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda named: named[0]))
+            config = SyncConfig(tuple(entry.address for entry in self._addresses.entries), clusters, self._announced)
+            pipe.write(msgspec.json.encode(config) + b"\n")
+            await writable.wait()
+            await self._changed.wait()
 
     async def _read_reports(self, reader: asyncio.StreamReader) -> bool:
         """Read until the process ends. Returns whether it hangs instead."""
@@ -180,6 +175,18 @@ class SyncProcess:
     def _notify(self) -> None:
         for listener in tuple(self.listeners):
             listener()
+
+
+class _FlowControl(asyncio.BaseProtocol):
+    def __init__(self) -> None:
+        self.writable = asyncio.Event()
+        self.writable.set()
+
+    def pause_writing(self) -> None:
+        self.writable.clear()
+
+    def resume_writing(self) -> None:
+        self.writable.set()
 
 
 def _start() -> subprocess.Popen[bytes]:

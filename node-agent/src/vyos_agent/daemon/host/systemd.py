@@ -1,7 +1,7 @@
 """Control the host's systemd over D-Bus, without blocking: units, their jobs, and transient units.
 
 The connection is opened when it is first needed, and reopened whenever it is lost. Signals only show that a unit must
-be checked again; its state comes from systemd's answers.
+be checked again; its state comes from systemd's replies.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SYSTEMD, PATH, MANAGER = "org.freedesktop.systemd1", "/org/freedesktop/systemd1"
 PROPERTIES = "org.freedesktop.DBus.Properties"
 UNITS = "org.freedesktop.systemd1.Unit"
 CALL_S = 10.0
-"""Time limit for an answer from systemd."""
+"""Timeout for a reply from systemd."""
 RETRY_MS, RETRY_MAX_MS = 200, 5_000
 """First and longest delay between attempts to connect."""
 STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
@@ -39,7 +39,7 @@ AFFECTED_MAX = 256
 NO_SUCH_UNIT = "org.freedesktop.systemd1.NoSuchUnit"
 UNIT_EXISTS = "org.freedesktop.systemd1.UnitExists"
 ABSENT = frozenset({"org.freedesktop.DBus.Error.NoReply", "org.freedesktop.DBus.Error.ServiceUnknown"})
-"""Errors with which the bus itself answers while systemd restarts (`systemctl daemon-reexec`)."""
+"""Errors with which the bus itself replies while systemd restarts (`systemctl daemon-reexec`)."""
 
 Properties = dict[str, Variant]
 
@@ -71,7 +71,7 @@ class SystemdUnreachable(Exception):
 
 
 class SystemdError(Exception):
-    """systemd refused a request. `name` is the name of the D-Bus error."""
+    """systemd rejected a request. `name` is the name of the D-Bus error."""
 
     def __init__(self, name: str, text: str) -> None:
         super().__init__(text)
@@ -105,8 +105,7 @@ class AffectedUnits:
     names: frozenset[str]
     """The requested name, the unit's own name, and all aliases."""
     stopped: frozenset[str] = frozenset()
-    """Units that systemd stops when it stops this one (Requires= and similar, at any depth) or starts it
-    (Conflicts=)."""
+    """The units that systemd stops when this one stops (Requires= and similar) or starts (Conflicts=)."""
 
 
 NOT_FOUND = UnitState("", "not-found", "inactive", "", 0)
@@ -119,8 +118,7 @@ class Systemd:
     """
 
     def __init__(self, address: str, on_unit: Callable[[], None], on_link: Callable[[str | None], None]) -> None:
-        """`on_unit()` is called when a unit may have changed, `on_link(text)` when the connection is made (None) or
-        lost (the reason)."""
+        """`on_unit` is called when a unit may have changed. `on_link` gets None on connecting, or else the error."""
         self._address = address
         self._on_unit = on_unit
         self._on_link = on_link
@@ -315,7 +313,7 @@ async def _call_on(bus: MessageBus, message: Message) -> list[Any]:
             reply: Message | None = await bus.call(message)
     except TimeoutError:
         bus.disconnect()
-        raise SystemdUnreachable(f"no answer to {message.member} in {CALL_S:g} s") from None
+        raise SystemdUnreachable(f"{message.member} timed out after {CALL_S:g} s") from None
     except Exception as error:  # dbus-fast raises whatever ended the connection
         raise SystemdUnreachable(_text(error)) from None
     if reply is None:
@@ -341,5 +339,5 @@ def _text(error: BaseException) -> str:
     if isinstance(error, OSError) and error.errno == errno.ENOENT:
         return "there is no system bus (is /run/dbus of the host mounted?)"
     if isinstance(error, ConnectionResetError | EOFError):
-        return "the bus refuses this user"
+        return "the bus rejects this user"
     return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -11,6 +11,7 @@ example since boot, are stopped.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import logging
 import signal
@@ -44,7 +45,7 @@ UNUSABLE = {"not-found": "does not exist on this node", "masked": "is masked on 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class UnitTimeouts:
-    """Time limits in seconds."""
+    """Timeouts in seconds."""
 
     start_s: float = 60.0
     """Shorter than systemd's default of 90 s (DefaultTimeoutStartSec), so that a standby can take over earlier."""
@@ -88,7 +89,7 @@ class UnitGroup:
         on_forbidden: Callable[[Mapping[str, str]], None],
     ) -> None:
         """`on_forbidden` is called when the set of units that are not `allowed` changes, with the reason for each."""
-        self.name = name
+        self._log = ClusterLogger(logger, name)
         self._allowed = allowed
         self._on_forbidden = on_forbidden
         self._forbidden: Mapping[str, str] = {}
@@ -98,7 +99,7 @@ class UnitGroup:
         self.lease = lease
         self._on_state = on_state
         self._units: tuple[str, ...] = ()
-        """The group's units, and former ones that must still be stopped."""
+        """The group's units, and previous ones that must still be stopped."""
         self._configured: tuple[str, ...] = ()
         self._elsewhere: Collection[str] = ()
         self._wanted: tuple[str, ...] | None = None
@@ -113,7 +114,7 @@ class UnitGroup:
         self._ran: set[str] = set()
         """Units that ran since they became wanted."""
         self._finished_oneshots: set[str] = set()
-        """Those of them that are oneshot services and have ended successfully."""
+        """The wanted oneshot services that have finished successfully."""
         self._acted = False
         self._backoff = Backoff(round(1000 * times.again_s), round(1000 * times.again_max_s))
         self._clock = asyncio.get_running_loop().time
@@ -170,7 +171,7 @@ class UnitGroup:
             except UnitError as problem:
                 await self._failed(problem.state, str(problem))
             except SystemdError as error:
-                await self._failed(Serving.FAILED, f"systemd refuses: {error}")
+                await self._failed(Serving.FAILED, f"systemd rejected the request: {error}")
             except SystemdUnreachable as error:
                 await self._unreachable(str(error))
 
@@ -188,8 +189,8 @@ class UnitGroup:
 
     async def _failed(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
-        if self._reported is None or self._reported != (state, text):
-            ClusterLogger(logger, self.name).warning("%s", text)
+        if self._reported != (state, text):
+            self._log.warning("%s", text)
         self._report(state, text)
         self._ran.clear()
         self._finished_oneshots.clear()
@@ -205,11 +206,9 @@ class UnitGroup:
             await self._signaled.wait()
 
     async def _wait(self, event: asyncio.Event, timeout_s: float) -> None:
-        try:
+        with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await event.wait()
-        except TimeoutError:
-            pass
 
     def _report(self, state: Serving, text: str = "") -> None:
         if self._round_revision == self._revision and self._reported != (state, text):
@@ -248,8 +247,7 @@ class UnitGroup:
         return Serving.RUNNING, ""
 
     async def _find_forbidden(self) -> None:
-        """Find the units that are not allowed. They are neither started nor stopped, not even by a lease from before a
-        restart."""
+        """Find the units that are not allowed. They are never started or stopped, even by a previous run's lease."""
         revision, forbidden = self._revision, {}
         for unit in self._units:
             affected = AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
@@ -263,7 +261,7 @@ class UnitGroup:
             raise Superseded
         if forbidden != self._forbidden:
             for unit, reason in sorted(forbidden.items() - self._forbidden.items()):
-                ClusterLogger(logger, self.name).error("left as it is: %s: %s: %s", unit, reason, host_units.HINT)
+                self._log.error("not managing %s: %s: %s", unit, reason, host_units.HINT)
             self._forbidden = forbidden
             self._on_forbidden(forbidden)
         if forbidden and not self._swept and not self._allowed.none:
@@ -302,11 +300,11 @@ class UnitGroup:
         await self._systemd.stop_unit(unit)
         state = await self._settle(unit, lambda state: state.at_rest, self.times.stop_s)
         if not state.at_rest:
-            ClusterLogger(logger, self.name).error("%s did not stop in %g s: killing it", unit, self.times.stop_s)
+            self._log.error("%s did not stop in %g s: killing it", unit, self.times.stop_s)
             await self._systemd.kill_unit(unit, signal.SIGKILL)
             state = await self._settle(unit, lambda state: state.at_rest, self.times.kill_s)
         if state.at_rest:
-            ClusterLogger(logger, self.name).info("stopped %s", unit)
+            self._log.info("stopped %s", unit)
         else:
             problems.append(f"{unit} does not stop, even after SIGKILL")
 
@@ -330,7 +328,7 @@ class UnitGroup:
             self._acted = True
             raise UnitError(Serving.FAILED, await self._how_it_started(unit, state))
         if unit not in self._ran:
-            ClusterLogger(logger, self.name).info("%s runs", unit)
+            self._log.info("%s runs", unit)
         self._ran.add(unit)
 
     async def _runs_once(self, unit: str, state: UnitState) -> bool:

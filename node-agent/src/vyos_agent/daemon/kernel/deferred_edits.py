@@ -46,7 +46,7 @@ def defer(open_kernel: type[Kernel], desired: DesiredCluster, previous: AppliedG
 
 
 class _Edit:
-    """The difference between the groups in use and the written ones."""
+    """The difference between the running groups and those in the new spec."""
 
     def __init__(self, kernel: Kernel, written: Iterable[Group], previous: AppliedGroups) -> None:
         self.deferred: list[Deviation] = []
@@ -55,9 +55,9 @@ class _Edit:
         self._in_use = _parts(previous.in_use)
         self._removed = sorted(self._in_use - _parts(written), key=str)
         self._waiting = _parts(previous.written) - self._in_use
-        """Already deferred. These stay so even if the kept interface is missing, as it may be during a boot."""
+        """The parts that were deferred before. They stay deferred even if the old interface is missing, as at boot."""
         self._moves: set[tuple[str | None, str | None]] = set()
-        """The kept and the written interface of each deferred address."""
+        """The old and the new interface of each deferred address."""
 
     def with_addresses(self, group: Group) -> Group:
         addresses = (self._address(group, address) for address in group.addresses)
@@ -88,19 +88,14 @@ class _Edit:
         return address
 
     def _uplinks(self, group: Group) -> tuple[Uplink, ...]:
-        """Keep a macvlan that the client uses. A new host service may be a client that creates its link."""
+        """Keep the old uplinks if a new one is missing, unless a changed host service might create it."""
         previous = self._previous.get(group.name)
         if previous is None or previous.units != group.units:
             return group.uplinks
         written = {uplink.interface for uplink in group.uplinks}
-        removed = [
-            uplink
-            for uplink in previous.uplinks
-            if uplink.mac and uplink.interface not in written and self._exists(uplink.interface)
-        ]
-        missing = [
-            uplink for uplink in group.uplinks if uplink not in previous.uplinks and not self._exists(uplink.interface)
-        ]
+        unwritten = (old for old in previous.uplinks if old.interface not in written)
+        removed = [old for old in unwritten if old.mac and self._exists(old.interface)]
+        missing = [new for new in group.uplinks if new not in previous.uplinks and not self._exists(new.interface)]
         for new, old in zip(missing, removed, strict=False):
             self._report(group, new.text, f"{new.interface} does not exist, so the {old.text} stays")
         return previous.uplinks if removed and missing else group.uplinks
@@ -108,9 +103,8 @@ class _Edit:
     def _route(self, group: Group, route: Route, my_groups: list[Group]) -> Route:
         if route in self._in_use or route.type != "unicast":
             return route
-        similar = (
-            obj for obj in self._removed if isinstance(obj, Route) and (obj.to, obj.table) == (route.to, route.table)
-        )
+        removed = (obj for obj in self._removed if isinstance(obj, Route))
+        similar = (other for other in removed if (other.to, other.table) == (route.to, route.table))
         old = min(similar, key=lambda other: other.metric != route.metric, default=None)
         if old is None:
             return route
@@ -160,21 +154,11 @@ class _Edit:
             return f"{route.source} is not an address of this member"
         if route.via is None or route.on_link or is_link_local(route.via):
             return ""
-        direct = (
-            obj
-            for group in my_groups
-            for obj in group.objects
-            if isinstance(obj, Route) and obj.interface and not obj.via
-        )
-        networks = [
-            *(str(entry.network) for entry in own if link is None or entry.index == link.index),
-            *(
-                f"{address.ip}/{address.prefix}"
-                for address in shared
-                if route.interface in (None, address.interface, address.device)
-            ),
-            *(other.to for other in direct if route.interface in (None, other.interface)),
-        ]
+        direct = (obj for group in my_groups for obj in group.objects if isinstance(obj, Route) and not obj.via)
+        on_link = (address for address in shared if route.interface in (None, address.interface, address.device))
+        networks = [str(entry.network) for entry in own if link is None or entry.index == link.index]
+        networks += (f"{address.ip}/{address.prefix}" for address in on_link)
+        networks += (other.to for other in direct if other.interface and route.interface in (None, other.interface))
         next_hop = ipaddress.ip_address(route.via)
         for network in (ipaddress.ip_network(text, strict=False) for text in networks):
             if next_hop in network:

@@ -21,7 +21,7 @@ from pyroute2.netlink.rtnl.marshal import MarshalRtnl
 from vyos_agent.netlink.netlink_socket import HEADER
 
 OBJECTS_MAX = 2_000
-"""Of each kind."""
+"""The limit for each kind of object: links, addresses, routes and rules."""
 DUMPS = {
     "links": rtnl.RTM_GETLINK,
     "addresses": rtnl.RTM_GETADDR,

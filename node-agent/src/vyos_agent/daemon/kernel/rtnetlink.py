@@ -42,12 +42,12 @@ IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LinkDetails:
-    """What only macvlans need to know of an interface. A change is no event for a cluster."""
+    """The properties of an interface that matter for macvlans. Their changes are not reported to clusters."""
 
     enabled: bool = False
     """Whether it is administratively up."""
     lower: int = 0
-    """Of a macvlan: the index of the interface below it."""
+    """The index of a macvlan's parent interface; 0 for other interfaces."""
     master: int = 0
     group: int = 0
     mtu: int = 0
@@ -94,11 +94,11 @@ class KernelAddress:
     """IPv4 only. Not compared, because the kernel identifies an address without it."""
     deprecated: bool = dataclasses.field(default=False, compare=False)
     has_subnet_route: bool = dataclasses.field(default=False, compare=False)
-    """Whether the kernel has added a route to the subnet with it: it has no host prefix, and no noprefixroute."""
+    """Whether the kernel has added a subnet route for the address: it has neither a host prefix nor noprefixroute."""
 
     @property
     def place(self) -> tuple[str, int]:
-        """What identifies the address on this node: also the interface, if it is link-local."""
+        """The address's identity on this node: its IP, and its interface index if it is link-local."""
         return self.address, self.index if is_link_local(self.address) else 0
 
     @property
@@ -117,7 +117,7 @@ class Egress:
     """Where the kernel sends packets to one address."""
 
     local: bool
-    """Whether the kernel accepts them as its own."""
+    """Whether the packets are delivered to this node itself."""
     index: int
     """The outgoing interface."""
     gateway: str | None = None
@@ -129,13 +129,13 @@ def packed(mac: str) -> bytes:
 
 
 def place(address: Address, link: Link | None) -> tuple[str, int]:
-    """Return the `place` of a shared address on its interface."""
+    """Return the identity of a shared address on this node, like `KernelAddress.place`."""
     return address.ip, link.index if link is not None and is_link_local(address.ip) else 0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Put:
-    """A request to add or renew one address. With `new`, the kernel refuses if the address exists already."""
+    """A request to add or renew one address. With `new`, it fails if the address exists already."""
 
     entry: KernelAddress
     life_s: int
@@ -171,11 +171,11 @@ class Kernel:
         return [link for reply in self._socket.dump(_MACVLANS_REQUEST) if (link := _link(reply)).details.lower]
 
     def attempt(self, requests: Sequence[bytes]) -> list[OSError | None]:
-        """Send encoded requests in one batch. Returns the kernel's refusal, or None, for each."""
+        """Send encoded requests in one batch. Returns the kernel's error, or None, for each."""
         return self._socket.change(requests)
 
     def change(self, requests: Sequence[bytes]) -> None:
-        """Send encoded requests in one batch. Raises the kernel's first refusal."""
+        """Send encoded requests in one batch. Raises the kernel's first error."""
         for error in filter(None, self.attempt(requests)):
             raise error
 
@@ -200,11 +200,11 @@ class Kernel:
         return _route(reply)
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
-        """Add or renew addresses in one batch. Returns the kernel's refusal, or None, for each."""
+        """Add or renew addresses in one batch. Returns the kernel's error, or None, for each."""
         return self._socket.change([_put(put) for put in puts])
 
     def remove(self, entries: Sequence[KernelAddress]) -> list[OSError | None]:
-        """Remove addresses in one batch. Returns the kernel's refusal, or None, for each."""
+        """Remove addresses in one batch. Returns the kernel's error, or None, for each."""
         return self._socket.change([removal(entry) for entry in entries])
 
     def objects(self) -> list[KernelObject]:
@@ -212,7 +212,7 @@ class Kernel:
         return [obj for kind in KINDS.values() for obj in kind.listed(self._socket)]
 
     def add_object(self, obj: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
-        """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's refusal, or None.
+        """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's error, or None.
 
         `shared`: the cluster's addresses on this node. A next hop in the subnet of one uses its interface.
         """
@@ -248,7 +248,7 @@ class Kernel:
         return isinstance(obj, Route) and routes.is_taken(self._socket, obj)
 
     def _outgoing(self, route: Route, named: Link) -> Link:
-        """Return the group's macvlan on a route's interface, unless that interface has the next router's subnet."""
+        """Return the group's macvlan on a route's interface, unless that interface has the next hop's subnet."""
         macvlan = self.link(Macvlan(route.interface, route.mac).name) if route.interface and route.mac else None
         if macvlan is None or not macvlan.details.enabled:
             return named
@@ -256,7 +256,7 @@ class Kernel:
         return named if direct else macvlan
 
     def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
-        """Remove routes and rules in one batch. Returns the kernel's refusals."""
+        """Remove routes and rules in one batch. Returns the kernel's errors."""
         return [error for error in self._socket.change(object_removals(objects)) if error is not None]
 
     def promote(self, index: int) -> None:
@@ -278,7 +278,7 @@ def _ip(text: str) -> IpAddress:
     return ipaddress.ip_address(text)
 
 
-# A takeover repeats the requests of the cluster's start, and mostly gets the same answers. The caches save 1 ms then.
+# A takeover repeats the requests of the cluster's start, and mostly gets the same replies. The caches save 1 ms then.
 @functools.lru_cache(maxsize=1024)
 def _link_request(name: str | int) -> bytes:
     if isinstance(name, int):
@@ -350,6 +350,7 @@ def _link(reply: bytes) -> Link:
         mac = link.get_attr("IFLA_ADDRESS") if kind in (ARPHRD_ETHER, ARPHRD_LOOPBACK) else None
         families = link.get_attr("IFLA_AF_SPEC")
         inet = families.get_attr("AF_INET") if families else None
+        driver, master = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND"), link.get_attr("IFLA_MASTER") or 0
         return Link(
             index=link["index"],
             name=os.fsdecode(link.get_attr("IFLA_IFNAME")),  # bytes, if it is not UTF-8
@@ -357,14 +358,11 @@ def _link(reply: bytes) -> Link:
             type=kind,
             up=link["flags"] & READY == READY,
             promotes=bool(inet and inet["promote_secondaries"]),
-            in_vrf=bool(link.get_attr("IFLA_MASTER"))
-            and link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_KIND") == "vrf",
+            in_vrf=bool(master) and link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_KIND") == "vrf",
             details=LinkDetails(
                 enabled=bool(link["flags"] & IFF_UP),
-                lower=link.get_attr("IFLA_LINK")
-                if link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") == "macvlan"
-                else 0,
-                master=link.get_attr("IFLA_MASTER") or 0,
+                lower=link.get_attr("IFLA_LINK") if driver == "macvlan" else 0,
+                master=master,
                 group=link.get_attr("IFLA_GROUP") or 0,
                 mtu=link.get_attr("IFLA_MTU") or 0,
                 alias=os.fsdecode(link.get_attr("IFLA_IFALIAS") or ""),

@@ -1,4 +1,4 @@
-"""Announce addresses on the LAN by gratuitous ARP requests and replies, and unsolicited neighbour advertisements.
+"""Announce addresses on the LAN by gratuitous ARP requests and replies, and unsolicited neighbor advertisements.
 
 The frames are built here and sent through a packet socket, so that they are sent even while the kernel still checks a
 new address. The core decides when to announce.
@@ -23,8 +23,7 @@ logger = logging.getLogger(__name__)
 ETH_P_ARP, ETH_P_RARP, ETH_P_IPV6 = 0x0806, 0x8035, 0x86DD
 BROADCAST = b"\xff" * 6
 ARP = struct.Struct("!HHBBH6s4s6s4s")
-"""ARP packet (RFC 826): hardware type, protocol type, their lengths, operation, and the addresses of sender and
-target."""
+"""An ARP packet (RFC 826): hardware and protocol types, their lengths, operation, sender and target."""
 ARP_REQUEST, ARP_REPLY, RARP_REQUEST = 1, 2, 3
 ALL_NODES = ipaddress.IPv6Address("ff02::1")
 ALL_NODES_MAC = b"\x33\x33\x00\x00\x00\x01"
@@ -84,7 +83,7 @@ def frames(address: str, link: Link) -> tuple[bytes, ...]:
     """Return the Ethernet frames that announce an address."""
     ip = ipaddress.ip_address(address)
     if isinstance(ip, ipaddress.IPv4Address):
-        # Some neighbours accept only requests, others only replies (RFC 5227 section 3).
+        # Some neighbors accept only requests, others only replies (RFC 5227 section 3).
         return gratuitous(ip, link.mac, ARP_REQUEST), gratuitous(ip, link.mac, ARP_REPLY)
     return (advertisement(ip, link.mac, router=_forwards(link.name)),)
 
@@ -97,7 +96,7 @@ def gratuitous(ip: ipaddress.IPv4Address, mac: bytes, operation: int) -> bytes:
 
 
 def advertisement(ip: ipaddress.IPv6Address, mac: bytes, *, router: bool) -> bytes:
-    """Build an unsolicited neighbour advertisement to all nodes that overrides their caches."""
+    """Build an unsolicited neighbor advertisement to all nodes that overrides their caches."""
     flags = NA_OVERRIDE | (NA_ROUTER if router else 0)
     option = struct.pack("!BB6s", TARGET_LINK_LAYER_ADDRESS, 1, mac)
     packet = icmpv6(NEIGHBOUR_ADVERTISEMENT, struct.pack("!I16s", flags, ip.packed) + option, ip, ALL_NODES)
@@ -105,7 +104,7 @@ def advertisement(ip: ipaddress.IPv6Address, mac: bytes, *, router: bool) -> byt
 
 
 def icmpv6(kind: int, tail: bytes, source: ipaddress.IPv6Address, target: ipaddress.IPv6Address) -> bytes:
-    """Build an IPv6 packet of neighbour discovery; `tail` follows type, code and checksum."""
+    """Build an IPv6 packet of neighbor discovery; `tail` follows type, code and checksum."""
     head = struct.pack("!BB", kind, 0)
     length = len(head) + 2 + len(tail)
     pseudo = source.packed + target.packed + struct.pack("!I3xB", length, ICMPV6)
@@ -122,8 +121,7 @@ def checksum(data: bytes) -> int:
 
 
 def _forwards(interface: str) -> bool:
-    """Return whether the kernel advertises this node as a router. If announcements differed from that, hosts would
-    remove their default routes."""
+    """Return whether the interface forwards IPv6. With a wrong router flag, hosts would drop their default routes."""
     # This does not block the event loop. The value is in memory, and the kernel takes the RTNL lock only to write it
     # (addrconf_sysctl_forward in net/ipv6/addrconf.c).
     try:

@@ -1,7 +1,7 @@
-"""Ask the LAN by ARP and neighbour discovery who has an address, and listen for answers.
+"""Ask the LAN by ARP and neighbor discovery who has an address, and listen for replies.
 
-Requests do not change any neighbour's cache: they contain no sender address (an RFC 5227 probe, or RFC 4862 section
-5.4) or the interface's own. Answers are not authenticated, so they never stop a takeover.
+Requests do not change any neighbor's cache: they contain no sender address (an RFC 5227 probe, or RFC 4862 section
+5.4) or the interface's own. Replies are not authenticated, so they never stop a takeover.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, IpAddress, Link
 from vyos_agent.daemon.lan import announcer
 from vyos_agent.daemon.process import realtime
 from vyos_agent.netlink import socket_filter
+from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
 
 NEIGHBOUR_SOLICITATION = 135
 SOURCE_LINK_LAYER_ADDRESS = 1
@@ -30,10 +31,10 @@ ARP_SENDER_IP = ETHERNET + 14
 IPV6_NEXT, IPV6_BODY = ETHERNET + 6, ETHERNET + 40
 NA_TARGET, NA_OPTIONS = IPV6_BODY + 8, IPV6_BODY + 24
 KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
-"""The EtherType of the answers for each IP version."""
+"""The EtherType of the replies for each IP version."""
 READS_MAX = 64
 FILTERED_MAX = 256
-"""Limit of addresses in the socket's filter. With more addresses, every answer is received."""
+"""Limit of addresses in the socket's filter. With more addresses, every reply is received."""
 FRAME_BYTES = 256
 SO_RCVBUF_BYTES = 64 * 1024
 NET_DEV = "/proc/thread-self/net/dev"
@@ -41,7 +42,7 @@ SIOCGIFHWADDR, MAC_AT = 0x8927, 18
 """Request code from linux/sockios.h, and the address's offset in struct ifreq."""
 IF_INET6 = "/proc/thread-self/net/if_inet6"
 LINK_LOCAL, TENTATIVE = "20", 0x40
-"""Values in this file, whose columns are address, interface, prefix length, scope, flags and name."""
+"""A scope and a flag in IF_INET6, whose columns are address, interface, prefix length, scope, flags and name."""
 PACKET_OUTGOING = 4
 """Packet type of this host's own frames (linux/if_packet.h)."""
 
@@ -50,14 +51,14 @@ _closer = concurrent.futures.ThreadPoolExecutor(1, "listeners", realtime.use_wor
 
 
 class NeighborReply(NamedTuple):
-    """An answer: an address and the MAC that claims it."""
+    """An ARP or NDP message in which a MAC address claims an IP address."""
 
     ip: IpAddress
     mac: bytes
     receiver: bytes
     """The frame's destination."""
     to_probe: bool = True
-    """False for ARP that is not a reply to a request without a sender address."""
+    """Whether it can be a reply to a probe. False for ARP requests, and for replies to ordinary requests."""
 
 
 class NeighborListener:
@@ -80,7 +81,7 @@ class NeighborListener:
             socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
 
     def receive(self) -> Iterator[NeighborReply]:
-        """Return the answers that have arrived. Never blocks."""
+        """Return the replies that have arrived. Never blocks."""
         for kind, sock in self._sockets.items():
             for _ in range(READS_MAX):
                 try:
@@ -117,13 +118,11 @@ def _close(sockets: Iterable[socket.socket]) -> None:
 def request_frame(ip: IpAddress, link: Link, source: ipaddress.IPv6Address | None) -> bytes | None:
     """Build the frame that asks for an address. Returns None for IPv6 on an interface without a source address.
 
-    With the source `::`, it is a check for duplicates, which the holder answers to all nodes.
+    With the source `::`, it is a check for duplicates, and the holder replies to all nodes.
     """
     if isinstance(ip, ipaddress.IPv4Address):
-        nobody = bytes(4)
-        body = announcer.ARP.pack(
-            ARPHRD_ETHER, 0x0800, 6, 4, announcer.ARP_REQUEST, link.mac, nobody, bytes(6), ip.packed
-        )
+        sender, wanted = (link.mac, bytes(4)), (bytes(6), ip.packed)
+        body = announcer.ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, announcer.ARP_REQUEST, *sender, *wanted)
         return announcer.BROADCAST + link.mac + struct.pack("!H", announcer.ETH_P_ARP) + body
     if source is None:
         return None
@@ -155,7 +154,7 @@ def _open(kind: int, index: int) -> socket.socket:
     flags = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
     sock = socket.socket(socket.AF_PACKET, flags, 0)  # receives nothing until it is bound and has its filter
     try:
-        socket_filter.attach(sock, socket_filter.program([(socket_filter.LD_LEN, 0), (socket_filter.JEQ, 0)]))
+        socket_filter.attach(sock, socket_filter.NOTHING)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SO_RCVBUF_BYTES)
         sock.bind((socket.if_indextoname(index), kind))
     except OSError:
@@ -165,22 +164,17 @@ def _open(kind: int, index: int) -> socket.socket:
 
 
 def _filter(kind: int, ips: Iterable[IpAddress]) -> bytes:
-    """Compare only the last four bytes of an address: the kernel limits the memory of a socket's filter, by default to
-    20 KiB before Linux 6.7 (net.core.optmem_max)."""
+    """Build a socket filter for replies about these addresses. It compares only their last four bytes, because filters
+    are limited to 20 KiB before Linux 6.7 (net.core.optmem_max)."""
     version = 4 if kind == announcer.ETH_P_ARP else 6
     ends = sorted({int.from_bytes(ip.packed[-4:], "big") for ip in ips if ip.version == version})
     if not ends:
-        return socket_filter.program([(socket_filter.LD_LEN, 0), (socket_filter.JEQ, 0)])
-    matches = [[(socket_filter.JEQ, end)] for end in ends] if len(ends) <= FILTERED_MAX else []
+        return socket_filter.NOTHING
+    matches = [[(JEQ, end)] for end in ends] if len(ends) <= FILTERED_MAX else []
     if version == 4:
-        return socket_filter.program([(socket_filter.LD_W, ARP_SENDER_IP)], matches)
-    checks = [
-        (socket_filter.LD_B, IPV6_NEXT),
-        (socket_filter.JEQ, announcer.ICMPV6),
-        (socket_filter.LD_B, IPV6_BODY),
-        (socket_filter.JEQ, announcer.NEIGHBOUR_ADVERTISEMENT),
-    ]
-    return socket_filter.program([*checks, (socket_filter.LD_W, NA_OPTIONS - 4)], matches)
+        return socket_filter.program([(LD_W, ARP_SENDER_IP)], matches)
+    checks = [(LD_B, IPV6_NEXT), (JEQ, announcer.ICMPV6), (LD_B, IPV6_BODY), (JEQ, announcer.NEIGHBOUR_ADVERTISEMENT)]
+    return socket_filter.program([*checks, (LD_W, NA_OPTIONS - 4)], matches)
 
 
 def own_address(link: Link) -> ipaddress.IPv6Address | None:
@@ -196,7 +190,7 @@ def own_address(link: Link) -> ipaddress.IPv6Address | None:
 def own_macs() -> frozenset[bytes]:
     """Return the MACs of all interfaces of this node, read without the kernel's RTNL lock.
 
-    A node with two interfaces on one LAN answers on both for all its addresses (arp_ignore), which is no conflict.
+    A node with two interfaces on one LAN replies on both for all its addresses (arp_ignore), which is no conflict.
     """
     macs: set[bytes] = set()
     with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, open(NET_DEV) as table:

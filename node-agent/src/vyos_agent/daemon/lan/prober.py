@@ -1,9 +1,9 @@
-"""Check by ARP and NDP which MAC answers for each shared address.
+"""Check by ARP and NDP which MAC replies for each shared address.
 
-All members send requests regularly. A standby expects one answer, from the owner's MAC, which it learns by a request
-for the address that the owner's frames come from. The owner expects no answer, and also notices unsolicited claims by
+All members send requests regularly. A standby expects one reply, from the owner's MAC, which it learns by a request
+for the address that the owner's frames come from. The owner expects no reply, and also notices unsolicited claims by
 other hosts. A standby sends its first request only to the virtual MAC, if there is one: a LAN may pass the frames from
-that address, and drop those to it. Answers are not authenticated, so none stops a takeover.
+that address, and drop those to it. Replies are not authenticated, so none stops a takeover.
 """
 
 from __future__ import annotations
@@ -34,45 +34,45 @@ FIRST_MS = 2_000
 HEARD_MAX = 16
 """Limit of MACs recorded per address and round. Two are already a conflict, and an attacker can forge any number."""
 RECORDED_MAX = 256
-"""The same limit before first use. The MACs of members count here, and a member may answer on many interfaces."""
+"""Limit of MACs recorded per address before its first use. It is high because the MACs of members count too."""
 AGAIN_MS = 3_000
 """Delay before a failed check is repeated (a lost frame is no failure), and between an owner's checks in a conflict."""
 ASK_GAP_MS = 300
 ASKS = 2
 WAIT_MS = 1_000
-"""How long a check waits for answers."""
+"""How long a check waits for replies."""
 MISSES = 2
-"""Number of checks without an answer before a missing answer, or the end of a conflict, is reported."""
+"""Number of checks without a reply before a missing reply, or the end of a conflict, is reported."""
 PROBES, PROBE_GAP_MS = 3, 100
 """Requests before an address is used for the first time, and the time between them and after the last one. RFC 5227
 also sends three, but takes up to 7 s. systemd 258 and Fedora's NetworkManager take 200 ms, because hosts on a LAN
-answer within a few milliseconds."""
+reply within a few milliseconds."""
 GRAIN_MS = 100
 SHARED_MS = 2_000
 """Routine checks begin at multiples of this time, so that many addresses need few wake-ups."""
 BATCH_SIZE = 16
-"""Addresses that share a random delay, for the same reason. Their answers fit into the listener's receive buffer."""
+"""How many addresses are probed together, to save wake-ups. Their replies fit into the receive buffer."""
 
 Target = tuple[str, IpAddress]
 """An interface's name, and an address on its LAN."""
 
 
 class ProbeFailure(enum.StrEnum):
-    """A wrong answer for an address on the LAN."""
+    """What is wrong with the ARP or NDP replies for an address."""
 
     NO_ANSWER = "NoAnswer"
-    """No host answers, although the address has an owner."""
+    """No host replies, although the address has an owner."""
     WRONG_MAC = "WrongMAC"
-    """A host other than the owner answers."""
+    """A host other than the owner replies."""
     TWO_MACS = "TwoMACs"
-    """More than one host answers."""
+    """More than one host replies."""
     VIRTUAL_MAC_DROPPED = "VirtualMACDropped"
-    """The owner answers, but not at the virtual MAC."""
+    """The owner replies, but not at the virtual MAC."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Role:
-    """This member's role for an address, which determines the answers that it expects."""
+    """This member's role for an address, which determines the replies that it expects."""
 
     owner: str | None
     mine: bool
@@ -87,7 +87,7 @@ class AddressProbe:
         self.interface = address.interface or ""  # only addresses with an interface are checked
         self.mac = packed(address.mac) if address.mac else None
         self.reached = False
-        """Whether the virtual MAC has answered the request that was sent only to it."""
+        """Whether the virtual MAC has replied to the request that was sent only to it."""
         self.cluster = cluster
         self.role = Role(None, mine=False)
         self.verdict: ProbeFailure | None = None
@@ -105,7 +105,7 @@ class AddressProbe:
 
     @property
     def verified(self) -> bool:
-        """Whether the owner answered and no other host did. False if the owner's MAC is unknown."""
+        """Whether the owner replied and no other host did. False if the owner's MAC is unknown."""
         owner_macs = self.owner_macs if self.mac is None else {self.mac} if self.reached else set()
         return not self.role.mine and len(self.heard) == 1 and self.heard <= owner_macs
 
@@ -115,12 +115,8 @@ class AddressProbe:
             self.misses = 0 if self.heard or self.verdict is None else self.misses + 1
             return None if self.misses >= MISSES else self.verdict
         owner_macs = self.owner_macs if self.mac is None else self.owner_macs | {self.mac}
-        dropped = (
-            self.mac is not None
-            and not self.reached
-            and bool(self.heard or self.owner_macs)
-            and self.heard <= owner_macs
-        )
+        only_owner = bool(self.heard or self.owner_macs) and self.heard <= owner_macs
+        dropped = self.mac is not None and not self.reached and only_owner
         if dropped or not self.heard:
             self.misses += 1
             missing = ProbeFailure.VIRTUAL_MAC_DROPPED if dropped else ProbeFailure.NO_ANSWER
@@ -133,7 +129,7 @@ class AddressProbe:
 
 @dataclasses.dataclass(eq=False, slots=True)
 class ClusterProbes:
-    """The addresses of one cluster, and what to call about them."""
+    """The probes and the callbacks of one cluster."""
 
     prober: Prober
     name: str
@@ -141,9 +137,9 @@ class ClusterProbes:
     """Returns the address that a member's frames come from on an interface."""
     on_change: Callable[[], None]
     on_duplicate: Callable[[Address, bytes], None]
-    """Called with the MAC of another host that answers for an address of this node."""
+    """Called with the MAC of another host that replies for an address of this node."""
     on_verified: Callable[[Address, str], None]
-    """Called with the owner of an address after each check in which only its MAC answered."""
+    """Called with the owner of an address after each check in which only its MAC replied."""
     probes: dict[Address, AddressProbe] = dataclasses.field(default_factory=dict)
 
     def set(self, roles: Mapping[Address, Role]) -> None:
@@ -154,9 +150,7 @@ class ClusterProbes:
     @property
     def failures(self) -> dict[str, str]:
         """The `ProbeFailure` of each address that has one, by `Address.scoped`."""
-        return {
-            address.scoped: str(probe.verdict) for address, probe in self.probes.items() if probe.verdict is not None
-        }
+        return {address.scoped: str(probe.verdict) for address, probe in self.probes.items() if probe.verdict}
 
     def close(self) -> None:
         """Stop checking this cluster's addresses. The sockets stay open if other clusters need them."""
@@ -181,7 +175,7 @@ class Prober:
         self._query = NeighborQuery()
         self._probes: list[AddressProbe] = []
         self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
-        """The checks that an answer concerns, by its interface and address."""
+        """The checks that a reply concerns, by its interface and address."""
         self._records: dict[Target, ReplyRecord] = {}
         self._listeners: dict[str, NeighborListener] = {}
         self._listen_timer: asyncio.TimerHandle | None = None
@@ -228,24 +222,16 @@ class Prober:
     async def find_duplicates(
         self, cluster: ClusterProbes, addresses: Collection[Address], live_peers: Collection[str] = ()
     ) -> dict[Address, bytes]:
-        """Return those of the addresses that another host has, and its MAC.
+        """Probe these addresses. Returns those that another host has, with that host's MAC address.
 
-        `live_peers` are ignored. Their frames say what they own, so any other address that they have
-        is left over from an earlier incarnation.
+        Replies from `live_peers` are ignored. Their frames say what they own, so any other address is a leftover.
         """
         names = {address.interface for address in addresses}
         links = {name: link for name in names if name and (link := self._link_named(name)) is not None and link.up}
-        own = {
-            (address.interface, ipaddress.ip_address(address.ip)): address
-            for address in addresses
-            if address.interface in links
-        }
-        peer_ips = {
-            (name, ipaddress.ip_address(text))
-            for name in links
-            for member in live_peers
-            if (text := cluster.peer_ip(member, name)) is not None
-        }
+        targets = {(address.interface or "", ipaddress.ip_address(address.ip)): address for address in addresses}
+        own = {target: address for target, address in targets.items() if target[0] in links}
+        sources = ((name, cluster.peer_ip(member, name)) for name in links for member in live_peers)
+        peer_ips = {(name, ipaddress.ip_address(text)) for name, text in sources if text is not None}
         asked = [*own, *peer_ips - own.keys()]
         with self._recording(asked) as macs:
             for name in links.keys() - self._listeners.keys():
@@ -254,7 +240,7 @@ class Prober:
                 sent = False
                 for name, ip in asked:
                     sent |= self._query.ask(ip, links[name], duplicate=(name, ip) in own)
-                    self._receive(name)  # hundreds of answers would not fit into the receive buffer
+                    self._receive(name)  # hundreds of replies would not fit into the receive buffer
                 if not sent:
                     break
                 await asyncio.sleep(PROBE_GAP_MS / 1000)
@@ -267,7 +253,7 @@ class Prober:
 
     @contextlib.contextmanager
     def _recording(self, targets: Collection[Target]) -> Iterator[dict[Target, Set[bytes]]]:
-        """Record the MACs that answer for these addresses from now on.
+        """Record the MACs that reply for these addresses from now on.
 
         The listeners are those of the routine checks. Opening one takes about 2 ms, too long for hundreds of clusters.
         """
@@ -277,9 +263,7 @@ class Prober:
         for target in targets:
             self._records.setdefault(target, ReplyRecord()).users += 1
         try:
-            ready = {
-                name for name in names if name in self._listeners and self._listeners[name].fits(self._link_named(name))
-            }
+            ready = {name for name in names & self._listeners.keys() if self._is_current(name)}
             if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
                 self._listen()
             yield {target: self._records[target].macs for target in targets}
@@ -356,10 +340,10 @@ class Prober:
         probe.verdict = verdict
         name, address = probe.cluster.name, probe.address.ip
         if verdict is None:
-            ClusterLogger(logger, name).info("%s: the answers on the LAN are correct again", address)
+            ClusterLogger(logger, name).info("%s: the replies on the LAN are correct again", address)
         else:
-            macs = ", ".join(sorted(mac.hex(":") for mac in probe.heard)) or "no answer"
-            ClusterLogger(logger, name).warning("%s: %s (heard: %s)", address, verdict, macs)
+            macs = ", ".join(sorted(mac.hex(":") for mac in probe.heard)) or "nobody"
+            ClusterLogger(logger, name).warning("%s: %s (replies from %s)", address, verdict, macs)
         return True
 
     # -- listeners
@@ -382,11 +366,7 @@ class Prober:
                 if ip is not None:
                     wanted.setdefault(probe.interface, {}).setdefault(ip, []).append(probe)
         self._awaited = wanted
-        for name in [
-            name
-            for name, listener in self._listeners.items()
-            if name not in wanted or not listener.fits(self._link_named(name))
-        ]:
+        for name in [name for name in self._listeners if name not in wanted or not self._is_current(name)]:
             self._stop_listening(name)
         for name, ips in wanted.items():
             try:
@@ -397,7 +377,10 @@ class Prober:
                     self._stop_listening(name)
                 if name not in self._logged:
                     self._logged.add(name)
-                    logger.warning("%s: cannot check who answers for addresses: %s (logged once)", name, error.strerror)
+                    logger.warning("%s: cannot probe the shared addresses: %s (logged once)", name, error.strerror)
+
+    def _is_current(self, name: str) -> bool:
+        return self._listeners[name].fits(self._link_named(name))
 
     def _open(self, name: str) -> NeighborListener | None:
         link = self._link_named(name)

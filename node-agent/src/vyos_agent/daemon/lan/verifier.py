@@ -1,6 +1,6 @@
-"""Compare the owners that the core knows with the answers on the LAN, and announce an address again after a conflict.
+"""Compare the owners that the core knows with the replies on the LAN, and announce an address again after a conflict.
 
-A conflicting answer is not authenticated, so it never moves a group. But other hosts may have cached it, so the owner
+A conflicting reply is not authenticated, so it never moves a group. But other hosts may have cached it, so the owner
 announces its address again.
 """
 
@@ -17,9 +17,9 @@ from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import AWAY, OWNING, State
 
 GAP_MS = 10_000
-"""The shortest interval between such announcements, so that two nodes do not react to each other in a fast loop."""
+"""The shortest interval between announcements after a conflict, so that two nodes do not trigger each other."""
 RECHECK_MS = 500
-"""The pause between checks whether a rival has left. It keeps ARP below the 15 packets a second that switches allow."""
+"""The interval of the probes during a conflict. It keeps ARP below the 15 packets a second that switches allow."""
 
 
 class Verifier:
@@ -53,7 +53,7 @@ class Verifier:
         self._probes = ClusterProbes(prober, name, peer_ip, on_change, self._on_duplicate, on_verified)
 
     def update(self, core: Config, node: Node) -> None:
-        """Update this member's role for each address, which determines the expected answers."""
+        """Update this member's role for each address, which determines the expected replies."""
         self._node = node
         self._rechecks = 1 + core.dead_ms // RECHECK_MS if core.fast_takeover_ms else 0
         groups = {group.name: group for group in core.groups}
@@ -68,11 +68,11 @@ class Verifier:
         )
 
     def first_claim(self, addresses: Collection[Address]) -> None:
-        """Ask the LAN whether addresses without a known owner are in use, and report each answer as a conflict."""
+        """Ask the LAN whether addresses without a known owner are in use, and report each reply as a conflict."""
         self.ask(addresses, lambda duplicates: self._prober.report(self._probes, duplicates))
 
     def ask(self, addresses: Collection[Address], on_result: Callable[[Mapping[Address, bytes]], None]) -> None:
-        """Ask the LAN which of these addresses other hosts have. `answered` is called once, with their MACs."""
+        """Ask the LAN which of these addresses other hosts have. `on_result` is called once, with their MACs."""
         self._start(self._ask(addresses, on_result))
 
     def _start(self, check: Coroutine[None, None, None]) -> None:
@@ -91,14 +91,14 @@ class Verifier:
         return self._probes.failures
 
     def close(self) -> None:
-        """Stop checking. The `answered` of a pending `ask` is not called."""
+        """Stop checking. The `on_result` of a pending `ask` is not called."""
         for task in self._asking:
             task.cancel()
         self._probes.close()
         self._node = None
 
     def _on_duplicate(self, address: Address, mac: bytes) -> None:
-        """Announce the address again if this node owns it. During a handover, answers from both nodes are normal."""
+        """Announce the address again if this node owns it. During a handover, replies from both nodes are normal."""
         if mac.hex(":") == address.mac:
             self._on_mac_conflict()
         at_ms = self._clock()
@@ -111,7 +111,7 @@ class Verifier:
                 self._start(self._announce_when_alone(address))
 
     async def _announce_when_alone(self, address: Address) -> None:
-        """Get the clients back from a standby that undoes its fast takeover. Its frames do not arrive ([FAST-9])."""
+        """Announce the address once an unreachable standby has undone its false fast takeover ([FAST-9])."""
         for _ in range(self._rechecks):
             await asyncio.sleep(RECHECK_MS / 1000)
             if not self._owns(address):

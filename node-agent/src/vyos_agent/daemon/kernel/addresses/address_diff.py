@@ -1,7 +1,4 @@
-"""Compute remaining lifetimes, and the difference between wanted and existing addresses.
-
-All functions are pure.
-"""
+"""Compute remaining lifetimes, and the difference between wanted and existing addresses. Pure."""
 
 from __future__ import annotations
 
@@ -15,8 +12,7 @@ from vyos_agent.daemon.kernel.rtnetlink import KernelAddress, Link, Put
 from vyos_api.agent.node_config import Address, is_link_local
 
 SLIP_MS = 100
-"""After a longer netlink call, the gate is checked again, because the node may have lost its authority to hold
-addresses (docs/protocol.md, section 13)."""
+"""A netlink call that takes longer than this may have outlasted the lease, so it is checked again ([LEASE-6])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -42,7 +38,7 @@ class Grant:
 
 
 def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
-    """Return the grant for a new lifetime. A lifetime of 0 leaves the address, and its former grant, unchanged."""
+    """Return the grant for a new lifetime. A lifetime of 0 leaves the address, and its previous grant, unchanged."""
     if life_ms == 0 and old is not None:
         return old
     return Grant(life_ms, at_ms, due=life_ms > 0)
@@ -54,8 +50,7 @@ def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
 # therefore gets the prefix of its subnet only on interfaces with that setting.
 @dataclasses.dataclass(frozen=True, slots=True)
 class KernelSnapshot:
-    """State of the kernel: interfaces and macvlans by configured name (None if missing), and their addresses by
-    index."""
+    """The kernel's interfaces by configured name (None if missing), and their addresses by interface index."""
 
     links: Mapping[str, Link | None]
     entries: Mapping[int, Collection[KernelAddress]]
@@ -72,12 +67,12 @@ class AddressDiff:
     surplus: tuple[KernelAddress, ...]
     """Addresses of ours that are no longer wanted."""
     replaced: dict[Address, tuple[KernelAddress, ...]]
-    """Former forms (prefix, broadcast, interface) of addresses in `absent`, to remove once the new form is added."""
+    """Previous forms (prefix, broadcast, interface) of addresses in `absent`, to remove once the new form is added."""
     promote: frozenset[int]
     """Interfaces that need promote_secondaries before any change."""
     failed: dict[Address, str]
     outdated: frozenset[Address]
-    """Those of `present` that are deprecated in the kernel and should not be, or the reverse."""
+    """Present addresses that must be written again, for example because their deprecated flag is wrong."""
 
 
 def place(
@@ -89,9 +84,10 @@ def place(
 ) -> AddressDiff:
     """Compare wanted and existing addresses.
 
-    `scope` are all addresses of the cluster, `own` those that this run of the daemon added. `host_only` have had a host
-    prefix beside an IPv4 address of the router. They get it back when that returns, or the router's own connections
-    would use them. Others keep their subnet, because the kernel drops masqueraded connections with an address.
+    `scope` are all addresses of the cluster, and `own` are those that this run of the daemon added. `host_only` were
+    added as /32 because the router had an address in their subnet. They become /32 again when that address returns, so
+    that the router does not use them as a source. Other addresses keep their prefix, because removing an address drops
+    its masqueraded connections.
     """
     present: dict[Address, KernelAddress] = {}
     absent: dict[Address, KernelAddress] = {}
@@ -107,21 +103,12 @@ def place(
         same = [entry for entry in entries if entry.address == address.ip]
         ours = [entry for entry in same if _ours(entry, own)]
         others = [entry for entry in entries if not _ours(entry, own)]
-        # The route to a subnet stays on the real interface, but each interface needs its own for link-local addresses.
-        beside = (
-            others
-            if is_link_local(address.ip)
-            else [entry for entry in snapshot.entries[real.index] if not _ours(entry, own)]
-        )
+        # A subnet route stays on the parent interface, but each interface needs its own for link-local addresses.
+        on_link = entries if is_link_local(address.ip) else snapshot.entries[real.index]
+        beside = [entry for entry in on_link if not _ours(entry, own)]
         new = KernelAddress(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
-        fit = next(
-            (
-                entry
-                for entry in ours
-                if _fits(entry, address, new) and (address not in host_only or entry.prefix == new.prefix)
-            ),
-            None,
-        )
+        allowed = (entry for entry in ours if address not in host_only or entry.prefix == new.prefix)
+        fit = next((entry for entry in allowed if _fits(entry, address, new)), None)
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
             present[address] = dataclasses.replace(fit, deprecated=new.deprecated)
             outdated.update([address] if fit.deprecated != new.deprecated else [])
@@ -130,17 +117,12 @@ def place(
             failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
         else:
             absent[address] = new
-    places = {
-        rtnetlink.place(address, snapshot.links.get(name or ""))
-        for address in (*scope, *wanted)
-        for name in (address.interface, address.device)
-    }
+    named = ((address, name) for address in (*scope, *wanted) for name in (address.interface, address.device))
+    places = {rtnetlink.place(address, snapshot.links.get(name or "")) for address, name in named}
     places |= {entry.place for entry in own}
     existing = [entry for entries in snapshot.entries.values() for entry in entries]
     unwanted = [entry for entry in existing if _ours(entry, own) and entry.place in places and entry not in kept]
-    replaced = {
-        address: tuple(entry for entry in unwanted if entry.place == new.place) for address, new in absent.items()
-    }
+    replaced = {address: tuple(old for old in unwanted if old.place == new.place) for address, new in absent.items()}
     later = {entry for entries in replaced.values() for entry in entries}
     surplus = tuple(entry for entry in unwanted if entry not in later)
     with_subnet = [
@@ -206,27 +188,18 @@ def _fits(entry: KernelAddress, address: Address, new: KernelAddress) -> bool:
 
 
 def blocks(old: KernelAddress, new: KernelAddress) -> bool:
-    """Return whether the kernel refuses the new form of an address while the former one exists."""
+    """Return whether the kernel rejects the new form of an address while the previous one exists."""
     return old.index == new.index and (old.ip.version == 6 or old.prefix == new.prefix)
 
 
 def _ours(entry: KernelAddress, own: Collection[KernelAddress]) -> bool:
-    return entry.marked or _plain(entry) in own
-
-
-def _plain(entry: KernelAddress) -> KernelAddress:
-    """Return the entry with our mark, as `own` contains it."""
-    return entry if entry.marked else dataclasses.replace(entry, marked=True)
+    return entry.marked or dataclasses.replace(entry, marked=True) in own
 
 
 def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
     """Return the configured prefix, or a host prefix if the subnet of another program's address contains this one."""
     ip = ipaddress.ip_address(address.ip)
-    return (
-        ip.max_prefixlen
-        if any(entry.ip.version == ip.version and ip in entry.network for entry in others)
-        else address.prefix
-    )
+    return ip.max_prefixlen if any(ip in entry.network for entry in others) else address.prefix
 
 
 def _deprecates(address: Address, others: Collection[KernelAddress]) -> bool:
@@ -235,7 +208,5 @@ def _deprecates(address: Address, others: Collection[KernelAddress]) -> bool:
     That needs another address of the same scope, and works only for IPv6 (RFC 6724 section 5, rule 3). Otherwise it
     would only do harm: dnsmasq and strongSwan ignore deprecated addresses.
     """
-    link_local = is_link_local(address.ip)
-    return ":" in address.ip and any(
-        entry.ip.version == 6 and is_link_local(entry.address) == link_local for entry in others
-    )
+    scopes = (is_link_local(entry.address) for entry in others if entry.ip.version == 6)
+    return ":" in address.ip and is_link_local(address.ip) in scopes

@@ -1,11 +1,11 @@
 """Add, renew and remove the shared addresses that the core holds, in one worker thread for all clusters.
 
 Netlink calls may wait for locks that other processes hold, so they must not run in the event loop. The newest Hold of a
-cluster replaces the previous one, and includes renewals that were not yet written. The core's gate must permit each
+cluster replaces the previous one, and includes renewals that were not yet written. The core (`gate`) must permit each
 addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
 program removed, with no more than the rest of their lifetime. Routes and rules are added after the addresses and before
-the answer, so a group is announced only with them. A macvlan is set up before its addresses are added, and down before
-the answer that they are gone.
+the result, so a group is announced only with them. A macvlan is set up before its addresses are added, and down before
+the result that they are gone.
 """
 
 from __future__ import annotations
@@ -41,8 +41,8 @@ logger = logging.getLogger(__name__)
 STOP_S = 2.0
 """How long `stop` waits for the thread, which the kernel may block."""
 LAST_SECOND_MS = 500
-"""What is assumed to remain of a lifetime in its last second, which the kernel does not resolve. Otherwise, addresses
-with a lifetime of 1 s could never be adopted. The core decides 0.4 s before the end ([ADOPT-3]), so after 0.1 s."""
+"""The assumed remainder of a lifetime that the kernel reports as 1 s. Without it, such an address could never be
+adopted. The core decides 0.4 s before the end ([ADOPT-3])."""
 _NONE: Mapping[Any, Any] = types.MappingProxyType({})
 
 
@@ -57,11 +57,11 @@ class AddressScope:
         on_result: Callable[[Held], None],
         release: PreparedRelease,
     ) -> None:
-        self.name = name
+        self.log = ClusterLogger(logger, name)
         self.gate = gate
         self.on_result = on_result
         self.release = release
-        """Always contains all addresses that the kernel may have."""
+        """The guardian's release plan, which always covers all addresses that the kernel may have."""
         # Protected by the worker's lock:
         self.named = named
         self.named_macvlans: frozenset[Macvlan] = frozenset()
@@ -70,9 +70,9 @@ class AddressScope:
         self.wanted_objects: Objects = {}
         self.uplinks: Mapping[Macvlan, bool] = {}
         self.protected: frozenset[MemberPath] = frozenset()
-        """What no route or rule may divert."""
+        """The paths to the other members, which no route or rule may divert."""
         self.revision = 0
-        """Increases when the set of wanted addresses changes. Answers for an older level are not delivered."""
+        """Increases when the wanted addresses change. Results for an older revision are not delivered."""
         self.verify = True
         """Read the kernel's addresses before the next change, because the known ones may be out of date."""
         self.closed = False
@@ -82,7 +82,7 @@ class AddressScope:
         self.reported: Held | None = None
         self.first = True
         self.unreported: frozenset[Address] = frozenset()
-        """Additions whose answers were out of date. The next answer includes them."""
+        """Additions whose results were out of date. The next result includes them."""
         # Used by the worker thread only:
         self.objects = GroupObjects(name, release)
         self.macvlans = Macvlans(name, release)
@@ -91,12 +91,12 @@ class AddressScope:
         self.host_only: set[Address] = set()
         """The wanted IPv4 addresses that have had a host prefix."""
         self.added: set[Address] = set()
-        """The addresses that were added since the last answer."""
+        """The addresses that were added since the last result."""
         self.leftovers: set[KernelAddress] = set()
-        """Addresses that the kernel still has, and that the guardian must remove: those whose renewal was refused, and
-        former forms (prefix, broadcast or interface), which are kept until the new form is added."""
+        """Addresses that the kernel still has, and that the guardian must remove: those whose renewal was rejected, and
+        previous forms (prefix, broadcast or interface), which are kept until the new form is added."""
         self.applied: int | None = None
-        """The level of the last answer, if the kernel had exactly the wanted addresses."""
+        """The latest revision for which the kernel had exactly the wanted addresses, or None after a failure."""
 
 
 class AddressWorker(threading.Thread):
@@ -137,7 +137,7 @@ class AddressWorker(threading.Thread):
         macvlans: frozenset[Macvlan] = frozenset(),
         objects: tuple[KernelObject, ...] = (),
     ) -> None:
-        """Set what the cluster's configuration names. A killed daemon may have left a new address or macvlan."""
+        """Set the configured addresses, macvlans, routes and rules, so that leftovers of a killed daemon are found."""
         with self._lock:
             more = not named <= scope.named or (macvlans, objects) != (scope.named_macvlans, scope.named_objects)
             scope.named, scope.named_macvlans, scope.named_objects, scope.verify = named, macvlans, objects, True
@@ -147,7 +147,7 @@ class AddressWorker(threading.Thread):
     def hold(
         self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int, objects: Objects = _NONE
     ) -> None:
-        """Carry out a Hold. The cluster's `on_result` is called in the event loop if the result has changed."""
+        """Set the wanted addresses, routes and rules. `scope.on_result` is called if the result changes."""
         with self._lock:
             old = scope.wanted or {}
             same = old.keys() == lifetimes_ms.keys()
@@ -243,13 +243,12 @@ class AddressWorker(threading.Thread):
     def _undo_if_late(
         self, kernel: Kernel, scope: AddressScope, puts: Iterable[Put], at_ms: int, releases: int
     ) -> bool:
-        """Remove the addresses of a call if the gate has closed during it. Returns whether it has."""
+        """Remove the addresses just written if the lease has ended during the call. Returns whether it has."""
         after_ms = self._clock()
         late = after_ms - at_ms > SLIP_MS or scope.release.count != releases
         if not late or scope.gate(after_ms):
             return False
-        text = "netlink took %d ms, and this node may no longer hold the addresses"
-        ClusterLogger(logger, scope.name).warning(text, after_ms - at_ms)
+        scope.log.warning("netlink took %d ms, and this node may no longer hold the addresses", after_ms - at_ms)
         kernel.remove([put.entry for put in puts])
         return True
 
@@ -267,7 +266,7 @@ class AddressWorker(threading.Thread):
         try:
             failed = self._write(kernel, scope, wanted) if renews else self._apply(kernel, scope, wanted, named)
         except OSError as error:
-            ClusterLogger(logger, scope.name).error("cannot read addresses from the kernel: %s", error.strerror)
+            scope.log.error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._verify_next(scope)
         scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers), uplinks)
@@ -277,7 +276,7 @@ class AddressWorker(threading.Thread):
         complete = not failed and len(scope.placed) == len(wanted) and (renews or errors is not None)
         scope.applied = revision if complete else None
         if renews and complete:
-            return  # the last answer is still true
+            return  # the last result is still true
         # An address without a lifetime was only looked up, so its absence is no failure.
         failed = {address: text for address, text in failed.items() if wanted[address].life_ms}
         scope.own = {dataclasses.replace(entry, marked=True) for entry in (*scope.placed.values(), *scope.leftovers)}
@@ -303,7 +302,7 @@ class AddressWorker(threading.Thread):
         objects: Objects,
         protected: frozenset[MemberPath],
     ) -> ObjectErrors | None:
-        """Add the routes and rules, and return the refusals; None: they must wait for the addresses or the gate."""
+        """Add the routes and rules. Returns their errors, or None if they must wait for the addresses or the lease."""
         if not objects:
             return {}
         if not (any(wanted[address].life_ms for address in scope.placed.keys() & wanted) and scope.gate(self._clock())):
@@ -327,10 +326,8 @@ class AddressWorker(threading.Thread):
         self._remove(kernel, scope, [*diff.surplus, *swept])
         scope.placed = dict(diff.present)
         scope.leftovers = {old for previous in replaced.values() for old in previous}
-        outdated = diff.outdated | {
-            address for address, entry in diff.present.items() if scope.macvlans.is_down(entry.index)
-        }
-        return diff.failed | self._write(kernel, scope, wanted, diff.absent, replaced, outdated)
+        down = {address for address, entry in diff.present.items() if scope.macvlans.is_down(entry.index)}
+        return diff.failed | self._write(kernel, scope, wanted, diff.absent, replaced, diff.outdated | down)
 
     def _compare(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
@@ -344,14 +341,9 @@ class AddressWorker(threading.Thread):
         entries_of = functools.cache(kernel.addresses)
         snapshot = KernelSnapshot(links, {index: entries_of(index) for index in indexes})
         diff = address_diff.place(wanted, named, scope.own, snapshot, scope.host_only)
-        routes = {
-            address: route
-            for address in diff.absent
-            if address.scoped == address.ip and (route := kernel.route(address.ip))
-        }
-        existing = (
-            without_harmless_copies(kernel.addresses()) if any(egress.local for egress in routes.values()) else []
-        )
+        routable = (address for address in diff.absent if address.scoped == address.ip)
+        routes = {address: route for address in routable if (route := kernel.route(address.ip))}
+        existing = without_harmless_copies(kernel.addresses()) if any(route.local for route in routes.values()) else []
         for address, route in routes.items():
             new, link = diff.absent[address], links[address.interface or ""]
             others: Collection[KernelAddress] = ()
@@ -366,9 +358,7 @@ class AddressWorker(threading.Thread):
                 del diff.absent[address]
         for primary in subnet_routes.missing(kernel, (*diff.present, *diff.absent), snapshot):
             if subnet_routes.restore(kernel, primary):
-                ClusterLogger(logger, scope.name).warning(
-                    "restored the missing route to the subnet %s", primary.network
-                )
+                scope.log.warning("restored the missing route to the subnet %s", primary.network)
             elif primary.ip.version == 6:
                 renewed = {address for address, entry in diff.present.items() if entry == primary}
                 diff = dataclasses.replace(diff, outdated=diff.outdated | renewed)
@@ -378,21 +368,17 @@ class AddressWorker(threading.Thread):
         try:
             kernel.promote(index)
         except OSError as error:
-            text = "cannot set promote_secondaries (%s): adding addresses without their subnet"
-            ClusterLogger(logger, scope.name).warning(text, error.strerror)
-            as_host = {
-                address: address_diff.as_host(entry) for address, entry in diff.absent.items() if entry.index == index
-            }
-            diff.absent.update(as_host)
+            scope.log.warning("cannot set promote_secondaries (%s): adding addresses as /32", error.strerror)
+            for address, entry in diff.absent.items():
+                if entry.index == index:
+                    diff.absent[address] = address_diff.as_host(entry)
 
     def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[KernelAddress]) -> None:
         for entry, error in zip(entries, kernel.remove(entries), strict=True):
             if error is None:
-                ClusterLogger(logger, scope.name).info("removed %s/%d", entry.address, entry.prefix)
+                scope.log.info("removed %s/%d", entry.address, entry.prefix)
             elif error.errno not in GONE:
-                ClusterLogger(logger, scope.name).error(
-                    "cannot remove %s/%d: %s", entry.address, entry.prefix, error.strerror
-                )
+                scope.log.error("cannot remove %s/%d: %s", entry.address, entry.prefix, error.strerror)
 
     def _write(
         self,
@@ -403,7 +389,7 @@ class AddressWorker(threading.Thread):
         replaced: Mapping[Address, Sequence[KernelAddress]] = _NONE,
         outdated: Collection[Address] = (),
     ) -> dict[Address, str]:
-        """Add absent addresses and renew due or outdated ones, if the gate permits. Then remove the former forms."""
+        """Add absent addresses and renew due or outdated ones, if the gate permits. Then remove the previous forms."""
         at_ms, releases = self._clock(), scope.release.count
         puts: dict[Address, Put] = {}
         for address, grant in wanted.items():
@@ -416,9 +402,7 @@ class AddressWorker(threading.Thread):
         scope.release.cover({put.entry for put in puts.values()}, more=True)
         failed = self._set_macvlans_up(kernel, scope, puts)
         puts = {address: put for address, put in puts.items() if address not in failed}
-        successors = {
-            old: puts[address].entry for address, previous in replaced.items() if address in puts for old in previous
-        }
+        successors = {old: put.entry for address, put in puts.items() for old in replaced.get(address, ())}
         previous = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
         stand_ins = self._make_room(kernel, scope, puts, blocking) if blocking else []
@@ -432,8 +416,7 @@ class AddressWorker(threading.Thread):
                 scope.placed[address] = put.entry
                 scope.added.add(address)
                 device = address.interface if address.macvlan in scope.macvlans.errors else address.device
-                text = "added %s/%d to %s for %d s"
-                ClusterLogger(logger, scope.name).info(text, address.ip, put.entry.prefix, device, put.life_s)
+                scope.log.info("added %s/%d to %s for %d s", address.ip, put.entry.prefix, device, put.life_s)
         if link_locals := scope.macvlans.link_locals(puts, wanted):
             kernel.put(link_locals)
         if previous:
@@ -448,11 +431,8 @@ class AddressWorker(threading.Thread):
 
     def _set_macvlans_up(self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put]) -> dict[Address, str]:
         """Set the macvlans of these addresses up. Returns the errors by address."""
-        down = {
-            address: put.entry.index
-            for address, put in puts.items()
-            if address.mac and scope.macvlans.is_down(put.entry.index)
-        }
+        indexes = {address: put.entry.index for address, put in puts.items() if address.mac}
+        down = {address: index for address, index in indexes.items() if scope.macvlans.is_down(index)}
         errors = scope.macvlans.set_up(kernel, set(down.values())) if down else {}
         failed = {}
         for address, index in down.items():
@@ -466,18 +446,15 @@ class AddressWorker(threading.Thread):
     def _make_room(
         self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put], blocking: Collection[KernelAddress]
     ) -> list[KernelAddress]:
-        """Remove former forms that prevent the addition of new ones. Returns the temporary addresses that replace them.
+        """Remove previous forms that block the new ones. Returns the temporary addresses that replace them.
 
         The kernel does not accept an IPv4 address twice with the same prefix, so a change of its broadcast address
         needs a temporary address with another prefix. An IPv6 address can have only one prefix: there, the address is
         missing for a millisecond.
         """
         blocked = {old.address for old in blocking if old.ip.version == 4 and old != address_diff.as_host(old)}
-        stand_ins = [
-            Put(address_diff.as_host(put.entry), put.life_s, new=True)
-            for address, put in puts.items()
-            if address.ip in blocked
-        ]
+        waiting = (put for address, put in puts.items() if address.ip in blocked)
+        stand_ins = [Put(address_diff.as_host(put.entry), put.life_s, new=True) for put in waiting]
         if stand_ins:
             scope.release.cover({put.entry for put in stand_ins}, more=True)
             kernel.put(stand_ins)
@@ -505,7 +482,7 @@ class AddressWorker(threading.Thread):
         scope.unreported |= held.added
         if scope.closed or revision != scope.revision:
             return
-        # Lifetimes that a previous run has left matter in the first answer only.
+        # Lifetimes that a previous run has left matter in the first result only.
         left_ms = held.left_ms if scope.first else {}
         held = dataclasses.replace(held, left_ms=left_ms, added=scope.unreported & held.addresses)
         if held == scope.reported:
@@ -513,6 +490,6 @@ class AddressWorker(threading.Thread):
         scope.first, scope.unreported = False, frozenset()
         for address, text in held.failed.items():
             if scope.reported is None or scope.reported.failed.get(address) != text:
-                ClusterLogger(logger, scope.name).warning("cannot hold %s: %s", address.text, text)
+                scope.log.warning("cannot hold %s: %s", address.text, text)
         scope.reported = dataclasses.replace(held, left_ms={}, added=frozenset())
         scope.on_result(held)

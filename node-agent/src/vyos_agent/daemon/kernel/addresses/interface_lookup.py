@@ -15,6 +15,7 @@ import msgspec
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
+from vyos_api.agent.node_config import Address
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -32,52 +33,39 @@ def find(address: str, subnets: Iterable[Subnet], preferred: Sequence[str]) -> s
     """
     ip = ipaddress.ip_address(address)
     fits = [subnet for subnet in subnets if subnet.entry.ip.version == ip.version and ip in subnet.entry.network]
-    best = min(
-        fits,
-        key=lambda subnet: (-subnet.entry.prefix, _place(subnet.interface, preferred), subnet.entry.index),
-        default=None,
-    )
-    return None if best is None else best.interface
+    fits.sort(key=lambda subnet: (-subnet.entry.prefix, _rank(subnet.interface, preferred), subnet.entry.index))
+    return fits[0].interface if fits else None
 
 
 class InterfaceFinder:
     """Finds interfaces, and remembers them by cluster and address."""
 
     def __init__(self) -> None:
-        self._found: dict[tuple[str, str], str] = {}
+        self._interfaces: dict[tuple[str, str], str] = {}
 
     def locate(self, desired: DesiredCluster, subnets: Collection[Subnet]) -> DesiredCluster:
         """Fill in the interface of each address that names none, if one is found."""
         if not desired.unlocated:
             return desired
-        interfaces: dict[str, str] = {}
+        interfaces: dict[str, str | None] = dict.fromkeys(desired.unlocated)
         for address in desired.unlocated:
             key = (desired.config.cluster, address)
-            interface = find(address, subnets, desired.config.interfaces) or self._found.get(key)
-            if interface is not None:
-                interfaces[address] = self._found[key] = interface
-        return dataclasses.replace(
-            desired, core=_with(desired.core, {ip: interfaces.get(ip) for ip in desired.unlocated})
-        )
+            if interface := find(address, subnets, desired.config.interfaces) or self._interfaces.get(key):
+                interfaces[address] = self._interfaces[key] = interface
+        return dataclasses.replace(desired, core=_with_interfaces(desired.core, interfaces))
 
     def keep(self, clusters: Collection[str]) -> None:
         """Forget all clusters except these."""
-        self._found = {key: name for key, name in self._found.items() if key[0] in clusters}
+        self._interfaces = {key: name for key, name in self._interfaces.items() if key[0] in clusters}
 
 
-def _with(core: Config, interfaces: Mapping[str, str | None]) -> Config:
-    groups = tuple(
-        msgspec.structs.replace(
-            group,
-            addresses=tuple(
-                dataclasses.replace(address, interface=interfaces.get(address.ip, address.interface))
-                for address in group.addresses
-            ),
-        )
-        for group in core.groups
-    )
-    return dataclasses.replace(core, groups=groups)
+def _with_interfaces(core: Config, interfaces: Mapping[str, str | None]) -> Config:
+    def located(address: Address) -> Address:
+        return dataclasses.replace(address, interface=interfaces.get(address.ip, address.interface))
+
+    groups = (msgspec.structs.replace(group, addresses=tuple(map(located, group.addresses))) for group in core.groups)
+    return dataclasses.replace(core, groups=tuple(groups))
 
 
-def _place(name: str, preferred: Sequence[str]) -> int:
+def _rank(name: str, preferred: Sequence[str]) -> int:
     return preferred.index(name) if name in preferred else len(preferred)

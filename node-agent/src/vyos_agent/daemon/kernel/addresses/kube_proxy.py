@@ -1,7 +1,7 @@
 """Recognize the copies of Service addresses that kube-proxy adds to every node in IPVS mode.
 
-A shared address of a Service is among them. Such a copy does no harm as long as the node does not answer ARP or NDP
-requests for it. Linux answers NDP only for addresses of the receiving interface. It does the same for ARP if
+A shared address of a Service is among them. Such a copy does no harm as long as the node does not reply to ARP or NDP
+requests for it. Linux replies to NDP only for addresses of the receiving interface. It does the same for ARP if
 `arp_ignore` is set, which is what kube-proxy's setting `strictARP` does.
 """
 
@@ -19,7 +19,7 @@ _STRICT = ("1", "2")
 
 
 def without_harmless_copies(entries: list[KernelAddress]) -> list[KernelAddress]:
-    """Return the addresses, except kube-proxy's copies for which this node does not answer on the LAN."""
+    """Return the addresses, except kube-proxy's copies for which this node does not reply on the LAN."""
     try:
         index = socket.if_nametoindex(INTERFACE)
         with open(_ARP_IGNORE, encoding="ascii") as setting:

@@ -21,8 +21,7 @@ from vyos_api.agent.node_config import Address
 logger = logging.getLogger(__name__)
 
 PERMANENT_S = 60
-"""An unmarked address with a longer lifetime was not added by this daemon: the lifetimes that it sets are shorter
-than the longest dead interval."""
+"""An unmarked address with a longer lifetime counts as permanent. This daemon only sets shorter lifetimes."""
 SETTLE_S = 0.05
 RETRY_S = 1.0
 
@@ -122,5 +121,5 @@ class NodeAddresses:
 
 
 def _comparable(entries: tuple[KernelAddress, ...] | None) -> object:
-    """Return what callers can query, including the lifetimes that a comparison of entries ignores."""
+    """Return a value that changes when an address changes or becomes permanent."""
     return None if entries is None else frozenset((entry, entry.left_s > PERMANENT_S) for entry in entries)

@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 
 
 class PreparedRelease:
-    """The plan of one cluster."""
+    """What the guardian does to release the addresses of one cluster."""
 
     def __init__(self, plans: ReleasePlans, name: str) -> None:
         self._plans = plans
@@ -55,7 +55,7 @@ class PreparedRelease:
         return self.count != self._noticed
 
     def begin_turn(self) -> bool:
-        """Return `done` at the beginning of a turn. At the end of the turn, the core has processed it."""
+        """Return whether the guardian has released the addresses since the core's previous turn."""
         self._at_begin = self.count
         return self._at_begin != self._noticed
 
@@ -72,8 +72,8 @@ class PreparedRelease:
         calls: Calls = ("", ()),
         groups: Collection[str] = (),
     ) -> None:
-        """Replace what the guardian sends. `kept`: the `place` of each address that it keeps. `calls` stop host
-        services. `groups`: those whose routes and rules it removes."""
+        """Replace the plan. The guardian will send `datagrams`, remove all addresses except `kept`, stop host services
+        with `calls`, and remove the routes and rules of `groups`."""
         with self._lock:
             self._datagrams, self._calls = tuple(datagrams), calls
             self._choose(self._entries, frozenset(kept), self._objects, groups)
@@ -115,7 +115,7 @@ class PreparedRelease:
                 self._write()
 
     def cover_macvlans(self, parents: Mapping[int, int]) -> None:
-        """Set the macvlans that the kernel may have: for the index of each, that of its real interface."""
+        """Set the macvlans that the kernel may have, as a map from each one's index to its parent's."""
         with self._lock:
             if parents != self._macvlans:
                 self._macvlans = parents
@@ -141,7 +141,7 @@ class PreparedRelease:
         used = {entry.index for entry in self._entries if entry.place in self._kept}.union(self._kept_uplinks)
         down = unused = self._macvlans.keys() - used
         if len(unused) > link_requests.DOWN_MAX:
-            # One remains on each real interface, because its alias has the settings that a later run restores.
+            # One remains on each parent interface, because its alias has the settings that a later run restores.
             down = set({self._macvlans[index]: index for index in unused}.values())
         self._requests = (
             *rtnetlink.object_removals(obj for group in self._groups for obj in self._objects.get(group, ())),
@@ -158,5 +158,5 @@ class PreparedRelease:
             self.cancel()
 
     def _warn(self, why: str) -> None:
-        text = "if this process dies, the kernel removes the addresses when their lifetimes end: %s for the guardian"
+        text = "the guardian cannot protect this cluster, because %s: after a crash, addresses stay until they expire"
         ClusterLogger(logger, self._name).warning(text, why)

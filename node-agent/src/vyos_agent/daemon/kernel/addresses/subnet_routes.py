@@ -31,9 +31,7 @@ def missing(kernel: Kernel, addresses: Iterable[Address], snapshot: KernelSnapsh
     lost: list[KernelAddress] = []
     for index, shared in by_index.items():
         # The kernel lists the primary address of a subnet first.
-        primaries = {
-            entry.network: entry for entry in reversed(list(snapshot.entries[index])) if entry.has_subnet_route
-        }
+        primaries = {entry.network: entry for entry in reversed([*snapshot.entries[index]]) if entry.has_subnet_route}
         lost += (
             primary
             for subnet, primary in primaries.items()

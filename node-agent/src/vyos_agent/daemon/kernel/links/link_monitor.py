@@ -18,16 +18,7 @@ import struct
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from pyroute2.netlink.rtnl import (
-    RTM_DELADDR,
-    RTM_DELLINK,
-    RTM_DELROUTE,
-    RTM_NEWADDR,
-    RTM_NEWLINK,
-    RTMGRP_IPV4_IFADDR,
-    RTMGRP_IPV6_IFADDR,
-    RTMGRP_LINK,
-)
+from pyroute2.netlink import rtnl
 
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
@@ -99,7 +90,8 @@ class Links:
         sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
         socket_filter.attach(sock, socket_filter.all_except(*IGNORED))
         routing = sum(kind.EVENT_GROUPS for kind in KINDS.values())
-        sock.bind((0, RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_NETCONF | routing))
+        addresses = rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
+        sock.bind((0, rtnl.RTMGRP_LINK | RTMGRP_IPV4_NETCONF | addresses | routing))
         self._sock = sock
         asyncio.get_running_loop().add_reader(sock.fileno(), self._readable)
 
@@ -108,10 +100,8 @@ class Links:
         if self._sock is not None:
             asyncio.get_running_loop().remove_reader(self._sock.fileno())
             self._sock.close()
-        if self._reopen is not None:
-            self._reopen.cancel()
-        if self._refresh_timer is not None:
-            self._refresh_timer.cancel()
+        for timer in filter(None, (self._reopen, self._refresh_timer)):
+            timer.cancel()
         if self._task is not None:
             await asyncio.wait([self._task])
         if self._kernel is not None:
@@ -192,19 +182,19 @@ class Links:
         self._refresh_soon()
 
     def _event(self, message: NetlinkMessage) -> None:
-        if message.kind == RTM_NEWADDR and message.data.endswith(MARKED):
+        if message.kind == rtnl.RTM_NEWADDR and message.data.endswith(MARKED):
             return
         self._on_routing()
-        if message.kind in (RTM_NEWADDR, RTM_DELADDR):
+        if message.kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
             (index,) = ADDRESS.unpack_from(message.data)
             self._on_address(index, message.port)
-        elif message.kind == RTM_DELROUTE and (subnet_index := routes.subnet_interface(message.data)):
+        elif message.kind == rtnl.RTM_DELROUTE and (subnet_index := routes.subnet_interface(message.data)):
             self._on_subnet_route(subnet_index)
-        elif message.kind in (RTM_NEWLINK, RTM_DELLINK):
+        elif message.kind in (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK):
             index, flags = LINK.unpack_from(message.data)
             known = [(name, link) for name, link in self._table.items() if link is not None and link.index == index]
             for name, link in known:
-                up = message.kind == RTM_NEWLINK and flags & READY == READY
+                up = message.kind == rtnl.RTM_NEWLINK and flags & READY == READY
                 self._set(name, dataclasses.replace(link, up=up))
             if known or None in self._table.values():
                 self._refresh_soon()

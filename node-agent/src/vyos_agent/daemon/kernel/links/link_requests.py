@@ -21,7 +21,7 @@ IPV4_SETTINGS = {
 }
 """The settings of an interface that this daemon changes, and their numbers in linux/ip.h."""
 DOWN_MAX = 8
-"""More macvlans are deleted instead of set down: the kernel needs 13 ms to set one down, and 60 ms to delete 64."""
+"""Above this number, macvlans are deleted: the kernel needs 13 ms to set one down, but 60 ms to delete 64."""
 DELETION_GROUP = 0x76796F73
 """The link group ("vyos") in which macvlans are deleted together."""
 
@@ -55,7 +55,7 @@ def deletion(indexes: frozenset[int]) -> tuple[bytes, ...]:
 
 
 class _Settings(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
-    """RTM_NEWLINK with IP settings. pyroute2's `ifinfmsg` supports them only in the form of the kernel's answers."""
+    """RTM_NEWLINK with IP settings. pyroute2's `ifinfmsg` supports them only in the form of the kernel's replies."""
 
     fields = ifinfmsg.fields
     nla_map = ((26, "IFLA_AF_SPEC", "families"),)

@@ -2,7 +2,7 @@
 
 Every member has them, so that its firewall and its daemons can name them, and a takeover need not create them. A
 macvlan is up only while it has shared addresses: without any it would still forward, and each frame that it sends takes
-the switches' entry for the MAC address away from the owner. That of an uplink is up while this member has its group.
+the switches' entry for the MAC address away from the owner. An uplink's macvlan is up while this member owns the group.
 """
 
 from __future__ import annotations
@@ -31,24 +31,23 @@ from vyos_api.runtime.log_format import ClusterLogger
 logger = logging.getLogger(__name__)
 
 ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
-"""The real interface must neither answer for the shared addresses nor send its own requests from them. Neighbors would
-learn its MAC address from both."""
+"""Sysctls that keep the parent interface from using shared addresses in ARP, which would reveal its MAC address."""
 ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "arpfilter": 0, "promote_secondaries": 1}
-"""The route back to a client may use the real interface, which neither a strict rp_filter nor arp_filter accepts."""
+"""Sysctls of a macvlan. They are loose, because the route back to a client may use the parent interface."""
 STRICT, LOOSE = 1, 2
 """Values of rp_filter. The higher one of an interface's and that of `all` counts."""
 OURS = ON_PARENT | {"rp_filter": LOOSE}
-"""The only values that this daemon gives a real interface. Any other is the administrator's."""
+"""The only values that this daemon gives a parent interface. Any other is the administrator's."""
 ALL = "/proc/sys/net/ipv4/conf/all/{}"
 TOLERATED = {"arp_filter": 0, "arp_ignore": 1}
-"""With higher values for `all`, which no interface can override, a macvlan does not answer the clients' ARP."""
+"""The highest values of net.ipv4.conf.all.* with which a macvlan still replies to the clients' ARP requests."""
 
 _lock = threading.Lock()
-"""Clusters and the sweep share the settings of the real interfaces."""
+"""Protects the sysctls of the parent interfaces, which all clusters and `sweep` change."""
 
 
 class Mark(NamedTuple):
-    """The alias by which a daemon recognizes its macvlan, with the former settings of the real interface."""
+    """The alias by which a daemon recognizes its macvlan, with the previous settings of the parent interface."""
 
     parent: int
     arp_ignore: int
@@ -71,19 +70,19 @@ class Macvlans:
 
     def __init__(self, name: str, release: PreparedRelease) -> None:
         self.errors: dict[Macvlan, str] = {}
-        """Those that cannot be used, and why."""
+        """The error of each macvlan that cannot be used."""
         self._log = ClusterLogger(logger, name)
         self._release = release
         self._links: dict[str, Link] = {}
-        """Those that the kernel has, by name."""
+        """The cluster's existing macvlans, by name."""
         self._wanted: set[str] = set()
         self._up: set[int] = set()
 
     def prepare(self, kernel: Kernel, wanted: Collection[Macvlan]) -> dict[str, Link | None]:
         """Create or correct these macvlans. Raises OSError.
 
-        Returns, by the macvlan's name, the interface that gets its addresses: the macvlan itself, the real interface if
-        the macvlan is refused, or None if that is missing.
+        Returns, by the macvlan's name, the interface that gets its addresses: the macvlan itself, its parent if
+        the macvlan is rejected, or None if that is missing.
         """
         self._wanted, self.errors = {macvlan.name for macvlan in wanted}, {}
         if not (wanted or self._links):
@@ -124,7 +123,7 @@ class Macvlans:
         return index not in self._up and index in self.indexes
 
     def set_up(self, kernel: Kernel, indexes: Collection[int]) -> dict[int, OSError]:
-        """Set some of the macvlans up. Returns the kernel's refusals by index.
+        """Set some of the macvlans up. Returns the kernel's errors by index.
 
         One batch is much faster during a move: after each system call, this thread waits for the busy event loop.
         """
@@ -135,13 +134,10 @@ class Macvlans:
 
     def set_uplinks_up(self, kernel: Kernel, uplinks: Iterable[Macvlan]) -> None:
         """Set these macvlans up if they exist. Errors are added to `errors`."""
-        down = {
-            link.index: macvlan
-            for macvlan in uplinks
-            if (link := self._links.get(macvlan.name)) and self.is_down(link.index)
-        }
-        for index, error in self.set_up(kernel, set(down)).items() if down else ():
-            self.errors = self.errors | {down[index]: error.strerror or str(error)}
+        existing = {link.index: macvlan for macvlan in uplinks if (link := self._links.get(macvlan.name))}
+        down = set(filter(self.is_down, existing))
+        for index, error in self.set_up(kernel, down).items() if down else ():
+            self.errors = self.errors | {existing[index]: error.strerror or str(error)}
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[KernelAddress], uplinks: Iterable[Macvlan]) -> None:
         """Set the macvlans down that have none of these addresses, and are none of `uplinks`.
@@ -154,7 +150,7 @@ class Macvlans:
         if len(unused) > link_requests.DOWN_MAX and self._remove(kernel, unused):
             return
         for index in unused:
-            with contextlib.suppress(OSError):  # the kernel refuses only if it has been deleted
+            with contextlib.suppress(OSError):  # it fails only if it has been deleted
                 kernel.change([link_requests.up_or_down(index, up=False)])
 
     def remove_unwanted(self, kernel: Kernel) -> None:
@@ -165,7 +161,7 @@ class Macvlans:
         """Return the link-local addresses to add or renew with these: IPv6 cannot find neighbors without one.
 
         Each is derived from the MAC address (RFC 4291 appendix A), so it is the same on every owner. The kernel's own
-        would be unusable for a second, and for good if the former owner answered its check for duplicates.
+        would be unusable for a second, and permanently if the previous owner replied to its check for duplicates.
         """
         if not self._links:
             return []
@@ -197,14 +193,10 @@ class Macvlans:
     ) -> Link:
         mac, link = rtnetlink.packed(wanted.mac), self._links.get(wanted.name)
         siblings = [macvlan for macvlan in existing if macvlan.details.lower == (parent.details.lower or parent.index)]
-        for other in (
-            parent,
-            *(macvlan for macvlan in siblings if macvlan.details.enabled and macvlan.name != wanted.name),
-        ):
+        for other in (parent, *(other for other in siblings if other.details.enabled and other.name != wanted.name)):
             if other.mac == mac and _mark(other) is None:
-                raise OSError(
-                    errno.EADDRINUSE, f"{other.name} has this MAC address, and does not belong to VyosCluster"
-                )
+                problem = f"{other.name} has this MAC address, and does not belong to VyosCluster"
+                raise OSError(errno.EADDRINUSE, problem)
         for name, maximum in TOLERATED.items():
             if not wanted.mac.startswith(VRRP_MACS[6]) and (value := of_all(name)) > maximum:
                 raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {maximum}")
@@ -221,16 +213,14 @@ class Macvlans:
         if max(of_all("rp_filter"), parent.details.ipv4.get("rp_filter", 0)) == STRICT:
             on_parent["rp_filter"] = LOOSE  # the route back may use the macvlan, if that has the subnet
         changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
-        if link.details.mtu != parent.details.mtu:  # the kernel only lowers it
-            changes += [
-                encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_MTU", parent.details.mtu)])
-            ]
+        if link.details.mtu != (mtu := parent.details.mtu):  # the kernel only lowers it
+            changes.append(encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_MTU", mtu)]))
         kernel.change(changes)
         return link
 
 
 def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
-    """Delete the macvlans of a former run, except those in use. Returns their names. Raises OSError."""
+    """Delete the macvlans of a previous run, except those in use. Returns their names. Raises OSError."""
     with _lock:
         leftovers = [link for link in kernel.macvlans() if _mark(link) and not is_used(link.name)]
         _delete(kernel, leftovers)
@@ -238,7 +228,7 @@ def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
 
 
 def _mark_updates(parent: Link, existing: Iterable[Link]) -> list[bytes]:
-    """Return the requests that record the administrator's later settings of a real interface in its macvlans."""
+    """Return the requests that save the administrator's new sysctls of a parent in its macvlans' aliases."""
     later = {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
     return [
         encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_IFALIAS", updated.alias)])
@@ -252,18 +242,15 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
         raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
     first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
     mark = next((other for link in existing if (other := _mark(link)) and other.parent == parent.index), first)
-    # In the mode private, the kernel would hide the frames of a second owner from the real interface.
+    # In the mode private, the kernel would hide the frames of a second owner from the parent interface.
     kind = [("IFLA_INFO_KIND", "macvlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_MACVLAN_MODE", "bridge")]})]
     name = ("IFLA_IFNAME", wanted.name)
     attributes: list[tuple[str, object]] = [name, ("IFLA_LINK", parent.index), ("IFLA_ADDRESS", wanted.mac)]
     attributes += [("IFLA_GROUP", parent.details.group), ("IFLA_LINKINFO", {"attrs": kind})]
     attributes += [("IFLA_MASTER", parent.details.master)] * parent.in_vrf
-    kernel.change(  # together, so that a daemon that is killed leaves none without its mark
-        [
-            encode(ifinfmsg(), rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"index": 0}, attributes),
-            encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": 0}, [name, ("IFLA_IFALIAS", mark.alias)]),
-        ]
-    )
+    creation = encode(ifinfmsg(), rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"index": 0}, attributes)
+    marking = encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": 0}, [name, ("IFLA_IFALIAS", mark.alias)])
+    kernel.change([creation, marking])  # together, so that a killed daemon leaves no macvlan without its mark
     link = kernel.link(wanted.name)
     if link is None:
         raise OSError(errno.ENODEV, f"another program has removed {wanted.name}")
@@ -273,7 +260,7 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
 
 
 def _delete(kernel: Kernel, links: Collection[Link]) -> None:
-    """Delete macvlans of ours, and restore the settings of each real interface that has no other."""
+    """Delete macvlans of ours, and restore the settings of each parent interface that has no other."""
     if not links:
         return
     try:
@@ -296,6 +283,6 @@ def _of_all(name: str) -> int:
 
 
 def _changes(link: Link, wanted: Mapping[str, int]) -> list[bytes]:
-    """Return no request if nothing differs: each one causes an event, and each event another `prepare`."""
+    """Return a request for the sysctls that differ, if any. A needless one would trigger `prepare` again."""
     differing = {name: value for name, value in wanted.items() if link.details.ipv4.get(name, value) != value}
     return [link_requests.ipv4_change(link.index, differing)] if differing else []

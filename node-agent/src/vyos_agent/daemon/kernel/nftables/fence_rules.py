@@ -16,21 +16,19 @@ PROTOCOL = 253
 UNQUOTABLE = frozenset('"*\\')
 """Characters that the kernel allows in interface names, but that nft's quoted strings cannot contain."""
 KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128", "mac": "typeof ether saddr"}
-"""IPv6 addresses are matched as raw bytes, so that targets of neighbour solicitations can be looked up in the same
-sets."""
+"""The key type of each set. IPv6 uses raw bytes, so that the same sets also match neighbor solicitations."""
 IS_IPV6 = "@nh,0,4 6"
-"""After `meta protocol ip6`, nft would list the raw bytes as `ip6 daddr`, and then refuse to load its own listing. That
-would break every saved copy of the router's ruleset."""
+"""Matches IPv6 packets. With `meta protocol ip6`, nft could not load its own listing of the table, which would break
+every saved copy of the router's ruleset."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class FenceTable:
-    """The contents of a table."""
+    """The contents of a fence's nftables table."""
 
     addresses: frozenset[Address]
     links: frozenset[tuple[int, str]]
-    """Indexes and names of the interfaces. A chain disappears with its interface, so a new interface needs a new
-    chain."""
+    """The index and name of each interface. A recreated interface has a new index, and needs new chains."""
     life_ms: int
 
 
@@ -42,7 +40,7 @@ def removal(table: str) -> str:
 def replacement(
     table: str, wanted: FenceTable, left_ms: Mapping[Address, int], find_link: Callable[[str | None], Link | None]
 ) -> str:
-    """Return the transaction that replaces a table. `left_ms`: how long addresses may answer without a renewal."""
+    """Return the transaction that replaces a table. `left_ms`: how long addresses stay reachable without a renewal."""
     # Each zone has a pair of sets: an IP version, and the link-local or the MAC addresses of one interface.
     zones: dict[str, list[Address]] = {"4": [], "6": []}
     for address in sorted(wanted.addresses, key=lambda address: address.scoped):
@@ -59,21 +57,18 @@ def replacement(
 
 
 def unquotable(wanted: FenceTable | None) -> str:
-    """Return why this cannot be written as a ruleset. The kernel's name for an interface may differ from the configured
-    one."""
+    """Return an error if nft cannot quote the kernel's name of an interface, or else ""."""
     names = sorted(name for _, name in wanted.links) if wanted is not None else []
     invalid = next((name for name in names if not UNQUOTABLE.isdisjoint(name)), None)
-    return "" if invalid is None else f"it cannot take the interface name {invalid!r}: rename the interface"
+    return "" if invalid is None else f"the interface name {invalid!r} is not supported: rename the interface"
 
 
 def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
     sets: list[str] = []
     for zone, addresses in zones.items():
         kind = zone.partition("_")[0]
-        key, elements = (
-            KEYS[kind],
-            {address: str(address.mac) if kind == "mac" else _element(address) for address in addresses},
-        )
+        key = KEYS[kind]
+        elements = {address: str(address.mac) if kind == "mac" else _element(address) for address in addresses}
         fenced = ", ".join(dict.fromkeys(elements.values()))
         ends_ms = {element: left_ms[address] for address, element in elements.items() if address in left_ms}
         # A renewal keeps an element's own timeout, and nft could not load a listing in which that is the shorter time.
@@ -116,11 +111,8 @@ def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -
 
 
 def _mac_rules(hook: str, index: int, life: int) -> list[str]:
-    field, fenced, live = (
-        "ether saddr" if hook == "egress" else "ether daddr",
-        f"@fencedmac_{index}",
-        f"@livemac_{index}",
-    )
+    field = "ether saddr" if hook == "egress" else "ether daddr"
+    fenced, live = f"@fencedmac_{index}", f"@livemac_{index}"
     renewal = f"meta mark {MARK:#x} {field} {fenced} update {live} {{ {field} timeout {life}ms }}"
     # Another group may have the same MAC address in a VLAN, whose frames pass this interface with a tag.
     drop = f"ether type {{ ip, ip6, arp }} {field} {fenced} {field} != {live} drop"

@@ -17,18 +17,9 @@ from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 from vyos_agent.daemon.kernel.nftables import nft_rule
 from vyos_agent.daemon.kernel.nftables.nft_rule import Elements, NftRule
 from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX
+from vyos_agent.netlink import nft_messages as nft
 from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket
-from vyos_agent.netlink.nft_messages import (
-    GET_CHAIN,
-    GET_ELEMENTS,
-    GET_RULE,
-    GET_SET,
-    GET_TABLE,
-    message,
-    nested,
-    text,
-    unpack,
-)
+from vyos_agent.netlink.nft_messages import message, nested, text, unpack
 
 IGNORED = (
     f"{PREFIX}*",
@@ -36,9 +27,9 @@ IGNORED = (
     *("CNI-*", "cni_*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*", "ANTREA-*"),
     *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER*", "docker-bridges", "NETAVARK*", "netavark"),
 )
-"""The tables and chains of ourselves, Kubernetes, its network plugins and container runtimes."""
+"""The tables and chains of this daemon, Kubernetes, its network plugins and container runtimes."""
 _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
-"""What marks the rules that these programs add to the built-in chains of iptables, other than jumps."""
+"""Matches the rules that network plugins and Docker add to the built-in chains of iptables."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 _DORMANT = 1
 _ANONYMOUS, _DYNAMIC = 1, 0x30
@@ -56,7 +47,7 @@ class Firewall:
 
     digests: dict[str, bytes] = dataclasses.field(default_factory=dict)
     rules: dict[str, list[NftRule]] = dataclasses.field(default_factory=dict)
-    """Of the active chains for IP: the rules that name an interface or translate sources."""
+    """The rules that name an interface or do source NAT, for each IP chain."""
 
 
 def open_socket() -> NetlinkSocket:
@@ -72,12 +63,12 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
     pattern = re.compile("|".join(map(fnmatch.translate, (*IGNORED, *ignored))))
     firewall = Firewall()
     tables: dict[tuple[int, bytes], _Table] = {}
-    for reply in netlink.dump(message(GET_TABLE, NLM_F_DUMP, family=0)):
+    for reply in netlink.dump(message(nft.GET_TABLE, NLM_F_DUMP, family=0)):
         family, attributes = reply[HEADER.size], dict(unpack(reply))
         if not pattern.match(text(attributes[1])) and not int.from_bytes(attributes[2]) & _DORMANT:
             tables[family, attributes[1]] = _Table(netlink, family, text(attributes[1]), pattern.match)
     for family in {family for family, _ in tables}:
-        for reply in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=family)):
+        for reply in netlink.dump(message(nft.GET_CHAIN, NLM_F_DUMP, family=family)):
             chain = {} if b"\0KUBE-" in reply else dict(unpack(reply))  # there may be thousands
             if table := tables.get((family, chain.get(1, b""))):
                 table.add_chain(chain, firewall)
@@ -98,7 +89,7 @@ class _Table:
         self._sets: dict[str, Elements] = {}
         self._compared_sets: dict[str, str] = {}
         """"set" or "map", by name."""
-        for attributes in self._dump(GET_SET):
+        for attributes in self._dump(nft.GET_SET):
             set_name, flags = text(attributes[2]), int.from_bytes(attributes.get(3, b""))
             if not flags & _DYNAMIC and not self._ignores(set_name):
                 self._sets[set_name] = self._elements(set_name, int.from_bytes(attributes[4]))
@@ -108,7 +99,7 @@ class _Table:
     def add_chain(self, chain: Attributes, firewall: Firewall) -> None:
         if self._ignores(text(chain[3])):
             return
-        listed = self._dump(GET_RULE, text(chain[3]))
+        listed = self._dump(nft.GET_RULE, text(chain[3]))
         encoded = (rule.get(4, b"") for rule in listed if not _FOREIGN_RULE.search(b"".join(rule.values())))
         parsed = (nft_rule.parse(rule, lambda name: self._sets.get(name, Elements())) for rule in encoded)
         rules = [rule for rule in parsed if rule.expressions and not (rule.calls and self._ignores(rule.calls))]
@@ -120,10 +111,7 @@ class _Table:
             hook_policy_type = [chain.get(kind) for kind in (4, 5, 7)]
             # Newer kernels list more attributes, which are zero unless the rule uses them.
             content = [
-                [
-                    (name, sorted(item for item in operands.items() if any(item[1])))
-                    for name, operands in rule.expressions
-                ]
+                [(name, sorted(item for item in fields.items() if any(item[1]))) for name, fields in rule.expressions]
                 for rule in rules
             ]
             firewall.digests[title] = digest((title, firewall.digests.get(title), hook_policy_type, content))
@@ -145,7 +133,7 @@ class _Table:
     def _elements(self, name: str, key_type: int) -> Elements:
         parts = [key_type >> shift & (1 << _TYPE_BITS) - 1 for shift in range(0, key_type.bit_length(), _TYPE_BITS)]
         total, interfaces = 0, set()  # a sum, because each kernel lists a hash table in another order
-        for item in (item for reply in self._dump(GET_ELEMENTS, name) for _, item in nested(reply.get(3, b""))):
+        for item in (item for reply in self._dump(nft.GET_ELEMENTS, name) for _, item in nested(reply.get(3, b""))):
             element = dict(nested(item))
             key, key_end = element.get(1, b"")[4:], element.get(10)
             if _INTERFACE_INDEX in parts:

@@ -31,24 +31,24 @@ class Elements(NamedTuple):
 
     digest: bytes = b""
     interfaces: frozenset[str] = frozenset()
-    """As in `NftRule`."""
+    """The interfaces that the set names, such as eth1 or eth1*."""
 
 
 @dataclasses.dataclass(slots=True)
 class NftRule:
-    """One rule."""
+    """A normalized nftables rule."""
 
     expressions: list[tuple[str, dict[int, bytes]]] = dataclasses.field(default_factory=list)
-    """The name and the attributes of each."""
+    """The name and the attributes of each expression."""
     interfaces: set[str] = dataclasses.field(default_factory=set)
-    """The interfaces that it names, such as eth1 or eth1*. A link group counts as *."""
+    """The interfaces that the rule names, such as eth1 or eth1*. A link group counts as *."""
     constants: set[bytes] = dataclasses.field(default_factory=set)
-    """The addresses, ports and other values that it compares or assigns."""
+    """The addresses, ports and other values that the rule compares or assigns."""
     source_nat: bool = False
     calls: str = ""
-    """The chain of its jump or goto."""
+    """The chain of the rule's jump or goto."""
     updates: set[str] = dataclasses.field(default_factory=set)
-    """The sets that it adds to."""
+    """The sets that the rule adds to."""
 
 
 def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:

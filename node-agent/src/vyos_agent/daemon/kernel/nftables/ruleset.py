@@ -32,28 +32,18 @@ from typing import Any, NamedTuple
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_DUMP
 
 from vyos_agent.core.wire import MAGIC
+from vyos_agent.netlink import nft_messages as nft
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
-from vyos_agent.netlink.nft_messages import (
-    DELETE_TABLE,
-    EVENT_GROUP,
-    GET_RULE,
-    GET_TABLE,
-    NEW_CHAIN,
-    NEW_RULE,
-    NEW_TABLE,
-    NFTABLES,
-    message,
-    unpack,
-)
+from vyos_agent.netlink.nft_messages import message, unpack
 
 logger = logging.getLogger(__name__)
 
 PREFIX = "vyos-"
 """How the names of our tables begin: those for heartbeats, and those of the fences."""
 PAUSE_S = 0.05
-"""The shortest time between two looks at the tables. kube-proxy may change the ruleset all the time."""
+"""The shortest time between two checks of the tables. kube-proxy may change the ruleset all the time."""
 READS_MAX = 64
-"""More events than fit into the socket's small buffer."""
+"""The limit of events discarded at a time. It exceeds what the socket's buffer can hold."""
 
 _BATCH_BEGIN, _BATCH_END = 16, 17
 _PREROUTING, _OUTPUT, _RAW_PRIORITY = 0, 3, -300
@@ -106,7 +96,7 @@ class Ruleset:
             await self._apply(before - self._ports)
 
     async def tables(self) -> Tables:
-        """Return the present tables. Raises OSError."""
+        """Return the current tables. Raises OSError."""
         self.latest = await self._run(self._read)
         return self.latest
 
@@ -120,10 +110,10 @@ class Ruleset:
             await self._run(self._socket.close)
 
     async def _watch(self, events: socket.socket) -> None:
-        """Treat each event as a mere hint, because a large ruleset causes thousands."""
+        """Check our tables after each burst of events. Events are not parsed: a large ruleset causes thousands."""
         try:
             events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)
-            events.bind((0, EVENT_GROUP))
+            events.bind((0, nft.EVENT_GROUP))
         except OSError as error:
             self._report(error)
             return
@@ -164,17 +154,16 @@ class Ruleset:
 
     def _read(self) -> Tables:
         dump, tables = self._netlink().dump, {}
-        for table in [dict(unpack(reply)) for reply in dump(message(GET_TABLE, NLM_F_DUMP, family=0))]:
+        for table in [dict(unpack(reply)) for reply in dump(message(nft.GET_TABLE, NLM_F_DUMP, family=0))]:
             name = table[_NAME].rstrip(b"\0").decode(errors="replace")
             if name.startswith(PREFIX):
-                rules = list(dump(message(GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
+                rules = list(dump(message(nft.GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
                 tables[name] = TableState(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
         return tables
 
     def _commit(self, requests: list[bytes]) -> None:
-        begin, end = (message(kind, 0, family=0, subsystem=NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
-        error = next(filter(None, self._netlink().change([begin, *requests, end])), None)
-        if error is not None:
+        begin, end = (message(kind, 0, family=0, subsystem=nft.NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
+        if error := next(filter(None, self._netlink().change([begin, *requests, end])), None):
             raise error
 
 
@@ -191,7 +180,7 @@ def _table(port: int) -> str:
 
 
 def _removal(port: int) -> list[bytes]:
-    return [message(NEW_TABLE, NLM_F_CREATE, {1: _table(port)}), message(DELETE_TABLE, 0, {1: _table(port)})]
+    return [message(nft.NEW_TABLE, NLM_F_CREATE, {1: _table(port)}), message(nft.DELETE_TABLE, 0, {1: _table(port)})]
 
 
 def _creation(port: int) -> list[bytes]:
@@ -210,13 +199,13 @@ def _creation(port: int) -> list[bytes]:
         _compare(_UNEQUAL, struct.pack("=I", _UNICAST)),
     ]
     table = _table(port)
-    requests = [message(NEW_TABLE, NLM_F_CREATE, {1: table})]
+    requests = [message(nft.NEW_TABLE, NLM_F_CREATE, {1: table})]
     for chain, hook, tests in (("prerouting", _PREROUTING, heartbeat + not_forwarded), ("output", _OUTPUT, heartbeat)):
         rule = [{1: name, 2: operands} for name, operands in (*tests, ("notrack", {}))]
         requests.append(
-            message(NEW_CHAIN, NLM_F_CREATE, {1: table, 3: chain, 4: {1: hook, 2: _RAW_PRIORITY}, 7: "filter"})
+            message(nft.NEW_CHAIN, NLM_F_CREATE, {1: table, 3: chain, 4: {1: hook, 2: _RAW_PRIORITY}, 7: "filter"})
         )
-        requests.append(message(NEW_RULE, NLM_F_CREATE, {1: table, 2: chain, 4: rule}))
+        requests.append(message(nft.NEW_RULE, NLM_F_CREATE, {1: table, 2: chain, 4: rule}))
     return requests
 
 

@@ -1,4 +1,4 @@
-"""What a kind of kernel object provides. Each kind is a module, and `rtnetlink.KINDS` lists them."""
+"""The interface that the modules `routes` and `rules` implement. `rtnetlink.KINDS` lists them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class ObjectKind(Protocol):
     EVENT_GROUPS: int
     """The netlink groups that report a change of such an object."""
     IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...]
-    """Filter checks for events of these groups that need no immediate check."""
+    """Socket filter conditions for the events that need no reaction."""
 
     def addition(self, obj: Any, index: int | None, *, replace: bool) -> bytes:
         """Encode the request that adds an object. `index`: its interface. `replace`: one of ours has the same key."""
@@ -33,7 +33,7 @@ class ObjectKind(Protocol):
         """Yield our objects in the kernel. They need only the fields that `removal` uses. Raises OSError."""
 
     def may_divert(self, obj: Any, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
-        """Return whether the object could change the path to another member, and must be refused if it does."""
+        """Return whether the object could change the path to another member, and must be rejected if it does."""
 
 
 def network_text(family: int, address: str | None, prefix: int) -> str:

@@ -1,7 +1,7 @@
 """Make the kernel's routes and rules match those that one cluster wants. All calls block.
 
 A takeover does not read the routing tables, which takes long on a router with a full BGP table. It adds each object,
-and the kernel refuses one that exists. The same requests restore objects that another program has removed.
+and the kernel rejects one that exists. The same requests restore objects that another program has removed.
 A route that exists is compared with the wanted one. Ours is corrected, and that of another program is only reported.
 """
 
@@ -26,7 +26,7 @@ from vyos_api.runtime.log_format import ClusterLogger
 logger = logging.getLogger(__name__)
 
 ObjectErrors = Mapping[str, Mapping[KernelObject, str]]
-"""Why objects were refused, by group."""
+"""Why objects were rejected, by group."""
 
 
 class MemberPath(NamedTuple):
@@ -44,14 +44,14 @@ class GroupObjects:
         self._log = ClusterLogger(logger, name)
         self._release = release
         self._present: dict[object, KernelObject] = {}
-        """What the kernel may have, by key."""
+        """The routes and rules of this cluster that the kernel may have, by key."""
         self._overridden: set[object] = set()
-        """The keys of those over which the kernel prefers a route of another program."""
+        """The keys of our routes that another program's route overrides."""
         self._first = True
         self._protected: frozenset[MemberPath] = frozenset()
 
     def remove_unwanted(self, kernel: Kernel, wanted: Objects, named: Iterable[KernelObject]) -> None:
-        """Remove all other objects. The first call finds those of the configuration that a former run has left."""
+        """Remove the routes and rules that are not wanted. The first call also finds leftovers of a previous run."""
         keys = {obj.key for objects in wanted.values() for obj in objects}
         try:
             if self._first and (ours := keys.union(obj.key for obj in named)):
@@ -63,7 +63,7 @@ class GroupObjects:
         self._release.cover_objects({group: (*objects, *self._previous(objects)) for group, objects in wanted.items()})
 
     def _previous(self, objects: Iterable[KernelObject]) -> list[Route]:
-        """Return the forms of these routes with another next hop, which stay until the kernel accepts the new ones."""
+        """Return the installed routes whose next hop was edited. They stay until the kernel accepts the new one."""
         pairs = ((route, self._present.get(route.key)) for route in objects if isinstance(route, Route))
         return [previous for route, previous in pairs if isinstance(previous, Route) and previous.via != route.via]
 
@@ -84,7 +84,7 @@ class GroupObjects:
         }
 
     def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
-        """Return the objects that the kernel would refuse because of another program's, and the fix."""
+        """Return the objects that the kernel would reject because of another program's, and the fix."""
         try:
             return {obj: _conflict(obj) for obj in named if obj.key not in self._present and kernel.is_taken(obj)}
         except OSError:  # a takeover tries them anyway
@@ -93,7 +93,7 @@ class GroupObjects:
     def _add(
         self, kernel: Kernel, obj: KernelObject, protected: Iterable[MemberPath], shared: Collection[KernelAddress]
     ) -> str:
-        """Add one object. Returns why it is refused, or ""."""
+        """Add one object. Returns why it is rejected, or ""."""
         previous = self._present.get(obj.key)
         before = {peer: kernel.route(peer.address, peer.source) for peer in _concerned(obj, protected)}
         error = kernel.add_object(obj, shared, replace=False)
@@ -137,17 +137,17 @@ class GroupObjects:
 
 
 def sweep(open_kernel: type[Kernel], is_used: Callable[[KernelObject | str], bool]) -> None:
-    """Remove what a former run has left. `is_used`: whether a cluster has an object, or a macvlan of this name."""
+    """Remove what a previous run has left. `is_used`: whether a cluster has an object, or a macvlan of this name."""
     try:
         with contextlib.closing(open_kernel()) as kernel:
             leftovers = [obj for obj in kernel.objects() if not is_used(obj)]
             kernel.remove_objects(leftovers)
             texts = [*(obj.text for obj in leftovers), *macvlans.sweep(kernel, is_used)]
     except OSError as error:
-        logger.error("cannot remove the kernel objects of a former run: %s", error.strerror)
+        logger.error("cannot remove the kernel objects of a previous run: %s", error.strerror)
         return
     for text in texts:
-        logger.info("removed %s, which a former run has left", text)
+        logger.info("removed %s, which a previous run has left", text)
 
 
 def _conflict(obj: KernelObject) -> str:
@@ -155,9 +155,8 @@ def _conflict(obj: KernelObject) -> str:
 
 
 def _concerned(obj: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:
-    return [
-        peer for peer in sorted(paths, key=str) if KINDS[type(obj)].may_divert(obj, ipaddress.ip_address(peer.address))
-    ]
+    may_divert = KINDS[type(obj)].may_divert
+    return [peer for peer in sorted(paths, key=str) if may_divert(obj, ipaddress.ip_address(peer.address))]
 
 
 def _is_direct(kernel: Kernel, peer: MemberPath) -> bool:

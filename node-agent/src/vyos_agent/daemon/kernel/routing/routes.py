@@ -7,22 +7,26 @@ import errno
 import functools
 import ipaddress
 import socket
+import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
 from pyroute2.netlink.rtnl.rtmsg import RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RTNH_F_ONLINK, rtmsg
 
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, PROTOCOL, network_text
 from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, decoded, encode
+from vyos_agent.netlink.nft_messages import pack
 from vyos_agent.netlink.socket_filter import JEQ, JNE, LD_B, LD_H
 from vyos_api.agent.node_config import IPV6_METRIC, MAIN_TABLE, Route
 
-_KIND_AT, _PREFIX_AT, _PROTOCOL_AT, _TYPE_AT = 4, 17, 21, 23
+_KIND_AT, _PREFIX_AT, PROTOCOL_AT, _TYPE_AT = 4, 17, 21, 23
 """The positions of nlmsg_type, rtm_dst_len, rtm_protocol and rtm_type in a message."""
 _ADDED, _REMOVED = (((LD_H, _KIND_AT), (JEQ, socket.htons(kind))) for kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE))
-_NEITHER_DEFAULT_NOR_OURS = ((LD_B, _PREFIX_AT), (JNE, 0), (LD_B, _PROTOCOL_AT), (JNE, PROTOCOL))
-_KERNEL, _UNICAST = rtnl.rt_proto["kernel"], rtnl.rt_type["unicast"]
+_NEITHER_DEFAULT_NOR_OURS = ((LD_B, _PREFIX_AT), (JNE, 0), (LD_B, PROTOCOL_AT), (JNE, PROTOCOL))
+_KERNEL, _UNICAST, _RTA_DST = rtnl.rt_proto["kernel"], rtnl.rt_type["unicast"], 1
+RTMSG = struct.Struct("=BBxxxBxBI")
+"""struct rtmsg: family, prefix length, protocol, type, flags."""
 RTM_F_LOOKUP_TABLE, RTM_F_FIB_MATCH = 0x1000, 0x2000
 """With these flags, a lookup returns the matching route and its table (linux/rtnetlink.h)."""
 NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
@@ -36,7 +40,7 @@ IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...] = (
     (*_ADDED, *_NEITHER_DEFAULT_NOR_OURS),
     (*_REMOVED, *_NEITHER_DEFAULT_NOR_OURS, (JNE, _KERNEL)),
     # Of the kernel's own routes, only those to subnets are restored.
-    (*_REMOVED, (LD_B, _PROTOCOL_AT), (JEQ, _KERNEL), (LD_B, _TYPE_AT), (JNE, _UNICAST)),
+    (*_REMOVED, (LD_B, PROTOCOL_AT), (JEQ, _KERNEL), (LD_B, _TYPE_AT), (JNE, _UNICAST)),
 )
 
 
@@ -47,16 +51,16 @@ class RouteState(enum.Enum):
     OUTDATED = enum.auto()
     """A route of ours that differs, for example in its next hop or interface."""
     OVERRIDDEN = enum.auto()
-    """Ours, but a route of another program gets some or all of its packets."""
+    """Our route exists, but another program's route gets some or all of its packets."""
     REPLACED = enum.auto()
-    """Only a route of another program."""
+    """Another program has replaced our route with its own."""
 
 
 class InstalledRoute(NamedTuple):
-    """A route in the kernel. Of a multipath route, it has the first next hop."""
+    """A route in the kernel. For a multipath route, only the first next hop is included."""
 
     route: Route
-    """With its key and `via`; the other fields have their defaults."""
+    """The destination, table, metric and next hop. The other fields have their defaults."""
     protocol: int
     link_index: int | None
     """The outgoing interface."""
@@ -65,7 +69,7 @@ class InstalledRoute(NamedTuple):
 
 @functools.lru_cache(maxsize=1024)
 def addition(route: Route, index: int | None, *, replace: bool) -> bytes:
-    """Encode the request that adds a route. The kernel refuses it if another program has one with its key."""
+    """Encode the request that adds a route. The kernel rejects it if another program has one with its key."""
     return _new_route(route, index, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL))
 
 
@@ -79,14 +83,14 @@ def removal(route: Route) -> bytes:
 
 
 def subnet_addition(subnet: str, index: int, address: str) -> bytes:
-    """Encode the request that adds the route to an address's subnet as the kernel does, which removes both together."""
+    """Encode the request that adds a subnet route like the kernel's own, so that it is removed with the address."""
     route = Route(subnet, metric=256) if ":" in subnet else Route(subnet, source=address)  # IP6_RT_PRIO_ADDRCONF
     return _new_route(route, index, NLM_F_CREATE | NLM_F_EXCL, _KERNEL)
 
 
 def subnet_interface(event: bytes) -> int | None:
     """Return the interface's index if an event is about one of the kernel's own routes."""
-    return _installed(event).link_index if event[_PROTOCOL_AT] == _KERNEL else None
+    return _installed(event).link_index if event[PROTOCOL_AT] == _KERNEL else None
 
 
 def state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
@@ -95,7 +99,7 @@ def state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState
 
 
 def _ipv4_state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
-    """Let the kernel compare (fib_table_insert), because a full BGP table takes long to read."""
+    """Let the kernel compare the route (fib_table_insert), because reading a full BGP table is slow."""
     # Without flags, nothing is added, and EEXIST means that there is an identical route.
     if _exists(netlink, _new_route(route, index, 0)):
         # Replacing a route with itself changes nothing, and fails if another one comes first.
@@ -138,15 +142,19 @@ def _foreign_ipv6(netlink: NetlinkSocket, route: Route) -> InstalledRoute | None
 
 def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
     """Return the route that this node's packets to an address match; None if they are dropped. Raises OSError."""
-    ip = ipaddress.ip_address(address)
-    flags = RTM_F_FIB_MATCH | (RTM_F_LOOKUP_TABLE if ip.version == 4 else 0)
-    fields = {"family": FAMILIES[ip.version], "dst_len": ip.max_prefixlen, "flags": flags}
     try:
-        return _installed(netlink.get(encode(rtmsg(), rtnl.RTM_GETROUTE, 0, fields, [("RTA_DST", address)])))
+        return _installed(netlink.get(lookup_request(ipaddress.ip_address(address).packed)))
     except OSError as error:
         if error.errno in NO_ROUTE:
             return None
         raise
+
+
+def lookup_request(address: bytes) -> bytes:
+    """Encode a lookup of the route to a packed address, like `ip route get fibmatch`."""
+    family, flags = (socket.AF_INET, RTM_F_LOOKUP_TABLE) if len(address) == 4 else (socket.AF_INET6, 0)
+    body = RTMSG.pack(family, 8 * len(address), 0, 0, flags | RTM_F_FIB_MATCH) + pack({_RTA_DST: address})
+    return HEADER.pack(HEADER.size + len(body), rtnl.RTM_GETROUTE, NLM_F_REQUEST, 0, 0) + body
 
 
 def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
@@ -171,7 +179,7 @@ def _ours(netlink: NetlinkSocket, family: int, like: Route | None = None) -> Ite
     # Decoding takes 0.1 ms for each message, so those that lack the destination's bytes are skipped.
     to = ipaddress.ip_network(like.to).network_address.packed.rstrip(b"\0") if like else b""
     for reply in netlink.dump(encode(rtmsg(), rtnl.RTM_GETROUTE, NLM_F_DUMP, {"family": family, "proto": PROTOCOL})):
-        if (reply[HEADER.size], reply[_PROTOCOL_AT]) == (family, PROTOCOL) and to in reply:
+        if (reply[HEADER.size], reply[PROTOCOL_AT]) == (family, PROTOCOL) and to in reply:
             installed = _installed(reply)
             if like is None or like.key == installed.route.key:
                 yield installed
@@ -196,7 +204,7 @@ def _exists(netlink: NetlinkSocket, request: bytes) -> bool:
 
 
 def may_divert(route: Route, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
-    """Return whether the route covers the address. The default route of the main table may rightly do so."""
+    """Return whether the route covers the address, unless it is the main table's default route."""
     to = ipaddress.ip_network(route.to)
     return ip in to and (to.prefixlen > 0 or route.table != MAIN_TABLE)
 
