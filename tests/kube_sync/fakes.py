@@ -91,7 +91,7 @@ def entry(member_config: node_config.NodeConfig, its_keys: node_config.KeySet) -
     """Return both as kube-sync reads them from the ConfigMap."""
     written = config_map(member_config)
     config = desired.config_of(written["metadata"]["labels"], written["data"], member_config.node)
-    assert isinstance(config, desired.Config), config
+    assert isinstance(config, desired.PartialNodeConfig), config
     sealed = {names.SEALED_KEYS_KEY: sealed_keys.seal(its_keys, member_config.node, PUBLIC_KEY, "1")}
     read = desired.keys_of(config, sealed, PRIVATE_KEY)
     assert isinstance(read, desired.Keys), read

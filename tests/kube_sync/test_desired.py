@@ -14,7 +14,7 @@ from vyos_api.agent import node_config
 from vyos_api.keys import sealed_keys
 
 
-def config(cluster: str = "edge", uid: str = "uid-1", generation: int = 1) -> desired.Config:
+def config(cluster: str = "edge", uid: str = "uid-1", generation: int = 1) -> desired.PartialNodeConfig:
     return fakes.entry(fakes.config(cluster, uid=uid, generation=generation), fakes.keys(uid)).config
 
 
@@ -130,7 +130,7 @@ def test_configuration_is_forwarded_unchanged(monkeypatch: pytest.MonkeyPatch) -
     }
     keys = {"uid": "uid-1", "rotated": "2027"}
     config = desired.config_of(LABELS, {"config.json": json.dumps(written)}, "node1")
-    assert isinstance(config, desired.Config), config
+    assert isinstance(config, desired.PartialNodeConfig), config
     monkeypatch.setattr(sealed_keys, "unseal", lambda *_: json.dumps(keys).encode())
     decrypted = desired.keys_of(config, {names.SEALED_KEYS_KEY: ""}, b"")
     assert isinstance(decrypted, desired.Keys), decrypted

@@ -236,6 +236,7 @@ async def test_unit_that_ends_by_itself(desk: Desk) -> None:
 
 @pytest.mark.parametrize("left", [(), ("a.service",)])
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+@pytest.mark.e2e_long
 async def test_unit_removed_from_the_configuration_of_a_standby_is_not_changed(
     desk: Desk, host: Host, left: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:

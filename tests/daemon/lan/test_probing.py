@@ -179,6 +179,7 @@ async def test_answer_of_another_host_is_reported(desk: Desk, lan: Lan, caplog: 
     await desk.says({})
 
 
+@pytest.mark.e2e_long
 async def test_probe_with_an_unknown_owner(desk: Desk, lan: Lan) -> None:
     desk.peer_ips.clear()
     lan.has(lan.rival, SHARED)
@@ -252,6 +253,7 @@ async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monk
     assert 0 < len(lookups) <= FLOOD // 4, "lookups must be once per iteration of the event loop, not once per message"
 
 
+@pytest.mark.e2e_long
 async def test_new_owner_is_probed_again(desk: Desk, lan: Lan) -> None:
     desk.follows(SHARED)
     await desk.says({SHARED.ip: "NoAnswer"})
@@ -300,6 +302,7 @@ async def test_probe_does_not_change_neighbour_tables(desk: Desk, lan: Lan) -> N
     assert "192.0.2.1" not in ip("neigh", "show", netns=lan.owner)
 
 
+@pytest.mark.e2e_long
 async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: Desk, lan: Lan) -> None:
     """With arp_ignore 0, Linux answers on each interface for the addresses of all interfaces."""
     ip("link", "add", "eth1", "type", "veth", "peer", "name", "p9")

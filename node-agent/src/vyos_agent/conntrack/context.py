@@ -26,7 +26,7 @@ class Context:
 
     def __init__(self, table: Table, tasks: asyncio.TaskGroup) -> None:
         self.table = table
-        self.settings = host.Settings()
+        self.settings = host.ConntrackSettings()
         self.clusters: dict[str, ClusterSyncConfig] = {}
         """The clusters with a group that this node sends or receives, by ID."""
         self.groups: dict[GroupKey, GroupSyncConfig] = {}
@@ -75,7 +75,7 @@ class Context:
 
     def review(self) -> None:
         """Read the node's settings and routes again."""
-        self.settings = host.Settings(self.settings.nat)
+        self.settings = host.ConntrackSettings(self.settings.nat)
         self.topology = Topology(self._rtnetlink, self.config, self.classifier)
 
     def owns(self, key: GroupKey) -> bool:

@@ -30,7 +30,7 @@ class Host(msgspec.Struct, frozen=True):
     """For each address of the group: whether the node has an SNAT rule for it."""
 
 
-class Settings:
+class ConntrackSettings:
     """The settings of this node at one moment."""
 
     def __init__(self, known_nat: nat.Nat | None = None) -> None:

@@ -126,7 +126,7 @@ class KubeSync:
         keys = {
             cluster: desired.keys_of(config, mine[cluster].data, self._private_key)
             for cluster, config in configs.items()
-            if isinstance(config, desired.Config)
+            if isinstance(config, desired.PartialNodeConfig)
         }
         before = self.shared.configs or {}
         if self.shared.configs is None or (configs, keys) != (before, self.shared.keys):

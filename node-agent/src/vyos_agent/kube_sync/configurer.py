@@ -149,7 +149,7 @@ class Configurer:
             if self._problems.get(cluster) != problem:
                 log = ClusterLogger(logger, cluster) if cluster else logger
                 # If only the keys are missing, a cluster or this agent is new, and the operator is about to add them
-                waits = isinstance((self._shared.configs or {}).get(cluster), desired.Config)
+                waits = isinstance((self._shared.configs or {}).get(cluster), desired.PartialNodeConfig)
                 log.log(logging.INFO if waits else logging.WARNING, "%s; running clusters are not affected", problem)
         self._problems = dict(problems)
 

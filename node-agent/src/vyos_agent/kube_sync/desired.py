@@ -29,7 +29,7 @@ class Group(msgspec.Struct, frozen=True):
     members: tuple[str, ...]
 
 
-class Config(msgspec.Struct, frozen=True):
+class PartialNodeConfig(msgspec.Struct, frozen=True):
     """A NodeConfig: the fields that this process needs, and its whole JSON."""
 
     cluster: str
@@ -50,14 +50,14 @@ class Keys(msgspec.Struct, frozen=True):
         return "Keys()"
 
 
-T = TypeVar("T", Config, Keys)
+T = TypeVar("T", PartialNodeConfig, Keys)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ClusterRequest:
     """One cluster as sent to the daemon. Without keys, the daemon leaves it as it is."""
 
-    config: Config
+    config: PartialNodeConfig
     keys: Keys | None
 
 
@@ -80,11 +80,11 @@ class Desired:
     """Why a cluster is not served as configured in the API, by cluster."""
 
 
-def config_of(labels: Mapping[str, str], data: Mapping[str, str], node: str) -> Config | str:
+def config_of(labels: Mapping[str, str], data: Mapping[str, str], node: str) -> PartialNodeConfig | str:
     """Return the NodeConfig in a ConfigMap, or why it cannot be used."""
     if names.CONFIG_KEY not in data:
         return f"its ConfigMap has no {names.CONFIG_KEY}"
-    config = _read(names.CONFIG_KEY, data[names.CONFIG_KEY], Config)
+    config = _read(names.CONFIG_KEY, data[names.CONFIG_KEY], PartialNodeConfig)
     if isinstance(config, str):
         return config
     if config.node != node:
@@ -94,7 +94,7 @@ def config_of(labels: Mapping[str, str], data: Mapping[str, str], node: str) -> 
     return config
 
 
-def keys_of(config: Config, data: Mapping[str, str], private_key: bytes) -> Keys | str:
+def keys_of(config: PartialNodeConfig, data: Mapping[str, str], private_key: bytes) -> Keys | str:
     """Return the KeySet in a ConfigMap, or why it cannot be used. The text never quotes secret data."""
     if names.SEALED_KEYS_KEY not in data:
         return "the operator has not added the heartbeat keys to its ConfigMap yet"
@@ -106,7 +106,7 @@ def keys_of(config: Config, data: Mapping[str, str], private_key: bytes) -> Keys
 
 
 def desired(
-    configs: Mapping[str, Config | str],
+    configs: Mapping[str, PartialNodeConfig | str],
     keys: Mapping[str, Keys | str],
     known: Mapping[str, Known],
     gone: Collection[tuple[str, str]],
@@ -117,7 +117,7 @@ def desired(
     problems: dict[str, str] = {}
     for cluster in sorted({*configs, *known}):
         config, its_keys, runs = configs.get(cluster), keys.get(cluster, ""), known.get(cluster)
-        if isinstance(config, Config):
+        if isinstance(config, PartialNodeConfig):
             entries.append(ClusterRequest(config, its_keys if isinstance(its_keys, Keys) else None))
             if not isinstance(its_keys, Keys):
                 problems[cluster] = its_keys
@@ -135,7 +135,7 @@ def desired(
 
 def _unchanged(cluster: str, uid: str) -> ClusterRequest:
     """Return a cluster that the daemon must keep running, although its configuration is not known here."""
-    return ClusterRequest(Config(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
+    return ClusterRequest(PartialNodeConfig(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
 
 
 def configure_fields(

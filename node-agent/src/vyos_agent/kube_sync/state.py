@@ -11,7 +11,7 @@ import logging
 import time
 from collections.abc import Mapping
 
-from vyos_agent.kube_sync.desired import Config, Keys
+from vyos_agent.kube_sync.desired import Keys, PartialNodeConfig
 from vyos_api.agent.control_protocol import Report
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import State
@@ -96,7 +96,7 @@ class SharedState:
     """The state that all loops share."""
 
     changed: Signal = dataclasses.field(default_factory=Signal)
-    configs: Mapping[str, Config | str] | None = None
+    configs: Mapping[str, PartialNodeConfig | str] | None = None
     """This node's ConfigMaps by cluster, or why they are invalid; None until the first complete list."""
     keys: Mapping[str, Keys | str] = dataclasses.field(default_factory=dict)
     """The heartbeat keys of the clusters in `configs`, or why they cannot be read."""
@@ -113,7 +113,7 @@ class SharedState:
         """
         if self.configs is None or not self.connected or self.report is None:
             return False
-        readable = {c for c, config in self.configs.items() if isinstance(config, Config)}
+        readable = {c for c, config in self.configs.items() if isinstance(config, PartialNodeConfig)}
         processed = {c.cluster for c in self.report.clusters} | {r.cluster for r in self.report.refused}
         listening = any(g.state == State.LISTENING for c in self.report.clusters for g in c.groups)
         return readable <= processed and not listening and not any(c.catching_up for c in self.report.clusters)

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from vyos_agent import control_client
 from vyos_agent.kube_sync.api.informer import Informer
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, Api, ApiProblem, Lease, WatchedKind, WatchedObject
-from vyos_agent.kube_sync.desired import Config
+from vyos_agent.kube_sync.desired import PartialNodeConfig
 from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms
 from vyos_api import names
@@ -104,7 +104,7 @@ class WitnessClient:
 
     def _needed(self) -> bool:
         configs = (self._shared.configs or {}).values()
-        return any(isinstance(config, Config) and config.quorum == Quorum.WITNESS for config in configs)
+        return any(isinstance(config, PartialNodeConfig) and config.quorum == Quorum.WITNESS for config in configs)
 
     def update_leases(self, objects: Mapping[str, WatchedObject]) -> None:
         """Replace the known Leases with the complete set from the watch."""

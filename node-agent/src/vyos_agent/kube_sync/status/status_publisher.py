@@ -15,7 +15,7 @@ from typing import Any
 
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, ApiProblem
-from vyos_agent.kube_sync.desired import Config, Keys
+from vyos_agent.kube_sync.desired import Keys, PartialNodeConfig
 from vyos_agent.kube_sync.http_server import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms, retry_delays
 from vyos_agent.kube_sync.status import status_entries
@@ -130,7 +130,7 @@ class Publisher:
         return [
             ClusterReport.unserved(c, config.uid)
             for c, config in (self._shared.configs or {}).items()
-            if c in unserved and isinstance(config, Config) and (c, config.uid) not in served
+            if c in unserved and isinstance(config, PartialNodeConfig) and (c, config.uid) not in served
         ]
 
     async def _publish(self, current: Report, cluster: ClusterReport) -> int:
