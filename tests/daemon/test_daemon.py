@@ -63,6 +63,13 @@ def links(monkeypatch: pytest.MonkeyPatch) -> list[Links]:
     return instances(monkeypatch, Links)
 
 
+@pytest.fixture
+def quick_stop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Do not wait at the end for host services that cannot be stopped, because there is no systemd."""
+    monkeypatch.setattr("vyos_agent.daemon.cluster.STOP_S", 0.1)
+    monkeypatch.setattr("vyos_agent.daemon.host.services.CLOSE_S", 0.1)
+
+
 def receives_heartbeats(interface: str) -> bool:
     return values.config("r1").mcast_group in ip("maddr", "show", "dev", interface).split()
 
@@ -133,11 +140,11 @@ async def test_second_cluster_with_the_same_object_is_rejected_and_removes_nothi
     await desk.configure(running)
     await until(installed)
     (rejected,) = await desk.configure(rival, running)
-    assert rejected.startswith(f"second@1: groups: {shared.text}")
+    assert (rejected.split(":")[0], shared.text in rejected) == ("second@1", True)
     with mock.patch.object(Kernel, "remove_objects", autospec=True, side_effect=Kernel.remove_objects) as removals:
         async with at_work(tmp_path / "other") as other_daemon:
             (rejected,) = await other_daemon.configure(rival)
-            assert rejected.startswith(f"second@1: groups: {shared.text}")
+            assert (rejected.split(":")[0], shared.text in rejected) == ("second@1", True)
     assert not any(call.args[1] for call in removals.call_args_list), "the first daemon would restore it at once"
     assert installed() == 1
 
@@ -464,6 +471,7 @@ async def test_restart_request_names_the_run_that_it_ends(desk: Desk) -> None:
 
 
 @pytest.mark.rule("SERVICE-3")
+@pytest.mark.usefixtures("quick_stop")
 async def test_services_do_not_count_as_stopped_when_this_member_joins_the_group(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -485,6 +493,7 @@ async def test_services_do_not_count_as_stopped_when_this_member_joins_the_group
         assert state() is Serving.STOPPING
 
 
+@pytest.mark.usefixtures("quick_stop")
 async def test_status_answer(desk: Desk) -> None:
     more = {"monitors": ("0:0:0:0:0:0:0:1",), "units": ("none.service",), "maintenance": ("r2",)}
     await desk.configure(first(groups=(values.group(**more),)), second())

@@ -230,9 +230,8 @@ async def test_update_that_fails_halfway_restarts_the_cluster(desk: Desk, starte
     assert len(started) == 2
 
 
-def flap() -> None:
-    ip("link", "set", "peer0", "down")
-    ip("link", "set", "peer0", "up")
+def unplug() -> None:
+    ip("link", "set", "peer0", "down")  # it stays down: the kernel may not report a short flap
 
 
 def find_the_subnet() -> None:
@@ -240,7 +239,7 @@ def find_the_subnet() -> None:
 
 
 @pytest.mark.parametrize(
-    ("step", "cause"), [("link_changed", flap), ("addresses_changed", find_the_subnet), ("update", find_the_subnet)]
+    ("step", "cause"), [("link_changed", unplug), ("addresses_changed", find_the_subnet), ("update", find_the_subnet)]
 )
 async def test_error_after_an_event_of_the_kernel_affects_no_other_cluster(
     desk: Desk, started: list[Cluster], step: str, cause: Callable[[], None]
