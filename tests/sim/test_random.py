@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import random
-from unittest import mock
 
 import pytest
 from hypothesis import HealthCheck, given, note, settings
@@ -16,15 +15,11 @@ from sim import episode
 from sim.checks import bounds
 from sim.faults.kinds import KINDS, Fault, Shape
 from sim.scenario import Burst, Scenario
-from vyos_agent.core.effects import Effect
-from vyos_agent.core.events import Event
-from vyos_agent.core.node import Node
 
 SMALL = [
     s for s in (f"check/{i}/{'any' if i % 3 else 'fast'}" for i in range(120)) if Scenario.drawn(s).length_ms > 2e6
 ]
 """Small clusters whose schedules run within a fraction of a second."""
-TWO_LINKS = [s for s in SMALL if s.endswith("fast") and len(Scenario.drawn(s).spec.interfaces) == 2]
 PEACES = ("none", "settled", "placed")
 
 faults = st.tuples(st.sampled_from(sorted(KINDS)), st.integers(0, 2**16), st.integers(0, 3_000))
@@ -197,24 +192,3 @@ def test_transcript_reproduces_its_run() -> None:
     again_scenario, bursts = episode.read(text)
     assert bursts == first.bursts
     assert episode.play(again_scenario, bursts).log == first.log
-
-
-@pytest.mark.parametrize("seed", [SMALL[0], *TWO_LINKS[:2]])
-def test_steps_at_rest_skip_nothing_that_has_an_effect(seed: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    step, runs = Node.step, list[list[object]]()
-
-    def recorded(node: Node, event: Event, now: int) -> tuple[Effect, ...]:
-        effects = step(node, event, now)
-        runs[-1] += [(node.config.me, now, effect) for effect in effects]
-        return effects
-
-    monkeypatch.setattr(Node, "step", recorded)
-    rests = mock.Mock(wraps=Node._rest)  # noqa: SLF001 (the shortcut must have no visible effect)
-    monkeypatch.setattr(Node, "_rest", lambda *arguments: rests(*arguments))
-    for at_rest in (True, False):
-        runs.append([])
-        assert episode.play(Scenario.drawn(seed), until_ms=100_000).broken is None
-        assert rests.called is at_rest
-        rests.reset_mock()
-        monkeypatch.setattr(Node, "_plan_rest", lambda node, now: None)
-    assert runs[0] == runs[1]

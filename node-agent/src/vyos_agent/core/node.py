@@ -3,7 +3,7 @@
 The daemon calls `step(event, now)` for each event, and carries out the returned effects in order. It also calls `step`
 at `deadline` if no event comes before. Every step has the same order: process the event, check for a stall, judge the
 peers, decide, send, renew the addresses ([SLEEP-1]). Frames only update what is known. Decisions follow when all queued
-frames are processed. At rest, a step skips the parts that would do nothing.
+frames are processed.
 """
 
 from __future__ import annotations
@@ -73,8 +73,6 @@ class Node:
         self._quorum = QuorumRule(self._me, incarnation, now)
         self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
         self._decide_ms = now
-        self._rest_until_ms = now
-        """Until then, this node only repeats its frame and its renewal, unless an event or a frame changes anything."""
 
         # What it sends and holds.
         self._schedule = SendSchedule(now)
@@ -97,17 +95,13 @@ class Node:
         if isinstance(event, events.Sent):
             return self._sent(event.accepted, now)
         stall_reason = self._stall_reason(event, now)
-        late = stall_reason is not None
         changed = self._handle(event, now)
         if stall_reason is not None:
             self._suspend(now, stall_reason, spare_linked=False)
         if self._ending is not None:
             self.deadline = NEVER_MS
             return self._end(self._ending)
-        quiet = not (changed or late or self._peers.changed or self._peers.revised)
-        if quiet and now < (end_ms := self._rest_end_ms()):
-            return self._rest(now, end_ms)
-        changed |= self._judge(now) or late
+        changed |= self._judge(now) or stall_reason is not None
         confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
         self._path_change.update(self._peers, now)
         out: list[Effect] = [self._address_plan.first(self.config)] if self._first else []
@@ -121,7 +115,6 @@ class Node:
         self._act(now, out, decided=decided)
         if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
             out.append(question)
-        self._plan_rest(now)
         self.deadline = self._next_deadline(now)
         return tuple(out)
 
@@ -213,7 +206,6 @@ class Node:
                     self._receive(datagram)
                 return False
             case events.EchoesMissed():
-                self._rest_until_ms = now
                 return False
             case events.EchoesStopped():
                 if self._stall_guard.awake and self._contact.accepted:
@@ -303,7 +295,7 @@ class Node:
             self._ending = Ending.TWIN
 
     def _joins_peer(self, frame: wire.Frame, at_ms: int) -> bool:
-        """Whether the next frame follows the peer's at once, so that one wake-up serves both ([SEND-6])."""
+        """Whether to send the next heartbeat right after this frame of the peer, to save a wake-up ([SEND-6])."""
         if len(self._peers.members) != 1 or self._quorum.votes or self.config.former:
             return False
         half_ms = self.config.keepalive_ms // 2
@@ -412,28 +404,6 @@ class Node:
         self._groups.summarize()
         return confirmed
 
-    # -- rest
-
-    def _plan_rest(self, now: int) -> None:
-        """Begin to rest, unless even a frame that repeats an earlier one could change a decision."""
-        waits = self._groups.awaits_ack or self._quorum.votes or self.config.former or not self._stall_guard.awake
-        waits = waits or self._fast_takeover.unsettled
-        self._rest_until_ms = now if waits or self._graceful_leave.begun else min(self._timeouts_ms())
-
-    def _rest_end_ms(self) -> int:
-        """Return when something other than the next frame is due at rest."""
-        end_ms = min(self._rest_until_ms, self._schedule.reply_ms, self._peers.judge_ms)
-        return min(end_ms, self._address_plan.lease.top_up_ms) if self._groups.summary.renews else end_ms
-
-    def _rest(self, now: int, end_ms: int) -> tuple[Effect, ...]:
-        """Send the next frame if it is due. The received frames have only repeated earlier ones."""
-        if now < self.deadline <= self._schedule.next_ms and self.deadline <= end_ms:
-            return ()
-        self._peers.judge(now, awake=True, ahead_ms=self.config.keepalive_ms)
-        out = (self._frame(now),) if now >= self._schedule.next_ms else ()
-        self.deadline = self._next_deadline(now)
-        return out
-
     # -- decisions
 
     def _snapshot(self, now: int) -> NodeSnapshot:
@@ -506,22 +476,21 @@ class Node:
         waits = self._path_change.proving or not self._stall_guard.awake or self._groups.summary.wants_reply
         waits |= self._fast_takeover.unsettled
         wants_reply = (waits and not reply) or self._quorum.wants_reply(self._groups.all, self._peers, self.config, now)
-        leaving, votes = self._graceful_leave.begun, self._quorum.promise(now)
         first = self._peers.sent.newest + 1
-        out.append(self._frame(now, leaving=leaving, answer_please=wants_reply or asks, votes=votes))
+        out.append(self._frame(now, answer_please=wants_reply or asks))
         self._path_change.sent(first, self._peers.sent.newest, now, proof=self._path_change.proving)
 
-    def _frame(self, now: int, *, leaving: bool = False, answer_please: bool = False, votes: int = 0) -> Send:
+    def _frame(self, now: int, *, answer_please: bool) -> Send:
         """Return the next frame, and schedule the one after it."""
         send, newest = frame_builder.frame(
             self.config,
             self._peers,
             self._groups.entries.values(),
             now,
-            leaving=leaving,
+            leaving=self._graceful_leave.begun,
             answer_please=answer_please,
             former=self._path_change.uses_old_links and not self._path_change.proving,
-            votes=votes,
+            votes=self._quorum.promise(now),
             consent=self._fast_takeover.consent,
         )
         if newest > SEQUENCE_MAX:
@@ -545,7 +514,7 @@ class Node:
             return ()
         lease, failed = self._address_plan.lease, not accepted and bool(self._peers.living())
         if accepted != self._contact.accepted:
-            self._contact.accepted, self._decide_ms, self._rest_until_ms = accepted, now + 1, now
+            self._contact.accepted, self._decide_ms = accepted, now + 1
             self._schedule.failing_since_ms = now
         if failed:
             return self._send_failed(now)
@@ -555,9 +524,7 @@ class Node:
         if self._quorum.in_force:
             self._recount(now)
         out: tuple[Effect, ...] = self._address_plan.renewal(self._groups, self.config, now)
-        if not out and now < self._rest_until_ms:
-            return ()
-        if out and now >= self._rest_until_ms:
+        if out:
             out += self._announcement(now)  # it may have waited for this renewal, after a stall or a restart
         self.deadline = self._next_deadline(now)
         return out
@@ -613,24 +580,20 @@ class Node:
     # -- deadlines
 
     def _next_deadline(self, now: int) -> int:
-        if now < (end_ms := self._rest_end_ms()):
-            return min(end_ms, self._schedule.next_ms)
-        due = [self._schedule.next_ms, self._schedule.reply_ms, *self._timeouts_ms()]
+        due = [self._schedule.next_ms, self._schedule.reply_ms, self._decide_ms, self._path_change.due_ms]
+        due += self._groups.summary.announce_ms
+        due += self._stall_guard.due_ms(self.config.dead_ms)
+        due += self._graceful_leave.due_ms()
+        due += self._fast_takeover.due_ms()
+        due += self._quorum.due_ms(self.config)
+        if self._listening_since_ms is not None:
+            due.append(self._listening_since_ms + self.config.init_dead_ms)
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)
         if self._address_plan.lease.end_ms and self._groups.summary.renews:
             due.append(self._address_plan.lease.top_up_ms)
         first_ms = min(due)
         return first_ms if first_ms > now else min(d for d in due if d > now)
-
-    def _timeouts_ms(self) -> list[int]:
-        """Return the deadlines that do not move at rest. Some may have passed."""
-        due = [self._decide_ms, self._path_change.due_ms, *self._groups.summary.announce_ms]
-        due += self._stall_guard.due_ms(self.config.dead_ms)
-        due += self._graceful_leave.due_ms()
-        due += self._fast_takeover.due_ms()
-        due += self._quorum.due_ms(self.config)
-        return due if self._listening_since_ms is None else [*due, self._listening_since_ms + self.config.init_dead_ms]
 
     def _link_of(self, interface: LinkName) -> int:
         return self.config.interfaces.index(interface) if interface in self.config.interfaces else -1

@@ -1,6 +1,6 @@
 """The table of all other members: replay protection and failure detection.
 
-A peer becomes *alive* with a frame that cannot be a replay, because it acknowledges a frame that this node sent
+A peer is *verified*, and becomes alive, by a frame that cannot be a replay: it acknowledges one that this node sent
 recently. It stays alive while this node, or a member that this node hears, has received a frame from it within its dead
 interval. The sequences of a dead peer are kept, so that a replay cannot revive it (docs/protocol.md, sections 6 and 7).
 """
