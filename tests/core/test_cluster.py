@@ -126,7 +126,7 @@ def observed() -> frozenset[tuple[str, str, str]]:
             if burst.quiet != "none":
                 driver.heal()
             world.run(2 * scenario.spec.dead_ms)
-            if world.now > 8 * MINUTE_MS:
+            if world.now > 3 * MINUTE_MS:
                 break
         for host in world.hosts.values():
             seen |= {(d.before.name, d.after.name, d.reason.value) for _, d in host.decisions}

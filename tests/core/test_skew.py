@@ -437,9 +437,9 @@ def test_only_one_unauthenticated_answer_enters_the_core() -> None:
 
     expected = {kind.__name__ for kind in typing.get_args(events.Event)}
     assert expected == {
-        "EchoesChanged", "EchoesMissed", "EchoesStopped", "Listing",
+        "EchoesChanged", "EchoesMissed", "EchoesStopped", "Listing", "ObjectsRejected",
         "Woke", "Sent", "Held", "LinkChanged", "Occupied", "Monitored", "Checked", "Served", "Forced", "Configured",
-        "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "Refused", "InSync", "Examined",
+        "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "InSync", "Examined",
     }  # fmt: skip
 
 

@@ -62,7 +62,7 @@ class _WatchedNode:
 
     def step(self, event: events.Event, now: int) -> Iterator[effects.Effect]:
         host, first, self._first = self._host, self._first, ()
-        if isinstance(event, events.Refused):
+        if isinstance(event, events.ObjectsRejected):
             host.world.quiet.may_move(self._refused - event.groups)  # a remembered refusal expires ([CHECK-8])
             self._refused = event.groups
         revision = self._node.revision

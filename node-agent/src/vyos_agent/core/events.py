@@ -117,7 +117,7 @@ class Unprepared:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Refused:
+class ObjectsRejected:
     """The groups with a route, a rule or a macvlan that the kernel has rejected. Initially there are none."""
 
     groups: frozenset[str]
@@ -246,7 +246,7 @@ Notification = (
     | Monitored
     | Checked
     | Unprepared
-    | Refused
+    | ObjectsRejected
     | InSync
     | Examined
     | Served

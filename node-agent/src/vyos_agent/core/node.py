@@ -233,7 +233,7 @@ class Node:
                 self._health.checks.report(results)
             case events.Unprepared(groups):
                 self._health.unprepared = groups
-            case events.Refused(groups):
+            case events.ObjectsRejected(groups):
                 self._health.checks.refused = groups
             case events.InSync(groups):
                 self._health.in_sync = groups

@@ -14,7 +14,7 @@ import ipaddress
 import logging
 from collections.abc import Callable, Iterator, Mapping
 
-from vyos_agent.core.events import Held, Refused
+from vyos_agent.core.events import Held, ObjectsRejected
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
@@ -86,12 +86,12 @@ class RoutingComponent(Component):
         self._retry_timer: asyncio.TimerHandle | None = None
         self._review_timer: asyncio.TimerHandle | None = None
 
-    def configure(self) -> list[Refused]:
+    def configure(self) -> list[ObjectsRejected]:
         groups = self._member.desired.core.groups
         self._backoffs = {group.name: self._backoffs[group.name] for group in groups if group.name in self._backoffs}
         if self._review_timer is None:
             self._review_later()
-        return [Refused(frozenset(self._failures))] if self._update_failures() else []
+        return [ObjectsRejected(frozenset(self._failures))] if self._update_failures() else []
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
@@ -128,7 +128,7 @@ class RoutingComponent(Component):
 
     def _report(self) -> None:
         if self._update_failures():
-            self._member.turn(Refused(frozenset(self._failures)))
+            self._member.turn(ObjectsRejected(frozenset(self._failures)))
 
     def _update_failures(self) -> bool:
         """Update the failures that are reported to the core. Returns whether they have changed."""
