@@ -27,7 +27,7 @@ help:
 ##@ Start
 
 .PHONY: setup
-setup: .venv/.ready ## create .venv with all dependencies
+setup: .venv/.ready ## create .venv with all dependencies (VERSIONS=lowest: the lower bounds of pyproject.toml)
 
 .PHONY: demo
 demo: setup ## show a failover on three routers, and remove them (ON=kind; ON=vm: in a stock Debian)
@@ -232,8 +232,11 @@ down: ## remove what an interrupted demo or test left behind
 clean: ## remove build results and .venv (keeps the testbed's cache: testbed/README.md)
 	rm -rf .venv build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache .coverage
 
+VERSIONS = locked
+INSTALL_locked = sync --require-hashes requirements/dev.lock
+INSTALL_lowest = install --upgrade --resolution lowest-direct --extra dev -r pyproject.toml
 .venv/.ready: requirements/dev.lock pyproject.toml
-	@echo "setup: .venv from requirements/dev.lock"
+	@echo "setup: .venv with the $(VERSIONS) versions"
 	@command -v $(PYTHON) >/dev/null \
 	  || { echo "setup: there is no $(PYTHON); on Debian: apt-get install python3-venv, or make PYTHON=... setup" >&2; exit 1; }
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
@@ -243,6 +246,6 @@ clean: ## remove build results and .venv (keeps the testbed's cache: testbed/REA
 	@# uv first: it installs the rest in seconds; pip takes a minute or two
 	@awk '/^[^ ]/ {uv = /^uv==/} uv' requirements/dev.lock > .venv/uv.lock
 	@$(BIN)/pip install -q --disable-pip-version-check --require-hashes --only-binary :all: -r .venv/uv.lock
-	@$(BIN)/uv pip sync -q --python $(BIN)/python --require-hashes --only-binary :all: requirements/dev.lock
+	@$(BIN)/uv pip $(call choice,INSTALL,VERSIONS) -q --python $(BIN)/python --only-binary :all:
 	@$(BIN)/uv pip install -q --python $(BIN)/python --no-deps --no-build-isolation -e .
 	@touch $@

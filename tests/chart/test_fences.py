@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import httpx2  # a dependency of lightkube
+import httpx2
 import pytest
 
 from chart import helm, tries

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlencode
 
-import httpx2  # a dependency of lightkube
+import httpx2
 import pytest
 
 from chart import helm, tries

@@ -14,7 +14,7 @@ import pytest
 from release.test_version import PROJECT, ROOT
 
 OURS = {"vyos_api", "vyos_operator", "vyos_agent", "vyos_cluster"}
-BROUGHT = {"httpx2": "lightkube", "pydantic_core": "pydantic"}
+BROUGHT = {"pydantic_core": "pydantic"}
 """Imported packages that belong to the interface of another package, by which they are installed."""
 OPTIONAL = ROOT / "api/src/vyos_api/keys/sealed_keys.py"
 """A shared module whose library only the operator and the agent need. It counts as a part of what imports it."""
