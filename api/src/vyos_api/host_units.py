@@ -72,7 +72,7 @@ class HostUnits:
     def refusal(self, names: Iterable[str], stopped: Iterable[str] = ()) -> str | None:
         """Return why a unit must not be started or stopped, or None if it may.
 
-        `names`: the unit's name and aliases. `stopped`: other units that systemd stops together with it.
+        `names` are the unit's name and aliases. `stopped` are other units that systemd stops together with it.
         """
         names = sorted(set(names))
         needed = [name for name in names if is_needed(name) and name not in self._globs]

@@ -65,10 +65,10 @@ def _valid_reports(reporters: Collection[str], deaths: Iterable[Death], dead_ms:
 def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[Death]:
     """Return which member reports which other one as dead, and since when. One that has left counts as dead.
 
-    `absent`: members whose agent does not run, or cannot report, according to Kubernetes. A restarted member has never
-    heard a member that died before the restart. Its "Unheard" therefore counts like "Dead", unless a member that all
-    others hear still hears the other one. If neither of two members hears the other, both may be alive in the two parts
-    of a partition. Then neither report counts, unless Kubernetes reports the other one as absent.
+    `absent` are members whose agent does not run, or cannot report, according to Kubernetes. A restarted member has
+    never heard a member that died before the restart. Its "Unheard" therefore counts like "Dead", unless a member that
+    all others hear still hears the other one. If neither of two members hears the other, both may be alive in the two
+    parts of a partition. Then neither report counts, unless Kubernetes reports the other one as absent.
     """
     away = {(r, d.name): d for r, entry in entries.items() for d in entry.deviations or () if is_away(d)}
     unheard = {pair for pair, d in away.items() if d.state == Liveness.UNHEARD and pair[1] in entries}

@@ -29,7 +29,7 @@ def ordered(cluster: VyosCluster) -> VyosCluster:
 
 
 def spread(groups: Mapping[str, Collection[str]], cluster: str) -> dict[str, tuple[str, ...]]:
-    """Return the members of each group in an order that distributes the groups evenly. `groups`: the members of each.
+    """Return the members of each group in an order that distributes the groups evenly. `groups` has their members.
 
     If all groups have the same members, the numbers of groups that any two members own differ by at most one. This is
     also true after the loss of one member.
@@ -50,7 +50,7 @@ def spread(groups: Mapping[str, Collection[str]], cluster: str) -> dict[str, tup
 
 
 def _assign(choices: Mapping[str, Collection[str]], loads: Counter[str], cluster: str) -> dict[str, str]:
-    """Assign each group to one of its members as evenly as possible. `loads`: the groups that each member already owns.
+    """Assign each group to one of its members as evenly as possible. `loads` counts the groups that each member owns.
 
     Of all assignments that are equally even, this is the one with the smallest sum of hashes, as in rendezvous hashing.
     It therefore does not depend on the order of the groups, and one more group moves at most one group of each member.

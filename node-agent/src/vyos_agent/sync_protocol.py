@@ -56,7 +56,7 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     replaced: tuple[str, ...] = ()
     """The previous addresses of the group's uplinks."""
     merge: int = 0
-    """Identifies a request to pass this node's entries to the owner; 0: there is none."""
+    """Identifies a request to pass this node's entries to the owner; 0 if there is none."""
     without_copy: bool = False
     """Whether this owner took the group while out of sync, or this standby has had no copy since it started."""
 
@@ -96,7 +96,7 @@ class SyncConfig(msgspec.Struct, frozen=True, dict=True):
 
 
 class MergeResult(msgspec.Struct, frozen=True):
-    """How the request `GroupSyncConfig.merge` has ended."""
+    """The result of passing this node's entries to the owner, as requested by `GroupSyncConfig.merge`."""
 
     merge: int = 0
     problem: str = ""
@@ -125,6 +125,6 @@ class SyncReport(msgspec.Struct, frozen=True):
     errors: dict[str, int]
     """The number of errors, by SyncError."""
     listing: int = 0
-    """Identifies a listing of the conntrack table that waits or is in progress; 0: there is none."""
+    """Identifies a listing of the conntrack table that waits or is in progress; 0 if there is none."""
     has_copies: bool = False
     """Whether the process must shorten the timeouts of copied entries before it exits."""

@@ -54,8 +54,8 @@ def of_cluster(
 ) -> tuple[Body, ...]:
     """Return the Events to send.
 
-    `fields`: the operator's part of the new status. `status`: the current status. `running`: the configuration that the
-    agents run.
+    `fields` is the operator's part of the new status. `status` is the current status. `running` is the configuration
+    that the agents run.
     """
     return (
         *_verdict_events(world, verdict, status),

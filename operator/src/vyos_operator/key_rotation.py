@@ -84,7 +84,7 @@ Entries = Mapping[str, NodeStatus | None]
 
 
 def rotate(secret: bytes, running: KeySet | None, cluster: str, uid: str, members: Entries) -> Rotation:
-    """Return the next step towards the key derived from `secret`. `members`: the members to wait for.
+    """Return the next step towards the key derived from `secret`. `members` are the members to wait for.
 
     Do not include members whose heartbeats do not arrive: they get the new keys when they return.
     """

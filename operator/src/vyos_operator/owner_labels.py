@@ -46,7 +46,7 @@ def changes(
 
     A label is added only once no other Node has it, so a move takes two rounds.
 
-    `decisions`: `Plan.owner_labels` of each cluster that exists.
+    `decisions` has the `Plan.owner_labels` of each cluster that exists.
     """
     present = {node["metadata"]["name"]: of_node(node) for node in nodes}
     wanted = {key: node for decision in decisions.values() for key, node in (decision or {}).items()}

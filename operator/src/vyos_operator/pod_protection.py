@@ -59,7 +59,7 @@ def plan(
 ) -> ProtectionPlan:
     """Protect pods first, and then release the others.
 
-    `decisions`: the protected pods of each cluster; None if they are not known yet. `pods`: cached pods by name.
+    `decisions` has the protected pods of each cluster; None if they are not known yet. `pods` are cached pods by name.
     """
     wanted: dict[str, Protection] = {}
     for decision in filter(None, decisions):

@@ -66,7 +66,7 @@ class _Budget:
 
 
 def decide(world: World, running: NodeConfig, health: Health, status: Status) -> Decision:
-    """Return which pods to protect. `running`: the configuration that the agents run."""
+    """Return which pods to protect. `running` is the configuration that the agents run."""
     pods = world.pods
     if not pods:
         return Decision()

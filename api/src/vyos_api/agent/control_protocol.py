@@ -109,7 +109,7 @@ class GroupReport(Message, frozen=True):
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
     uplinks: tuple[str, ...] | None = None
-    """The addresses that this owner has from the provider; none on a standby. None: the group has no uplinks."""
+    """The addresses that this owner has from the provider. Empty on a standby; None if the group has no uplinks."""
 
 
 class KeyNumbers(Message, frozen=True):
@@ -125,7 +125,7 @@ class Votes(Message, frozen=True):
     present: int
     needed: int
     witness: str | None
-    """A WitnessState; None: the Kubernetes API has no vote."""
+    """A WitnessState; None if the Kubernetes API has no vote."""
 
 
 class FastTakeover(Message, frozen=True):
@@ -273,7 +273,7 @@ class WitnessQuestion(Message, frozen=True):
     request: str
     """Identifies the question."""
     grant_ms: int
-    """For how long the vote is requested, a multiple of 1,000. 0: the member gives it back."""
+    """For how long the vote is requested, a multiple of 1,000, or 0 to give it back."""
     generation: int
     """The generation of the requesting member's configuration."""
 

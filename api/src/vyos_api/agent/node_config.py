@@ -482,7 +482,7 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     """Addresses that the members' Nodes report, and that are or were shared. Only the operator reads it."""
     ignored_chains: tuple[str, ...] = ()
     fast_takeover_ms: Annotated[int, Meta(ge=0, le=limits.DEAD_MS_MAX)] = 0
-    """`fastTakeover.timeout`; 0: there is no fast takeover."""
+    """`fastTakeover.timeout`; 0 if there is no fast takeover."""
 
     def __post_init__(self) -> None:
         if self.dead_ms <= 2 * self.keepalive_ms:

@@ -26,12 +26,12 @@ def render(
 ) -> NodeConfig:
     """Return the NodeConfig of a node. Raises ValueError if it is not a member, or if the UID or generation is missing.
 
-    `addresses`: the node addresses. Used only with `unicast`; without it, a new address changes no configuration.
+    `addresses` are the node addresses, used only with `unicast`; without it, a new address changes no configuration.
 
-    `cordoned`: the cordoned nodes. Used only with `onCordon: Standby`, and only for the member itself.
+    `cordoned` are the cordoned nodes, used only with `onCordon: Standby`, and only for the member itself.
 
-    `departing`: removed members that still own a group. No group of their configuration lists them, so they hand over
-    to the listed members.
+    `departing` are removed members that still own a group. No group of their configuration lists them, so they hand
+    over to the listed members.
     """
     spec, metadata = placement.ordered(cluster).spec, cluster.metadata
     if node not in spec.members and node not in departing:

@@ -141,7 +141,8 @@ class RoutingRule(ApiModel):
     def rendered(self, place: int, versions: Collection[int]) -> list[node_config.RoutingRule]:
         """Return the rule for a member's configuration, once for each IP version.
 
-        `place`: how many rules of the cluster precede it. `versions`: the IP versions to use if it has only a mark.
+        `place` says how many rules of the cluster precede it. `versions` are the IP versions to use if it has only a
+        mark.
         """
         named = self.source or self.to
         source, to, priority = _network(self.source), _network(self.to), self.priority or FIRST_PRIORITY + place

@@ -61,7 +61,7 @@ _UNIT = "; a number without a unit means milliseconds"
 def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
     """Return the rule, taken from VyOS, that a dead interval must be more than twice the keepalive interval.
 
-    `also`: CEL for a duration that is added to the bound.
+    `also` is CEL for a duration that is added to the bound.
     """
     one, two = "self.keepaliveInterval", f"self.{field}"
     bound = " + ".join(filter(None, (cel_duration(one), cel_duration(one), also)))

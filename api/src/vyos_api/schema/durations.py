@@ -92,8 +92,8 @@ def cel_duration(value: str) -> str:
 def rules(field: str, *, least: str = "", under: str = "", most: str = "", many: bool = False) -> tuple[Rule, ...]:
     """Return the rules of a duration field. In Python, `parse` does what the first rule does in CEL.
 
-    `many`: the field is in a list, where these rules exceed Kubernetes' cost limit for CEL. There, `PATTERN` replaces
-    the first rule, and only the operator checks the bounds.
+    `many` is for a field in a list, where these rules exceed Kubernetes' cost limit for CEL. There, `PATTERN`
+    replaces the first rule, and only the operator checks the bounds.
     """
     syntax = Rule(cel=_cel_ok("self", SYNTAX), message=f"{field} must be {HELP}", holds=None)
     bounds = [_Bound("at least", ">=", least), _Bound("less than", "<", under), _Bound("at most", "<=", most)]

@@ -104,7 +104,7 @@ class ListMap:
 
 
 class DurationField:
-    """Annotation of a Duration, with its bounds and its name in messages. `many`: it has no CEL rules."""
+    """Annotation of a Duration, with its bounds and its name in messages. With `many`, it has no CEL rules."""
 
     def __init__(self, field: str, *, least: str = "", under: str = "", most: str = "", many: bool = False) -> None:
         self.rules = durations.rules(field, least=least, under=under, most=most, many=many)

@@ -130,7 +130,7 @@ class Lab:
 
     def _wire_gateway(self, layout: Layout, inside: Side, outside: Side) -> None:
         if shutil.which("nft") is None:
-            raise CommandError("nft is not installed, which a gateway needs (Debian: apt-get install nftables)")
+            raise CommandError("a gateway needs nft, which is not installed (Debian: apt-get install nftables)")
         for namespace, side, port in zip(self.hosts, (inside, outside), ("inside", "outside"), strict=True):
             number = [lan.interface for lan in layout.lans].index(side.interface)
             _run("ip", "netns", "add", namespace)

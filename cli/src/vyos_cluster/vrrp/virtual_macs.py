@@ -13,7 +13,7 @@ from vyos_cluster.vrrp.model import ConversionReport, Instance, VirtualAddress
 
 
 def fields(groups: Sequence[VrrpGroup], report: ConversionReport) -> list[dict[str, Any]]:
-    """Return the field `virtualMAC` of each group, or no field."""
+    """Return a dict for each group, with its field `virtualMAC`. It is empty if the group needs none."""
     used = [{old for i in g.instances for a in i.addresses.values() if (old := _vrrp_macvlan(i, a))} for g in groups]
     group_fields = []
     for number, group in enumerate(groups):

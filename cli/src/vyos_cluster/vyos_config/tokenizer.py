@@ -217,8 +217,7 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
 
 
 def _word(text: str, i: int, at: Place, *, command: bool) -> tuple[Word, int]:
-    """Return the word at this index, and its end. In config.boot, only whole words are quoted; in a command, also parts
-    of words."""
+    """Return the word at index `i`, and the index after it. Only a `command` may quote a part of a word."""
     match = (_COMMAND_WORD if command else _WORD).match(text, i)
     end = match.end() if match else i
     if end < len(text) and not text[end].isspace():

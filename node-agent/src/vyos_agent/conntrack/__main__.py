@@ -35,7 +35,7 @@ HEAP_MAX = 160 << 20
 REVIEW_S = 5.0
 """How often the node's settings are read again."""
 FLUSH_S = 0.2
-"""How long the last entries are sent after the daemon has ended."""
+"""How long this process keeps sending the remaining entries after the daemon has exited."""
 
 
 class Sync:

@@ -254,7 +254,7 @@ class Entry:
         return exists + self._request(NEW, 0, number, self._reply_key + self._state(_EXPECTED))
 
     def creation(self, number: int, *, related: bool = True) -> bytes:
-        """Encode the request that creates the entry. `related`: link it to its master connection, if any."""
+        """Encode the request that creates the entry. With `related`, link it to its master connection, if any."""
         master = self._attributes.get(_MASTER, b"") if related else b""
         return self._request(
             NEW, CREATE | EXCLUSIVE, number, self.key + self._nat_attributes() + self._state(0) + master

@@ -68,7 +68,7 @@ class Receiver:
 
     @property
     def lag_s(self) -> float | None:
-        """How long a change takes from the owner into this kernel; None: there is no stream."""
+        """How long a change takes from the owner into this kernel; None if there is no stream."""
         if self._stream is None:
             return None
         return max(self._lag_s, 0.0 if self._ping_s is None else time.monotonic() - self._ping_s)

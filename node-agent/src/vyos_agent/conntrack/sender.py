@@ -60,7 +60,7 @@ class Sender:
         """`on_deleted(groups)` is called when another program may have deleted copies that this node has received."""
         self._on_deleted = on_deleted
         self.entry_counts: dict[GroupKey, int] = {}
-        """The number of entries of each group that has a stream, by the last complete copy and the events since."""
+        """The number of entries of each group that has a stream. Complete copies set it, and events update it."""
         self.uncopied = Uncopied(context)
         self._context, self._merges = context, merges
         self._standbys: dict[GroupKey, dict[str, _Standby]] = {}
@@ -104,7 +104,7 @@ class Sender:
             self._forget(standby)
 
     def lag_ms(self, key: GroupKey) -> int | None:
-        """Return the longest lag that a standby of a group has reported; None: none has a stream."""
+        """Return the longest lag that a standby of a group has reported; None if none has a stream."""
         return max((standby.lag_ms for standby in self._standbys.get(key, {}).values()), default=None)
 
     def problems(self, key: GroupKey) -> dict[str, str]:
@@ -289,7 +289,7 @@ class Sender:
     def _classify(
         self, messages: list[bytes], entry_counts: dict[GroupKey, int], *, dumped: bool
     ) -> dict[GroupKey, list[bytes]]:
-        """Return the messages by group, and count them. `dumped`: they are entries of a dump, and not events."""
+        """Return the messages by group, and count them. `dumped` is true for a dump, and false for events."""
         context, by_group = self._context, collections.defaultdict[GroupKey | None, list[bytes]](list)
         for message in messages:
             by_group[context.classifier.group(entry.ends(message))].append(message)

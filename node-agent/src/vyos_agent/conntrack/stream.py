@@ -88,7 +88,7 @@ class Merged(msgspec.Struct, frozen=True):
 
 
 class Ping(msgspec.Struct, frozen=True, rename="camel"):
-    """A standby's request for a PONG, with the time that the last one took."""
+    """A standby's request for a PONG. It also reports the round-trip time of the previous PING."""
 
     lag_ms: int
     problem: str = ""

@@ -39,7 +39,7 @@ class AddressPlan:
     def __init__(self) -> None:
         self.lease = AddressLease()
         self.held: frozenset[Address] | None = None
-        """The addresses that the kernel holds, by its last report; None: no report yet."""
+        """The addresses that the kernel last reported; None before its first report."""
         self._asked: frozenset[Address] | None = None
         self._objects: Objects = {}
         """The routes and rules that were asked for."""
@@ -57,7 +57,7 @@ class AddressPlan:
 
     @property
     def maybe_held(self) -> frozenset[Address] | None:
-        """All addresses that the kernel may hold; None: no report yet."""
+        """All addresses that the kernel may hold; None before its first report."""
         return None if self.held is None else self.held | self._possible
 
     def may_hold(self, now: int) -> bool:

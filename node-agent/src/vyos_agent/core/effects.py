@@ -34,7 +34,7 @@ class Hold:
     """
 
     lifetimes_ms: Mapping[Address, int]
-    """The lifetime of each address, in multiples of a second; 0: do not add, renew or remove this address."""
+    """The lifetime of each address, in multiples of a second. An address with 0 is not added, renewed or removed."""
     objects: Objects = dataclasses.field(default_factory=dict)
     """The routes and rules of each group. They are added after the addresses, unless all lifetimes are 0."""
 
@@ -133,7 +133,7 @@ class AskWitness:
     request: str
     """Identifies the request."""
     grant_ms: int
-    """For how long the vote is granted, from now; whole seconds. 0: this member gives it back."""
+    """For how long the vote is granted, from now, in whole seconds; 0 to give it back."""
     generation: int
     """This member's generation. If there is a newer one, the vote must not be granted ([QUORUM-12])."""
 

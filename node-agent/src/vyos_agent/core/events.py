@@ -71,7 +71,7 @@ class LinkChanged:
     interface: LinkName
     up: bool
     carries: bool | None = None
-    """Whether the interface can send a heartbeat; None: it can if it is up."""
+    """Whether the interface can send a heartbeat; None means that it can whenever it is up."""
     mac: bytes = b""
     """Its MAC address, if it has one."""
 
@@ -135,7 +135,7 @@ class Examination:
     """This node's findings for one gateway: its own settings, and the forwarding checks through the owner."""
 
     profile: bytes = b""
-    """This node's encoded gateway settings, which the peers compare with their own. Empty: not read yet."""
+    """This node's encoded gateway settings, which the peers compare with their own; empty until read."""
     unfit: bool = False
     repairs: int = 0
     """Increases with each change of this node that may have fixed a failed forwarding check."""

@@ -60,7 +60,7 @@ class FastTakeover:
     def __init__(self, peers: Peers, groups: Groups, health: LocalHealth) -> None:
         self._peers, self._groups, self._health = peers, groups, health
         self.echoes = Arming.STARTING
-        """What the daemon reports about the replies of `pinged`."""
+        """Whether the pinged member replies to echo requests, as the daemon reports it."""
         self.listing = False
         self.consent = Consent.NONE
         """Whether this node allows its peer a fast takeover, as its frames state it."""

@@ -29,7 +29,7 @@ def frame(
 ) -> tuple[Send, int]:
     """Return the datagrams for each heartbeat interface, and their newest sequence.
 
-    `former`: use old links too. `votes`: what the sender promises to living members (`membership.promises`).
+    With `former`, use old links too. `votes` is what the sender promises to living members (`membership.promises`).
     """
     whole = wire.Frame(
         sender=peers.me,

@@ -74,8 +74,8 @@ class Groups:
     def configure(self, config: Config, held: Container[Address], now: int, *, running: bool, numbered: bool) -> None:
         """Apply a new configuration, and release the groups that it no longer has.
 
-        `held`: the addresses that the kernel may hold. `running`: this node has finished listening. `numbered`: the
-        generation has increased.
+        `held` are the addresses that the kernel may hold. `running` means that this node has finished listening.
+        `numbered` means that the generation has increased.
         """
         named = {g.name for g in config.groups}
         pending = {address.scoped for machine in self.all for address in machine.pending_config.addresses}
@@ -125,7 +125,8 @@ class Groups:
     def sleep(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
         """Handle a stall in all groups.
 
-        `spare_linked`: only the heartbeat links were down. Owners whose address links have a carrier are not affected.
+        `spare_linked` means that only the heartbeat links were down. Owners whose address links have a carrier are not
+        affected.
         """
         for machine in self.all:
             if not (spare_linked and machine.state in OWNING and self._health.linked(machine.group)):
@@ -134,7 +135,7 @@ class Groups:
     def suspend_isolated(self, now: int, *, withdraw: bool) -> bool:
         """Suspend the owned groups whose address links have no carrier, after all heartbeat links were lost.
 
-        `withdraw`: also remove their addresses ([LINK-6]). Returns whether a group has changed.
+        With `withdraw`, also remove their addresses ([LINK-6]). Returns whether a group has changed.
         """
         cut_off = [m for m in self.all if m.state in OWNING and not self._health.linked(m.group)]
         changing = [m for m in cut_off if m.state is not State.SUSPENDED or (withdraw and not m.withdrawn)]
@@ -218,7 +219,7 @@ class Groups:
         return msgspec.structs.replace(mine, handicap=machine.forwarding.handicap)
 
     def _of_peers(self, name: str) -> set[tuple[MemberId, bool, bytes]]:
-        """Return which other members are in sync, and their profiles, by the last snapshot."""
+        """Return which other members are in sync, and their profiles, according to the last snapshot."""
         standings = self._snapshots[name].view.standings.items() if name in self._snapshots else ()
         return {(m, s.entry.in_sync, s.entry.profile) for m, s in standings if s.entry.in_sync or s.entry.profile}
 

@@ -34,7 +34,7 @@ def stall_limit_ms(dead_ms: int) -> int:
 
 
 def leave(groups: Releasable, send: Send, keyring: Keyring) -> Leave | None:
-    """Return the guardian's task, with a leave frame made from `send`; None: no group can be released."""
+    """Return the guardian's task, with a leave frame made from `send`; None if no group can be released."""
     if not groups.ids:
         return None
     key = keyring.keys[keyring.send_id]

@@ -38,7 +38,7 @@ class GracefulLeave:
         return self._begun_ms is not None and now >= self._begun_ms + STOP_LIMIT_MS
 
     def take_leave_frame(self, *, busy: bool, now: int) -> bool:
-        """Whether a last frame is due. `busy`: this node still holds an address or runs a host service."""
+        """Whether a last frame is due. `busy` means that this node still has an address or a host service."""
         if self._begun_ms is None or now < self._next_ms:
             return False
         if busy and now < self._begun_ms + STOP_LIMIT_MS + RELEASE_LIMIT_MS:

@@ -69,9 +69,9 @@ class VirtualLink:
     """A heartbeat link that is not a configured interface. The core treats both alike."""
 
     interface: str | None
-    """None: unicast frames to the members' node addresses."""
+    """None if frames go by unicast to the members' node addresses."""
     former: int = 0
-    """The number that identifies the old endpoints of this link; 0: it uses the current endpoints."""
+    """The number that identifies the old endpoints of this link; 0 if it uses the current endpoints."""
 
 
 UNICAST = VirtualLink(None)
@@ -119,7 +119,7 @@ class Config:
     """Whether an owner asks the LAN before it adds an address that no member has held (conflictPolicy: Refuse)."""
     fence: Fence = Fence.LIFETIME
     fast_takeover_ms: int = 0
-    """How long the owner's kernel may be silent; 0: only the dead interval counts."""
+    """How long the owner's kernel may be silent; 0 if only the dead interval counts."""
 
     @property
     def quiet(self) -> bool:

@@ -125,7 +125,7 @@ class Node:
     def leave(self, send: Send) -> Leave | None:
         """Return what the guardian must do if this process dies after sending this frame.
 
-        None: nothing, because no other member could take any of this node's groups ([GUARD-4]).
+        Returns None if no other member could take any of this node's groups ([GUARD-4]).
         """
         if self._quorum.votes and not self._quorum.spares_me(self._peers):
             return None
@@ -153,12 +153,12 @@ class Node:
         return State.NONE if machine is None else machine.state
 
     def last_heard_ms(self, member: str) -> int | None:
-        """Return when the newest valid frame of a member was received; None: this incarnation has received none."""
+        """Return when the newest valid frame of a member was received; None if this incarnation has received none."""
         peer = self._peers.table.get(MemberId(wire_id(member)))
         return None if peer is None or peer.last_ms == FOREVER_AGO else peer.last_ms
 
     def sources(self) -> dict[str, dict[str | None, str]]:
-        """Return where the authentic frames of each other member last came from, by interface; None: by unicast."""
+        """Return where the authentic frames of each peer last came from, by interface. The key None is for unicast."""
         return {self._names[member]: self._peers.table[member].sources for member in self._peers.members}
 
     def gaps(self) -> dict[str, GapHistogram]:
@@ -357,7 +357,7 @@ class Node:
         return Reason.SLEPT if self._contact.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
 
     def _suspend(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
-        """Suspend all groups and listen again. `spare_linked`: skip owners whose address links have a carrier."""
+        """Suspend all groups and listen again. `spare_linked` skips owners whose address links have a carrier."""
         self._stall_guard.begin_recovery(self._peers, self.config.dead_ms, now)
         if not spare_linked:
             self._address_plan.lease.lapse()
@@ -464,7 +464,7 @@ class Node:
     # -- effects
 
     def _send_if_due(self, now: int, out: list[Effect], *, news: bool, asks: bool = False) -> None:
-        """Send a frame if there is `news`, or if one is due. `asks`: it must request a reply."""
+        """Send a frame if there is `news`, or if one is due. With `asks`, it requests a reply."""
         reply = self._schedule.take_reply(now)
         self._path_change.proving = False
         if not (news or reply or now >= self._schedule.next_ms):
@@ -548,7 +548,7 @@ class Node:
         return () if announcement is None else (announcement,)
 
     def _act(self, now: int, out: list[Effect], *, decided: bool) -> None:
-        """Add the effects on addresses, announcements and services. `decided`: the groups have made decisions."""
+        """Add the effects on addresses, announcements and services. `decided` is true after group decisions."""
         lease = self._address_plan.lease
         removal = self._address_plan.removal(self._groups.all) if decided else None
         if removal is not None:

@@ -37,7 +37,7 @@ class QuorumReport:
     """The number of votes: this member's, one for each member that it hears, and the witness's if granted."""
     needed: int
     witness: WitnessState | None
-    """The state of the witness; None: it has no vote, because the member count is odd or the rule is Majority."""
+    """The state of the witness; None if it has no vote, because the member count is odd or the rule is Majority."""
 
     @property
     def reached(self) -> bool:
@@ -55,7 +55,7 @@ class QuorumRule:
         self.in_force = False
         """Whether this member needs a quorum to own a group."""
         self.shown: QuorumReport | None = None
-        """The last report about the votes; None: no quorum is needed."""
+        """The last report about the votes; None if no quorum is needed."""
         self._me = me
         self._started_ms = now
         self._voters: Electorate | None = None
@@ -77,7 +77,7 @@ class QuorumRule:
     def configure(
         self, config: Config, peers: Peers, machines: Collection[GroupMachine], now: int, *, first: bool
     ) -> None:
-        """Apply a configuration. `first`: this incarnation had none before."""
+        """Apply a configuration. `first` means that this incarnation had none before."""
         before, self._voters = self._voters, electorate(config)
         self.votes = self._voters is not None
         if self._voters is None:
@@ -103,8 +103,8 @@ class QuorumRule:
     ) -> bool:
         """Update the state from the time and the peers. Returns whether the other members must be notified.
 
-        `slept`: the machine was suspended, or the guardian released the addresses, so all votes must be requested
-        again.
+        `slept` means that the machine was suspended, or the guardian released the addresses, so all votes must be
+        requested again.
         """
         if self._voters is None:
             return False
@@ -205,7 +205,7 @@ class QuorumRule:
     def _contact_ms(self, peers: Peers, witness_ms: int, *, new: bool = False, group: GroupId | None = None) -> int:
         """Return until when a quorum is in contact with this member.
 
-        `new`: it must be able to vote for a new claim. `group`: its members must name this group in their frames.
+        With `new`, it must be able to vote for a new claim. With a `group`, its members must name it in their frames.
         """
         votes_ms = {
             p.id: peers.sent.vote_end_ms(p.promises.pledged) - QUORUM_MARGIN_MS
@@ -253,7 +253,7 @@ class QuorumRule:
     # -- frames
 
     def promise(self, now: int) -> int:
-        """Return what this member's frames promise to every living member; 0: there is no quorum rule."""
+        """Return what this member's frames promise to every living member; 0 if there is no quorum rule."""
         if self._voters is None:
             return 0
         left_s = min(GRANT_S, max(0, self.witness.until_ms - QUORUM_MARGIN_MS - now) // 1_000)

@@ -36,7 +36,7 @@ class CoreGroupReport:
     addresses: tuple[Address, ...]
     """The group's addresses that the kernel holds on this node."""
     services: Serving | None = None
-    """The state of its host services here; None: it has none, or nothing is known yet."""
+    """The state of its host services here; None if it has none, or nothing is known yet."""
     message: str = ""
     """The daemon's explanation of services that failed or are absent."""
     handover: HandoverReport | None = None
@@ -47,7 +47,7 @@ class CoreGroupReport:
     withheld: tuple[Address, ...] = ()
     """Addresses that this owner does not add, because another host has them."""
     in_sync: bool | None = None
-    """Whether this standby has the owner's conntrack entries; None: it is the owner, or connection sync is off."""
+    """Whether this standby has the owner's conntrack entries; None if it is the owner, or connection sync is off."""
     connections_lost: bool = False
     favored: bool = False
     failed_forwarding: frozenset[str] = frozenset()
@@ -88,15 +88,15 @@ class NodeReport:
     peers: tuple[PeerReport, ...]
     links: Mapping[LinkName, bool]
     monitors: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
-    """Whether each monitor is reachable; None: not known yet."""
+    """Whether each monitor is reachable; None if not known yet."""
     checks: Mapping[str, Mapping[str, bool | None]] = dataclasses.field(default_factory=dict)
-    """Whether each check passes on this node, by group; None: not known yet."""
+    """Whether each check passes on this node, by group; None if not known yet."""
     mute: bool = False
     """Whether no heartbeat link can carry a frame. If so, this member makes no first claim."""
     quorum: QuorumReport | None = None
-    """The available votes; None: the members do not vote, or not yet."""
+    """The available votes; None if the members do not vote, or not yet."""
     fast_takeover: FastTakeoverReport | None = None
-    """The state of the fast takeover; None: it is not configured."""
+    """The state of the fast takeover; None if it is not configured."""
 
 
 def groups(

@@ -377,7 +377,7 @@ def _pack_groups(groups: tuple[GroupEntry, ...]) -> tuple[bytes, int]:
 
 @functools.lru_cache(CACHED_FRAMES)
 def _unpack_groups(data: bytes, group_count: int, group_bytes: int, option_count: int) -> tuple[GroupEntry, ...] | None:
-    """Decode everything between the peer entries and the tag; None: it is malformed."""
+    """Decode everything between the peer entries and the tag; None if it is malformed."""
     groups: dict[int, GroupEntry] = {}
     options_at = group_count * group_bytes
     for at in range(0, options_at, group_bytes):
@@ -428,7 +428,7 @@ def _pack_options(g: GroupEntry) -> list[bytes]:
 
 
 def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
-    """Return the type and the value of the first `count` options; None: one of them is incomplete."""
+    """Return the type and the value of the first `count` options; None if one of them is incomplete."""
     options: list[tuple[int, bytes]] = []
     for _ in range(count):
         if len(data) < _OPTION.size:

@@ -71,7 +71,7 @@ class Daemon:
         plans: ReleasePlans | None = None,
         system: System = LINUX,
     ) -> None:
-        """`keep_configs`: whether the state directory keeps the configurations for the next start. A daemon that keeps
+        """With `keep_configs`, the state directory keeps the configurations for the next start. A daemon that keeps
         none reads a manifest on the router itself, and so runs programs as its own children.
 
         `services` decides which host services clusters may use. `hooks` is the directory of the hooks. `plans` is the
@@ -161,8 +161,8 @@ class Daemon:
     async def resume(self, pod: str | None = None) -> None:
         """Serve the clusters in the state directory until they are configured again.
 
-        `pod`: the UID of this pod, if the API server has created it. A new pod may belong to a new installation, so it
-        serves only the clusters that kube-sync confirms, unless that takes too long.
+        `pod` is the UID of this pod, if the API server has created it. A new pod may belong to a new installation, so
+        it serves only the clusters that kube-sync confirms, unless that takes too long.
         """
         wanted = []
         for saved in self._state.clusters():

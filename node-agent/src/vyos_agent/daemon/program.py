@@ -134,7 +134,7 @@ async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plan
 
 
 def _watch_guardian(parent: int, shutdown: _Shutdown) -> None:
-    """Shut down when the guardian ends, because systemd or the kubelet then starts a new one. Raises StartupError."""
+    """Shut down when the guardian exits, so that systemd or the kubelet restarts both. Raises StartupError."""
     loop = asyncio.get_running_loop()
 
     def ended() -> None:

@@ -40,14 +40,13 @@ class ReleasePlans:
     """The plans of all clusters. Create it before the fork. Each value has one writer."""
 
     def __init__(self, alarms: Alarms | None = None) -> None:
-        """`alarms` wake the guardian when a plan is due. None: there is no guardian."""
+        """`alarms` wake the guardian when a plan is due. Pass None if there is no guardian."""
         self._alarms = alarms
         self.guardian = os.getpid()
         self._memory = mmap.mmap(-1, 2 * TABLE_BYTES + 2 * PLANS_MAX * COPY_BYTES)
         tables = memoryview(self._memory)
         self.run_by_ms = tables[:TABLE_BYTES].cast("q")
-        """Written by the daemon: the monotonic time at which each plan is due if the daemon has not run since, or 0 if
-        there is no plan."""
+        """The monotonic time at which each plan is due, or 0 for no plan. The daemon postpones it while it runs."""
         self.releases = tables[TABLE_BYTES : 2 * TABLE_BYTES].cast("q")
         """Written by the guardian: how often it has started to carry out each plan."""
         self._free = list(range(PLANS_MAX))
@@ -63,7 +62,7 @@ class ReleasePlans:
         self._free.append(number)
 
     def schedule(self, number: int, run_by_ms: int) -> None:
-        """Set when a plan is due; 0: never."""
+        """Set when a plan is due; 0 means never."""
         if run_by_ms != self.run_by_ms[number]:
             self.run_by_ms[number] = run_by_ms
             if self._alarms is not None:

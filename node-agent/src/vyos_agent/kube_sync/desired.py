@@ -111,7 +111,7 @@ def desired(
     known: Mapping[str, Known],
     gone: Collection[tuple[str, str]],
 ) -> Desired:
-    """Determine what the daemon must serve. `known`: the running clusters. `gone`: deleted ones, as (cluster, uid)."""
+    """Determine what the daemon must serve. `known` clusters are running; `gone` has (cluster, uid) of deleted ones."""
     entries: list[ClusterRequest] = []
     ask: set[tuple[str, str]] = set()
     problems: dict[str, str] = {}

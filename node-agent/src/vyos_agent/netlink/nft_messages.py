@@ -22,7 +22,7 @@ _FAMILY = struct.Struct("!BxH")
 
 
 def message(kind: int, flags: int, attributes: object = b"", *, family: int = _INET, subsystem: int = 0) -> bytes:
-    """Encode a request. `attributes`: as for `pack`. `family`: 0 stands for all."""
+    """Encode a request. `attributes` are passed to `pack`. A `family` of 0 stands for all."""
     body = _FAMILY.pack(family, subsystem) + pack(attributes)
     return HEADER.pack(HEADER.size + len(body), kind, flags | NLM_F_REQUEST, 0, 0) + body
 
@@ -46,7 +46,7 @@ def pack(value: Any) -> bytes:
 
 
 def unpack(reply: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and value of each attribute of a message. `head_bytes`: the size of its family header."""
+    """Yield the type and value of each attribute of a message. `head_bytes` is the size of its family header."""
     return nested(reply, HEADER.size + head_bytes)
 
 

@@ -626,7 +626,7 @@ def _shared(nodes: Mapping[tuple[str, str], Body], agents: Mapping[str, Absence 
 
 
 def _used_addresses(nodes: Iterable[Body], api: str) -> UsedAddresses:
-    """Return the addresses of these Nodes, their pods and the API server. `api`: its ClusterIP."""
+    """Return the addresses of these Nodes, their pods and the API server. `api` is its ClusterIP."""
     addresses = {api: "the address of the API server"} if api else {}
     networks: dict[ipaddress.IPv4Network | ipaddress.IPv6Network, str] = {}
     plugins: dict[str, list[PluginUse]] = {}

@@ -38,7 +38,7 @@ LocalServices = Mapping[str, tuple[LocalService, ...]]
 
 
 def add(config: NodeConfig, services: LocalServices, addresses: Sequence[str]) -> NodeConfig:
-    """Return the configuration with a check for each Service. `addresses`: the InternalIPs of the node.
+    """Return the configuration with a check for each Service. `addresses` are the InternalIPs of the node.
 
     The checks of the spec come first. If a group has too many, those of the youngest Services are omitted.
     """

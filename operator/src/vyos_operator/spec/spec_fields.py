@@ -13,7 +13,7 @@ from vyos_operator.status import wording
 
 
 def member(groups: Iterable[Sequence[str]], name: str) -> str:
-    """Return where a spec first names a member. `groups`: the members of each group, the primary first."""
+    """Return the path of the first field that names a member. `groups` lists each group's members, primary first."""
     for number, members in enumerate(groups):
         if name in members:
             place = members.index(name)

@@ -43,7 +43,7 @@ class AgentLeases:
         return self._leases[node].state if node in self._leases else None
 
     def observe(self, node: str, renew_time: str | None) -> None:
-        """Record a version of a Lease. `renew_time`: RFC 3339, or None if it was never renewed."""
+        """Record a version of a Lease. `renew_time` is in RFC 3339, or None if it was never renewed."""
         before = self._leases.get(node)
         if before is None or before.renew_time != renew_time:
             renewed = before is not None or abs(time.time() - milliseconds(renew_time) / 1000) < AGENT_LEASE_S

@@ -67,9 +67,9 @@ def fields(
 ) -> dict[str, Any]:
     """Return the operator's whole part of the status.
 
-    `running`: the configuration that the agents run. `health`: its state. `spec`: the newest spec; None if it is
-    invalid. `unusable_keys`: the members whose public key is invalid. `rollout_waiting`: why a rollout waits.
-    `label_problem`: why the owners' Nodes cannot be labeled, or "".
+    `running` is the configuration that the agents run. `health` is its state. `spec` is the newest spec; None if it is
+    invalid. `unusable_keys` are the members whose public key is invalid. `rollout_waiting` says why a rollout waits.
+    `label_problem` says why the owners' Nodes cannot be labeled, or "".
     """
     results = [
         accepted(generation, verdict),

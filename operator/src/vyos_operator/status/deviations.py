@@ -104,7 +104,7 @@ def occupied_addresses(group: Group, reported: Iterable[MemberDeviation]) -> lis
 
 
 def explain(reported: Iterable[MemberDeviation], spec: Spec | None) -> list[str]:
-    """Return one sentence for each deviation, naming all members that report it. `spec`: None if it is invalid."""
+    """Return one sentence for each deviation, naming all members that report it. `spec` is None if it is invalid."""
     members: dict[MemberDeviation, list[str]] = {}
     for deviation in reported:
         members.setdefault(deviation._replace(member=""), []).append(deviation.member)

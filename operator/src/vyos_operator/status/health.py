@@ -81,11 +81,11 @@ def assess(
 ) -> Health:
     """Assess the members and groups of `config`; status entries of others are ignored.
 
-    `absent`: members whose agent does not run, or cannot report, according to Kubernetes.
+    `absent` are members whose agent does not run, or cannot report, according to Kubernetes.
 
-    `moved`: groups that have just moved, so that the entries of the members may be older than the owner's claim.
+    `moved` are groups that have just moved, so that the entries of the members may be older than the owner's claim.
 
-    `expired`: members whose agent has stopped renewing its Lease.
+    `expired` are members whose agent has stopped renewing its Lease.
     """
     entries = {entry.name: entry for entry in status.nodes if entry.name in config.members and entry.groups is not None}
     absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}

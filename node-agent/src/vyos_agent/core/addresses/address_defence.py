@@ -65,7 +65,7 @@ class AddressDefence:
         self._seen_lives = lives
 
     def follow_edit(self, snap: GroupSnapshot, announcements: AnnouncementTimer, *, complete: bool) -> None:
-        """Announce when the old holder of a moved address gives it up. `complete`: this owner has all addresses."""
+        """Announce when the old holder of a moved address gives it up, if this owner has all addresses (`complete`)."""
         if not (self.moved_in and complete):
             self.ack_floor = None
         elif self.ack_floor is None:

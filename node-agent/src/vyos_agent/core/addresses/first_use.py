@@ -35,7 +35,7 @@ class FirstUse:
         return self._unheld if self._asks else frozenset()
 
     def configure(self, unheld: Iterable[str], now: int, *, asks: bool) -> None:
-        """Apply a configuration. `asks`: whether its conflict policy is Refuse. Otherwise no address waits."""
+        """Apply a configuration. `asks` says whether its conflict policy is Refuse. Otherwise no address waits."""
         new = frozenset(unheld)
         if new - self._unheld:
             self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
@@ -47,7 +47,7 @@ class FirstUse:
         return frozenset(addresses) - self._unheld
 
     def begin(self, now: int, *, first: bool) -> None:
-        """Schedule a conflict probe, because this member now owns the group. `first`: no member owned it before."""
+        """Schedule a conflict probe for the group that this member now owns. `first` means that it had no owner yet."""
         self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
         self.awaited = first and bool(self.withheld)
         self.unserved = first

@@ -42,14 +42,14 @@ class AddressLease:
         """Until when an address may be added or renewed. With a quorum rule, even the shortest lifetime must end before
         the votes."""
         self.fresh_until_ms = 0
-        """Until when the last renewal need not be repeated; 0: the next renewal is needed."""
+        """Until when the last renewal need not be repeated; 0 if the next renewal is needed."""
         self.top_up_ms = 0
-        """When the addresses must be renewed if no frame is sent before; 0: never."""
+        """When the addresses must be renewed if no frame is sent before; 0 means never."""
         self._expiry_ms = self._frame_ms = 0
 
     @property
     def end_ms(self) -> int:
-        """When the lease ends; 0: this node has held no address, or was late."""
+        """When the lease ends; 0 if this node has held no address, or was late."""
         return min(self._expiry_ms, self.limit_ms)
 
     def frame_sent(self, now: int, dead_ms: int) -> None:

@@ -23,7 +23,7 @@ class CheckResults:
         self._results = results
 
     def of(self, group: Group) -> dict[str, bool | None]:
-        """Return whether each check passes that this node runs on itself; None: it has no result yet."""
+        """Return whether each check passes that this node runs on itself; None if it has no result yet."""
         results = self._results.get(group.name, {})
         built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.has_objects else {}
         return {check.name: results.get(check.name) for check in group.checks if not check.of_forwarding} | built_in
@@ -49,8 +49,8 @@ class CheckResults:
     def lag_ms(self, group: Group) -> int | None:
         """Return how much later than this member others may notice the same failures ([CHECK-4]).
 
-        Another member's run may start an interval later, and last until its timeout. None: only checks of links fail,
-        which need no run.
+        Another member's run may start an interval later, and last until its timeout. Returns None if only checks of
+        links fail, which need no run.
         """
         results = self.of(group)
         failed = [c for c in group.checks if results.get(c.name) is False and not c.of_service]
@@ -59,7 +59,7 @@ class CheckResults:
         return max((c.interval_ms + c.timeout_ms for c in failed if not c.immediate), default=0)
 
     def healthy(self, group: Group) -> bool | None:
-        """Return whether this member passes every check that an owner must pass; None: a result is missing."""
+        """Return whether this member passes every check that an owner must pass; None if a result is missing."""
         results = self.of(group)
         required = [results.get(check.name) for check in group.checks if check.on_failure == "Release"]
         return False if False in required else None if None in required else True

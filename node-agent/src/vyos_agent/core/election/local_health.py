@@ -30,7 +30,7 @@ class LocalHealth:
         self.gateways: Mapping[str, Examination] = {}
 
     def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
-        """Record an interface's carrier. `carries`: whether it can send a heartbeat; None: it can if it is up."""
+        """Record an interface's carrier. `carries` says whether it can send a heartbeat, and defaults to `up`."""
         self._links[interface] = up
         if carries or (carries is None and up):
             self._mute.discard(interface)
@@ -51,7 +51,7 @@ class LocalHealth:
         return bool(self.occupied) and any(address.scoped in self.occupied for address in group.addresses)
 
     def up(self, interface: LinkName | None) -> bool:
-        """Whether an interface has a carrier. None: no interface was found for an address."""
+        """Whether an interface has a carrier. `interface` is None if none was found for an address."""
         return interface is not None and self._links.get(interface, True)
 
     def linked(self, group: Group) -> bool:

@@ -96,7 +96,7 @@ def wait_ms(place: int, keepalive_ms: int) -> int:
 
 @functools.lru_cache(NAMES_MAX)
 def list_hash(monitors: tuple[str, ...], checks: tuple[str, ...] = ()) -> int:
-    """Return 16 bits that identify the monitors and checks in any order; 0: there are none."""
+    """Return 16 bits that identify the monitors and checks in any order; 0 if there are none."""
     names = [*sorted(monitors), *(f"check {name}" for name in sorted(checks))]
     if not names:
         return 0

@@ -55,7 +55,7 @@ class NodeSnapshot:
     held: frozenset[Address]
     """The addresses of this cluster that the kernel holds, by its last report."""
     maybe_held: frozenset[Address] | None
-    """The addresses that the kernel may hold, including those requested since its last report; None: no report yet."""
+    """The addresses that the kernel last reported, and those requested since; None before its first report."""
     relocated: frozenset[Address]
     """Addresses that this node holds until the owner of another group has them."""
     voting: bool = False
@@ -83,11 +83,11 @@ class GroupSnapshot:
     judged: bool
     """Every monitor and every check of the group has a result."""
     healthy: bool | None
-    """This node passes every check that an owner must pass ([CHECK-3]). None: a result is missing."""
+    """Whether this node passes every check that an owner must pass ([CHECK-3]); None if a result is missing."""
     prepared: bool
     """This node needs no more time before it can hold the addresses ([HAND-19])."""
     check_lag_ms: int | None
-    """How much later than this member others may notice the same failures of checks; None: only links have failed."""
+    """How much later than this member others may notice the same failures of checks; None if only links have failed."""
     linked: bool
     """The interfaces of all of the group's addresses have a carrier."""
     occupied: bool
@@ -111,7 +111,7 @@ class GroupSnapshot:
         return all(peer.is_heard_on(link) for link in self.address_links)
 
     def name(self, member: MemberId) -> str | None:
-        """Return a member's name; None: the configuration does not name it."""
+        """Return a member's name; None if the configuration does not name it."""
         return self.node.names.get(member)
 
 
@@ -171,7 +171,7 @@ class GroupView:
 def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation: int, now: int) -> GroupView:
     """Collect what the peers report about a group.
 
-    `reachable`: the peers that this node hears over a link that is up. `generation`: the generation of its
+    `reachable` are the peers that this node hears over a link that is up. `generation` is the generation of its
     configuration.
     """
     identity, members, living = group_id(group), member_ids(group), peers.living()
@@ -209,7 +209,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
 
 
 def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
-    """Combine a peer with its entry. `rank`: the stated one, or this node's if the configurations differ."""
+    """Combine a peer with its entry. `rank` comes from the entry, or from this node if the configurations differ."""
     candidate = Candidate(
         peer.id,
         rank,

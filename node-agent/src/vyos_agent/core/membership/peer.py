@@ -24,7 +24,7 @@ class LastFrame(msgspec.Struct, frozen=True):
     sequence: int
     at_ms: int
     acked: int
-    """The sequence of this node that the frame acknowledges; 0: none of this incarnation."""
+    """The sequence of this node that the frame acknowledges; 0 if it is not of this incarnation."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

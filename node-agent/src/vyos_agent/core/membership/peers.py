@@ -377,7 +377,7 @@ class Peers:
     def entries(self, now: int, dead_ms: int, votes: int = 0) -> tuple[wire.PeerEntry, ...]:
         """Return the peer list of this node's frame, which acknowledges the newest frame of each peer.
 
-        `votes`: what this node promises to every living member (`promises`). An unverified incarnation is listed only
+        `votes` is what this node promises to every living member (`promises`). An unverified incarnation is listed only
         if it was heard within the last dead interval, because an older acknowledgement proves nothing.
         """
         listed: list[wire.PeerEntry] = []

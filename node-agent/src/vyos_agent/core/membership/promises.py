@@ -15,7 +15,7 @@ FREE = 0x40
 JOINT = 0x20
 """The list of voters has changed, and the sender still needs a quorum of the old list, too ([QUORUM-12])."""
 GRANT_S = 0x1F
-"""For how many more whole seconds the sender has the vote of the witness; 0: it does not have it."""
+"""For how many more whole seconds the sender has the vote of the witness; 0 if it does not have it."""
 
 
 @dataclasses.dataclass(slots=True)

@@ -42,18 +42,18 @@ class SentLog:
         self._sequences[-1:] = [self.newest]
 
     def _index(self, sequence: int) -> int | None:
-        """Return the place of a sequence in the lists; None: sent too long ago, or never."""
+        """Return the place of a sequence in the lists; None if it was sent too long ago, or never."""
         return bisect.bisect_left(self._sequences, sequence) if self._forgotten < sequence <= self.newest else None
 
     def at_ms(self, sequence: int) -> int | None:
-        """Return when a sequence was sent; None: too long ago, or never."""
+        """Return when a sequence was sent; None if that was too long ago, or never."""
         if sequence == self.newest and self._sent_ms:
             return self._sent_ms[-1]
         index = self._index(sequence)
         return None if index is None else self._sent_ms[index]
 
     def vote_end_ms(self, sequence: int) -> int:
-        """Return when a vote that acknowledges this sequence expires ([QUORUM-4]); 0: unknown.
+        """Return when a vote that acknowledges this sequence expires ([QUORUM-4]); 0 if unknown.
 
         The voter keeps it longer: for the frame's dead interval after it has received the frame.
         """
@@ -64,6 +64,6 @@ class SentLog:
         return self._sent_ms[index] + dead_ms - dead_ms // VOTE_DRIFT
 
     def whole(self, low: int) -> int | None:
-        """Return the full sequence for these low 32 bits; None: this incarnation sent no such frame."""
+        """Return the full sequence for these low 32 bits; None if this incarnation sent no such frame."""
         sequence = self.newest - ((self.newest - low) & wire.LOW_32)
         return sequence if sequence > 0 else None

@@ -27,7 +27,7 @@ class FailureBackoff:
         return now < self.until_ms
 
     def fail(self, now: int, *, addresses: bool = False) -> None:
-        """Record a failure, and start a longer backoff. `addresses`: the member could not hold them."""
+        """Record a failure, and start a longer backoff. `addresses` is true if holding the addresses failed."""
         if now - self.until_ms >= BACKOFF_MAX_MS:
             self._failures = 0
         self.until_ms = now + min(BACKOFF_MAX_MS, BACKOFF_MS << self._failures)

@@ -35,5 +35,5 @@ class ConnectionCopy:
                 self.in_sync, self._lost_ms = False, None
 
     def claimed(self, *, first: bool) -> None:
-        """Record that this member takes the group. `first`: it knows of no owner before."""
+        """Record that this member takes the group. `first` means that it knows of no owner before."""
         self.missed = not (first or self.in_sync)

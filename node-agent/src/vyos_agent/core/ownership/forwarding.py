@@ -25,7 +25,7 @@ class Forwarding:
 
     def __init__(self) -> None:
         self.results: dict[str, bool | None] = {}
-        """Whether this member passes each forwarding check; None: it is the owner, and no standby has a result yet."""
+        """Whether this member passes each forwarding check; None on the owner until a standby has a result."""
         self.failed: frozenset[str] = frozenset()
         """The checks whose last verdict on this member was a failure."""
         self.handicap = Handicap()

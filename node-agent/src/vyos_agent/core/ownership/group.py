@@ -94,7 +94,7 @@ class GroupMachine:
         self.relocated: dict[Address, Relocated] = {}
         """Addresses that belong to another group now. They are held until the owner of that group has them."""
         self.candidate_since: int | None = None
-        """The newest sequence sent before this member became a candidate; None: it is not a candidate."""
+        """The newest sequence sent before this member became a candidate; None if it is not a candidate."""
         self.link_loss: LinkLoss | None = None
         """The loss of a link that the group's addresses need, while this member owns the group."""
         self.ballot = Ballot(self.id)
@@ -404,7 +404,7 @@ class GroupMachine:
     # -- epochs
 
     def hint(self, epoch: int, other: MemberId | None, now: int) -> None:
-        """Learn an epoch from the status. `other`: the member that claimed it, if it is another one."""
+        """Learn an epoch from the status. `other` is the member that claimed it, if it is another one."""
         if other is not None:
             if epoch >= self.epoch:
                 self.status_claims.learn(other, epoch, now)
@@ -442,7 +442,7 @@ class GroupMachine:
     # -- observations
 
     def track_links(self, snap: GroupSnapshot) -> None:
-        """Record the newest sequence sent before this member became a candidate, and before an owner lost a link."""
+        """Record when this member became a candidate, and when it lost a link as owner, as frame sequences."""
         if not self.candidate(snap):
             self.candidate_since = None
         elif self.candidate_since is None:
@@ -469,7 +469,7 @@ class GroupMachine:
         return True
 
     def set_offer(self, snap: GroupSnapshot, asker: Standing | None) -> None:
-        """Record the offered handover if this standby must prepare for it. `asker`: the owner that offers it."""
+        """Record the offered handover if this standby must prepare for it. `asker` is the owner that offers it."""
         if asker is None:
             self.offer = None
         elif not snap.prepared:
@@ -544,7 +544,7 @@ class GroupMachine:
     # -- commands and configuration
 
     def stop(self, now: int, reason: Reason, *, at_once: bool) -> None:
-        """Give up the group, because this member leaves or is no longer configured. `at_once`: without a handover."""
+        """Give up the group, because this member leaves or is no longer configured. `at_once` skips the handover."""
         self.move_policy.leave_reason = reason
         if isinstance(self.current, states.Listening):
             self.current.adoption = None
@@ -588,8 +588,8 @@ class GroupMachine:
     def relocate(self, moved: Mapping[Address, Relocated], *, own: Collection[str]) -> None:
         """Keep addresses that a new configuration moves to other groups, until those groups' owners have them.
 
-        `moved`: the new group of each address, with a timer that starts now. `own`: the addresses that stay in this
-        group, or come back to it; `reconfigure` takes those back, unless they are in `moved`. An address that was
+        `moved` has the new group of each address, with a timer that starts now. `own` are the addresses that stay in
+        this group, or come back to it; `reconfigure` takes those back, unless they are in `moved`. An address that was
         already moving keeps its timer unless its new group changes. It is given up when no group names it
         (docs/protocol.md [SKEW-10]).
         """

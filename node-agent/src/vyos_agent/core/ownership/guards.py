@@ -297,11 +297,11 @@ def _has_no_quorum(m: GroupMachine, snap: GroupSnapshot) -> bool:
 
 
 def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | None = None) -> bool:
-    """Release the group if another claim is stronger ([SETTLE-1]). `excluding`: the target of a handover.
+    """Release the group if another claim is stronger ([SETTLE-1]). `excluding` is the target of a handover.
 
     Both owners compare the same two claims, so exactly one of them stays.
 
-    An owner with a quorum is not beaten by an owner without addresses, because that one has no quorum.
+    An owner with a quorum is not beaten by an owner without addresses, because the latter has no quorum.
     """
     rivals = [c for c in snap.view.claims if c.owner != excluding]
     if snap.node.quorum_needed and not m.authority.pending:

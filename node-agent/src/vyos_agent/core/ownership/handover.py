@@ -218,7 +218,7 @@ def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:
 def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> list[ranking.Candidate]:
     """Return the members that can be asked, best first.
 
-    `hard`: any standby is acceptable, because otherwise the group would have no owner.
+    With `hard`, any standby is acceptable, because otherwise the group would have no owner.
     """
     able = [
         s for s in snap.view.standings.values() if s.direct and not s.peer.leaving and s.candidate.member not in tried

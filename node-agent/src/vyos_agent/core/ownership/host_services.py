@@ -13,7 +13,7 @@ class Services:
 
     def __init__(self) -> None:
         self.wanted: bool | None = None
-        """Whether the services must run; None: not decided yet, so they are left unchanged."""
+        """Whether the services must run; None until that is decided, which leaves them unchanged."""
         self.reported: Serving | None = None
         self.message = ""
         self.awaited: frozenset[MemberId] = frozenset()

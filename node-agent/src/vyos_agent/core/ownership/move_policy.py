@@ -47,7 +47,7 @@ class MovePolicy:
 
     def __init__(self) -> None:
         self.leave_reason: Reason | None = None
-        """Why this member must no longer own the group: Leaving or Removed; None: it may own it."""
+        """Why this member must no longer own the group: Leaving or Removed; None if it may own it."""
         self.forced = False
         """A user asked this owner to stand by."""
         self.failed_here = False
@@ -74,7 +74,7 @@ class MovePolicy:
         self._restart_watches()
 
     def ended(self, move: handover.PlannedMove, now: int, *, needed: bool) -> None:
-        """Record that a move ended, and this member still owns the group. `needed`: its reason still holds."""
+        """Record that a move ended, and this member still owns the group. `needed` means it is still due."""
         if move.hard and not needed:
             self._tried.clear()  # the next reason begins with all targets
         elif move.hard:
@@ -102,7 +102,7 @@ class MovePolicy:
         return Reason.SERVICE_FAILED if self.failed_here else None
 
     def choose(self, group: Group, me: str, snap: GroupSnapshot) -> ProposedMove | None:
-        """Return the move that should begin now; None: keep the group."""
+        """Return the move that should begin now; None to keep the group."""
         self._due_ms = [self.damper.until_ms, self._refused.until_ms]
         hard = self.hard(group, me, snap)
         if hard in _CONFIGURED and not self._successor_has_config(group, snap):

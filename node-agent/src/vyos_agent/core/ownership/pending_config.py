@@ -15,7 +15,7 @@ class PendingConfig:
     """The new parts of one group: the group itself, or some of its addresses."""
 
     def __init__(self, since_ms: int | None) -> None:
-        """`since_ms`: when the group was added while this member was running; None: it is not new."""
+        """`since_ms` is when the group was added while this member was running; None if it is not new."""
         self.since_ms = since_ms
         self.addresses: dict[Address, int] = {}
         """The new addresses, and since when each one waits."""

@@ -37,8 +37,8 @@ class Relocated:
     def is_over(self, view: GroupView, reachable: Container[MemberId], config: Config, now: int) -> bool:
         """Whether to give the address up: the new group's owner has it, or took too long.
 
-        `view`: the new group. `reachable`: the members that are heard directly. Only they can report that they have
-        the address.
+        `view` describes the new group. `reachable` are the members that are heard directly. Only they can report that
+        they have the address.
         """
         claim = strongest(view.claims)
         if now >= self.since_ms + config.init_dead_ms + config.dead_ms:

@@ -40,7 +40,7 @@ class ReportedClaims:
 
     @property
     def epoch(self) -> int:
-        """The epoch that a new claim of this member must exceed; 0: there is none."""
+        """The epoch that a new claim of this member must exceed; 0 if there is none."""
         return 0 if self.pending is None else self.pending.epoch
 
     def restart(self) -> None:
@@ -58,7 +58,7 @@ class ReportedClaims:
         self._aware |= {member for member, s in snap.view.standings.items() if s.entry.epoch >= epoch}
 
     def to_outbid(self, snap: GroupSnapshot, epoch: int) -> int | None:
-        """Return the epoch above which this owner must raise its own now; None: there is none.
+        """Return the epoch above which this owner must raise its own now; None if there is none.
 
         If the other claim is heard in frames, those settle it. A member that is heard without a claim, or that has been
         silent for long enough, no longer claims the group.

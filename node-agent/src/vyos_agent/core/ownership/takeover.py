@@ -17,7 +17,7 @@ class OwnerTracker:
         self.last: Claim | None = None
 
     def update(self, snap: GroupSnapshot, mine: Claim | None) -> None:
-        """Record the owner with the strongest claim. `mine`: this member's own claim, if it has one."""
+        """Record the owner with the strongest claim. `mine` is this member's own claim, if it has one."""
         self.owner = ranking.strongest([*snap.view.claims, *([mine] if mine is not None else [])])
         self.last = self.owner or self.last
 
@@ -38,9 +38,9 @@ class OwnerTracker:
     def place(self, snap: GroupSnapshot, *, since: int | None) -> int:
         """Return how many other members would claim the group before this one.
 
-        `since`: the newest sequence sent before this member became a candidate. A member that has not acknowledged a
+        `since` is the newest sequence sent before this member became a candidate. A member that has not acknowledged a
         later one may have become a candidate at the same moment, for example because a shared switch recovered
-        ([ELECT-12], [ELECT-13]). None: this member is not a candidate, and comes after all candidates.
+        ([ELECT-12], [ELECT-13]). It is None if this member is not a candidate, and comes after all candidates.
         """
         others = list(snap.view.candidates + snap.view.silent + (snap.view.coming if self.last is None else ()))
         silent = [

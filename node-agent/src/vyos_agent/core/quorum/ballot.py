@@ -18,7 +18,7 @@ class Ballot:
 
     def __init__(self, group: GroupId) -> None:
         self.claim: Claim | None = None
-        """The claim that this member supports, and states in its frames; None: it supports none."""
+        """The claim that this member supports, and states in its frames; None if it supports none."""
         self._group = group
         self._peer: Peer | None = None
 
@@ -50,7 +50,7 @@ class Ballot:
     def cast(self, snap: GroupSnapshot, *, successor: MemberId | None) -> None:
         """Support the strongest claim that is heard, unless an earlier vote binds this member.
 
-        `successor`: the member to which this one gives the group. If it is set, only its claim can be supported.
+        `successor` is the member to which this one gives the group. If it is set, only its claim can be supported.
         """
         claims = {
             member: Claim(member, standing.entry.epoch, standing.entry.rank)

@@ -24,14 +24,14 @@ class Electorate:
         return votes_needed(len(self.members), witness=self.witness)
 
     def until_ms(self, votes_ms: Mapping[MemberId, int], witness_ms: int) -> int:
-        """Return when the quorum ends, given the expiry times of the votes; 0: there is no quorum."""
+        """Return when the quorum ends, given the expiry times of the votes; 0 if there is no quorum."""
         ends = [votes_ms.get(member, 0) for member in self.members]
         ends += [witness_ms] if self.witness else []
         return sorted(ends, reverse=True)[self.needed - 1] if len(ends) >= self.needed else 0
 
 
 def electorate(config: Config) -> Electorate | None:
-    """Return the voters of a configuration; None: an owner needs no votes."""
+    """Return the voters of a configuration; None if an owner needs no votes."""
     if config.quorum is Quorum.NONE:
         return None
     members = frozenset(MemberId(wire_id(name)) for name in config.members)

@@ -76,7 +76,7 @@ class WitnessVote:
             self.state = _STATES[event.answer]
 
     def release(self, generation: int) -> AskWitness | None:
-        """Return a request to give back a vote that was granted or asked for; None: there is none."""
+        """Return a request to give back a vote that was granted or asked for; None if there is none."""
         if not self.until_ms and self._question is None:
             return None
         self.void()

@@ -56,7 +56,7 @@ class ForwardingTester:
     """Runs one forwarding check through one owner, and keeps its verdict."""
 
     def __init__(self, spec: Check, *, lan_works: bool) -> None:
-        """`lan_works`: this node has just replied on the LAN, so an owner that is silent from the start is at fault."""
+        """If this node has just replied on the LAN (`lan_works`), an owner that has never replied is at fault."""
         self._lan_works = lan_works
         self.spec = spec
         self.passes: bool | None = None

@@ -42,7 +42,7 @@ class EchoLinks(Protocol):
         """Send an echo request. Returns whether the kernel has accepted it."""
 
     def reply_ms(self, link: str) -> float | None:
-        """Read the queued replies. Returns how long after the last request the first one arrived; None: none did."""
+        """Read the queued replies. Returns how long after the last request the first one arrived; None if none did."""
 
 
 class OwnerPings:
@@ -98,7 +98,7 @@ class OwnerPings:
     def _retry(self, number: int, silence_ms: float) -> Generator[Step, None, bool]:
         """Ping on all links for the rest of the timeout. Returns whether one of them has replied.
 
-        `silence_ms`: the time so far, for the histogram. Waiting for a link that is known to be dead does not count.
+        `silence_ms` is the time so far, for the histogram. Waiting for a link that is known to be dead does not count.
         """
         gap_ms = self._timeout_ms * (1 - 1 / PINGS_PER_TIMEOUT) / ROUNDS
         for round_number in range(1, ROUNDS + 1):

@@ -24,7 +24,7 @@ OUTPUT_MAX = 4096
 OUTPUT_S = 0.1
 """How long to wait for the rest of the output. Another process may have inherited the pipe and keep it open."""
 REAP_S = 1.0
-"""How long to wait for the end of a killed process whose caller was cancelled."""
+"""How long to wait for a process to exit, after killing it because its caller was cancelled."""
 
 
 class ChildProcesses:

@@ -89,7 +89,7 @@ class KernelAddress:
     prefix: int
     marked: bool = True
     left_s: int = dataclasses.field(default=0, compare=False)
-    """The remaining lifetime when the kernel was asked, rounded up (inet_fill_ifaddr); 0: it has expired."""
+    """The remaining lifetime when the kernel was asked, rounded up (inet_fill_ifaddr); 0 if it has expired."""
     broadcast: str | None = dataclasses.field(default=None, compare=False)
     """IPv4 only. Not compared, because the kernel identifies an address without it."""
     deprecated: bool = dataclasses.field(default=False, compare=False)
@@ -214,7 +214,7 @@ class Kernel:
     def add_object(self, obj: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
         """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's error, or None.
 
-        `shared`: the cluster's addresses on this node. A next hop in the subnet of one uses its interface.
+        `shared` are the cluster's addresses on this node. A next hop in the subnet of one uses its interface.
         """
         try:
             index = self._index(obj, shared) if isinstance(obj, Route) else None

@@ -210,7 +210,7 @@ class NeighborQuery:
     def ask(self, ip: IpAddress, link: Link, *, duplicate: bool = False, to: bytes | None = None) -> bool:
         """Ask once for an address. Returns whether the request was sent.
 
-        `duplicate`: whether this node is about to use the address. `to`: the only MAC address that is asked.
+        `duplicate` says whether this node is about to use the address. `to` is the only MAC address that is asked.
         """
         if not link.on_ethernet:
             return False

@@ -43,7 +43,7 @@ class ClusterReporter:
     ) -> protocol.ClusterReport:
         """Return the report. It contains the numbers of the heartbeat keys, never the keys.
 
-        `deviations`: the problems that the core does not know of, in any order and without times. Those of the kind
+        `deviations` are the problems that the core does not know of, in any order and without times. Those of the kind
         Interface say why a link cannot carry heartbeats.
         """
         self._used = set()

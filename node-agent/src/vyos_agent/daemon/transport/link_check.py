@@ -12,7 +12,7 @@ from vyos_api.states_and_reasons import DeviationKind
 def link_problem(
     name: str, link: Link | None, group: str, families: Collection[int] | None, error: str | None
 ) -> Deviation | None:
-    """Return why an interface cannot carry heartbeats. `families`: its IP versions. `error`: the last send error."""
+    """Return why an interface cannot carry heartbeats, given its IP versions (`families`) and last send `error`."""
     kind = DeviationKind.INTERFACE
     if link is None:
         message = f"there is no such interface: correct spec.interfaces, or create {name}"

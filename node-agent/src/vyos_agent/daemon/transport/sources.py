@@ -28,10 +28,10 @@ class Sources:
         shared: Collection[str],
         named: Collection[str],
     ) -> None:
-        """Set the node's addresses. `indexes`: the heartbeat interfaces. `named`: its node addresses, if known.
+        """Set the node's addresses. `indexes` are the heartbeat interfaces. `named` are its known node addresses.
 
-        A heartbeat interface that has lost its last address, as during a renewal by DHCP, keeps that one as a source.
-        Reverse-path filters of other members would drop any other.
+        A heartbeat interface that has lost its last address, as during a renewal by DHCP, keeps it as a source.
+        Reverse-path filters of other members would drop frames from any other address.
         """
         present = [e for e in entries if not e.ip.is_loopback]
         numbered = {(e.index, e.ip.version) for e in present}
@@ -40,14 +40,14 @@ class Sources:
         self._indexes, self._named = indexes, named
 
     def for_group(self, group: str, index: int) -> str | None:
-        """Return the source for a multicast group on an interface; None: the node has no suitable address."""
+        """Return the source for a multicast group on an interface; None if the node has no suitable address."""
         ip = ipaddress.ip_address(group)
         on_link = ip.version == 6 and ip.packed[1] & 0xF <= 2  # the scope of the group (RFC 4291 section 2.7)
         usable = (e for e in self._entries if e.index == index or not e.ip.is_link_local)
         return self._best(ip, usable, lambda e: (e.index == index, e.ip.is_link_local == on_link))
 
     def for_member(self, address: str) -> str | None:
-        """Return the source for another member's node address; None: the node has no suitable address."""
+        """Return the source for another member's node address; None if the node has no suitable address."""
         ip = ipaddress.ip_address(address)
         usable = (e for e in self._entries if not e.ip.is_link_local)
         return self._best(ip, usable, lambda e: (ip in e.network, e.address in self._named, e.index in self._indexes))

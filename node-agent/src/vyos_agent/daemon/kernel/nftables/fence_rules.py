@@ -40,7 +40,7 @@ def removal(table: str) -> str:
 def replacement(
     table: str, wanted: FenceTable, left_ms: Mapping[Address, int], find_link: Callable[[str | None], Link | None]
 ) -> str:
-    """Return the transaction that replaces a table. `left_ms`: how long addresses stay reachable without a renewal."""
+    """Return the transaction that replaces a table. Without a renewal, addresses stay reachable for `left_ms`."""
     # Each zone has a pair of sets: an IP version, and the link-local or the MAC addresses of one interface.
     zones: dict[str, list[Address]] = {"4": [], "6": []}
     for address in sorted(wanted.addresses, key=lambda address: address.scoped):

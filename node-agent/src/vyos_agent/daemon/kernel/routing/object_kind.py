@@ -24,7 +24,7 @@ class ObjectKind(Protocol):
     """Socket filter conditions for the events that need no reaction."""
 
     def addition(self, obj: Any, index: int | None, *, replace: bool) -> bytes:
-        """Encode the request that adds an object. `index`: its interface. `replace`: one of ours has the same key."""
+        """Encode the request that adds an object on the interface `index`. `replace` overwrites our old one."""
 
     def removal(self, obj: Any) -> bytes:
         """Encode the request that removes the object with this key, if it is ours. See `guardian.process.GONE`."""

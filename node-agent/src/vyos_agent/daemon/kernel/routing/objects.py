@@ -72,7 +72,7 @@ class GroupObjects:
     ) -> ObjectErrors:
         """Add the objects that are missing or differ, unless they change one of these paths. Raises OSError.
 
-        `shared`: the cluster's addresses on this node.
+        `shared` are the cluster's addresses on this node.
         """
         new, self._protected = protected - self._protected, protected
         # An object that was added before a member was known must be tried again, if it may be the cause of a detour.
@@ -137,7 +137,7 @@ class GroupObjects:
 
 
 def sweep(open_kernel: type[Kernel], is_used: Callable[[KernelObject | str], bool]) -> None:
-    """Remove what a previous run has left. `is_used`: whether a cluster has an object, or a macvlan of this name."""
+    """Remove what a previous run has left. `is_used` says if a cluster has an object, or a macvlan of this name."""
     try:
         with contextlib.closing(open_kernel()) as kernel:
             leftovers = [obj for obj in kernel.objects() if not is_used(obj)]

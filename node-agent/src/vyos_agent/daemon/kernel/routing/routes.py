@@ -94,7 +94,7 @@ def subnet_interface(event: bytes) -> int | None:
 
 
 def state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
-    """Compare a route with the kernel's of the same key. `index`: its interface, if that is given. Raises OSError."""
+    """Compare a route with the kernel's of the same key. `index` is its interface, if given. Raises OSError."""
     return (_ipv6_state if ":" in route.to else _ipv4_state)(netlink, route, index)
 
 

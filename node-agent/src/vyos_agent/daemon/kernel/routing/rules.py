@@ -43,7 +43,7 @@ def listed(netlink: NetlinkSocket) -> Iterator[RoutingRule]:
 
 
 def may_divert(rule: RoutingRule, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
-    """Return whether the rule could apply to this node's packets to the address. They have no mark."""
+    """Return whether the rule could match the unmarked packets that this node sends to `ip`."""
     reaches = ip.version == rule.version and (rule.to is None or ip in ipaddress.ip_network(rule.to))
     return reaches and rule.mark is None
 
