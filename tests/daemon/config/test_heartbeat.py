@@ -16,6 +16,7 @@ from unittest.mock import Mock
 import pytest
 
 from testbed.lan.waiting import until
+from vyos_agent import syscalls
 from vyos_agent.core.model import UNICAST
 from vyos_agent.daemon import program
 from vyos_agent.daemon.config import command_line, manifest_reader, standalone_config
@@ -223,7 +224,7 @@ def test_kernel_that_is_too_old(
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
     monkeypatch.setattr(sys, "setswitchinterval", lambda _: None)  # pytest's process must continue
-    monkeypatch.setattr(os, "pidfd_open", missing)
+    monkeypatch.setattr(syscalls, "pidfd_open", missing)
     (tmp_path / "file").touch()
     assert program.main(["--node", "r1", "--control", str(tmp_path / "file")], ReleasePlans()) == 1
     assert "Linux 5.3" in capsys.readouterr().err

@@ -20,6 +20,7 @@ from daemon.support import hosts, values
 from daemon.support.hosts import Host
 from daemon.support.observing import calling_threads, instances
 from testbed.lan.waiting import until
+from vyos_agent import syscalls
 from vyos_agent.core.effects import Acquired, Decided, Offer, Prepare
 from vyos_agent.daemon.components.component import DuplicateAddress
 from vyos_agent.daemon.components.hooks import HookComponent
@@ -176,7 +177,7 @@ async def test_hook_whose_end_cannot_be_noticed_is_killed(desk: Desk, monkeypatc
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
     started: list[int] = []
-    monkeypatch.setattr(os, "pidfd_open", full)
+    monkeypatch.setattr(syscalls, "pidfd_open", full)
     problem = await ChildProcesses().run(["/bin/sleep", "600"], {}, 30)
     assert os.strerror(errno.EMFILE) in problem
     await until(lambda: not os.path.exists(f"/proc/{started[0]}"))

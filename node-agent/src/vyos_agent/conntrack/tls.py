@@ -7,7 +7,6 @@ certificate, which are the same on all members, and nothing else is trusted.
 from __future__ import annotations
 
 import datetime
-import os
 import ssl
 from collections.abc import Sequence
 
@@ -15,6 +14,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
+
+from vyos_agent import syscalls
 
 INFO = b"vyos-cluster connection sync v1"
 """HKDF's context string (RFC 5869). The key of the heartbeats is not used for anything else directly."""
@@ -38,7 +39,7 @@ class Credentials:
         context.load_verify_locations(cadata=b"".join(self.trusted))
         pem = serialization.Encoding.PEM
         secret = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        with open(os.memfd_create("key"), "wb", buffering=0) as file:  # ssl reads keys only from files
+        with open(syscalls.memfd_create("key"), "wb", buffering=0) as file:  # ssl reads keys only from files
             file.write(secret + certificate.public_bytes(pem))
             context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
         return context

@@ -17,6 +17,7 @@ import socket
 import sys
 from collections.abc import Iterator, Sequence
 
+from vyos_agent import syscalls
 from vyos_agent.daemon.config import command_line, manifest_reader
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters
 from vyos_agent.daemon.control import handlers
@@ -142,7 +143,7 @@ def _watch_guardian(parent: int, shutdown: _Shutdown) -> None:
         shutdown.request(End.STOPPED, "the guardian has ended")
 
     try:
-        pidfd = os.pidfd_open(parent)
+        pidfd = syscalls.pidfd_open(parent)
     except OSError as error:
         raise StartupError(f"cannot watch the guardian, which needs Linux 5.3: {error.strerror}") from error
     loop.add_reader(pidfd, ended)

@@ -16,6 +16,7 @@ import subprocess
 from collections.abc import AsyncIterator
 from typing import IO
 
+from vyos_agent import syscalls
 from vyos_agent.daemon.process import realtime
 
 logger = logging.getLogger(__name__)
@@ -60,12 +61,12 @@ class ChildProcesses:
                 _kill(process)
                 while process.poll() is None:
                     await _ends(process, limit_s)
-        except asyncio.CancelledError:
-            self._abandon(process)
-            raise
         except OSError as error:  # no file descriptor is free to wait for its end
             self._abandon(process)
             return f"killed: cannot wait for its end: {error.strerror}"
+        except BaseException:  # after a cancellation or a bug, each further run would leave another process
+            self._abandon(process)
+            raise
         if not in_time:
             return f"killed: it did not end in {limit_s:g} s"
         return f"exit code {process.returncode}" if process.returncode else ""
@@ -128,7 +129,7 @@ async def _ends(process: subprocess.Popen[bytes], limit_s: float) -> bool:
     """Wait for a process to end. Returns whether it ended within the timeout."""
     loop = asyncio.get_running_loop()
     ended = asyncio.Event()
-    pidfd = os.pidfd_open(process.pid)
+    pidfd = syscalls.pidfd_open(process.pid)
     loop.add_reader(pidfd, ended.set)
     try:
         async with asyncio.timeout(limit_s):

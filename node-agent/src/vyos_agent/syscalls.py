@@ -1,0 +1,25 @@
+"""System calls that `os` lacks if Python was built for an old C library, as conda-forge's is."""
+
+import ctypes
+import os
+
+_SYS_PIDFD_OPEN = 434
+"""The same number on all architectures except Alpha and MIPS. glibc has a wrapper only since 2.36."""
+_MFD_CLOEXEC = 1
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a file descriptor that becomes readable when a process ends. Raises OSError."""
+    return _checked(_libc.syscall(_SYS_PIDFD_OPEN, pid, 0))
+
+
+def memfd_create(name: str) -> int:
+    """Return the descriptor of a new file that exists only in memory. Raises OSError."""
+    return _checked(_libc.memfd_create(name.encode(), _MFD_CLOEXEC))
+
+
+def _checked(result: int) -> int:
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
