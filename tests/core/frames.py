@@ -43,7 +43,7 @@ def a_frame(**changed: Any) -> wire.Frame:
         keepalive_ms=5_000,
         generation=3,
         leaving=False,
-        answer_please=False,
+        reply_requested=False,
         link=0,
         peers=(a_peer("node2"),),
         groups=(a_group("cluster", state=State.OWNER, rank=0, ready=False, services_stopped=False),),
@@ -61,7 +61,7 @@ def largest(members: int, groups: int) -> wire.Frame:
 
 
 EXAMPLE = a_frame(
-    answer_please=True,
+    reply_requested=True,
     link=1,
     groups=(
         a_group(

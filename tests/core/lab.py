@@ -123,7 +123,7 @@ class ScriptedPeer:
             keepalive_ms=self.keepalive_ms,
             generation=self.generation,
             leaving=self.leaving,
-            answer_please=False,
+            reply_requested=False,
             link=self.link,
             peers=tuple(sorted(lists.values(), key=lambda p: p.member)),
             groups=tuple(self.groups.values()),

@@ -308,7 +308,7 @@ def test_frame_of_another_version_is_dropped() -> None:
 def test_leave_frame_only_releases_the_groups() -> None:
     owned = a_group("mine", state=State.GIVING, services_stopped=False, handover=wire.Handover.GO, withheld=1)
     other = a_group("kept", state=State.OWNER, withheld=2)
-    frame = a_frame(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), answer_please=True)
+    frame = a_frame(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), reply_requested=True)
     sent = [wire.seal(structs.replace(frame, link=link), CLUSTER_ID, RING) for link in (0, 1)]
     data, second = (wire.leave_frame(part, frozenset({owned.group}), KEY) for part in sent)
     released = a_group("mine", candidate=False, ready=False, services_stopped=False)
@@ -317,7 +317,7 @@ def test_leave_frame_only_releases_the_groups() -> None:
         frame,
         sequence=frame.sequence + wire.LEAVE_AHEAD,
         leaving=True,
-        answer_please=False,
+        reply_requested=False,
         peers=silent,
         groups=(released, other),
     )

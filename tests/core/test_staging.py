@@ -106,7 +106,7 @@ def test_some_frames_are_sent_only_to_the_new_port() -> None:
     lab.run(5 * D)
     sent, proofs = both_ways(lab, since), one_way(lab, since)
     assert len(proofs) > D // K
-    assert {at for at, frame in lab.sent_frames if at >= since and frame.answer_please} == set(proofs)
+    assert {at for at, frame in lab.sent_frames if at >= since and frame.reply_requested} == set(proofs)
     assert max(b - a for a, b in itertools.pairwise(sent)) <= K
     renewed = {at for at, effect in lab.did if isinstance(effect, Hold)}
     assert renewed.isdisjoint(proofs)
@@ -126,9 +126,9 @@ def test_proving_frames_end_when_the_change_is_reverted() -> None:
     lab.feed(Configured(dataclasses.replace(lab.node.config, generation=3, interfaces=("eth0",), former=())))
     since = lab.now
     lab.run(D)
-    peer.send_frame(answer_please=True)
+    peer.send_frame(reply_requested=True)
     lab.run(D)
-    assert [at for at, frame in lab.sent_frames if at > since and frame.answer_please] == []
+    assert [at for at, frame in lab.sent_frames if at > since and frame.reply_requested] == []
 
 
 @pytest.mark.rule("SKEW-9")
@@ -140,7 +140,7 @@ def test_answers_do_not_hide_every_proving_frame() -> None:
     peer.stop_sending()
     lab.run(one_way(lab, 0)[-1] + K - 1 - lab.now)
     for _ in range(2 * D // K):
-        data = peer.sealed(answer_please=True)
+        data = peer.sealed(reply_requested=True)
         lab.run(2).hear(data)
         lab.run(K - 2)
     assert len(lab.run(K).sent[-1][1]) == 1, "frames must no longer be sent to the former port"

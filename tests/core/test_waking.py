@@ -88,7 +88,7 @@ def test_late_owner_is_suspended() -> None:
     assert [ms for when, ms in lab.lives_ms() if when >= at] == []
     frames = [x for when, x in lab.sent_frames if when >= at]
     assert len(frames) >= 15
-    assert all(x.answer_please for x in frames)
+    assert all(x.reply_requested for x in frames)
     assert (lab.peer("b"), lab.peer("c")) == ("Alive", "Alive"), "the largest dead interval of any member is 8 s"
     lab.run(2)
     assert (lab.peer("b"), lab.peer("c")) == ("Dead", "Dead")
@@ -166,10 +166,10 @@ def test_answer_does_not_request_an_answer() -> None:
     peer.stop_sending()
     lab.stall(D + 600)
     lab.run(20)
-    assert lab.sent_frames[-1][1].answer_please
-    peer.send_frame(answer_please=True)
+    assert lab.sent_frames[-1][1].reply_requested
+    peer.send_frame(reply_requested=True)
     lab.run(10)
-    assert not lab.sent_frames[-1][1].answer_please
+    assert not lab.sent_frames[-1][1].reply_requested
 
 
 @pytest.mark.rule("SLEEP-7")

@@ -280,7 +280,7 @@ class Node:
             if peer is not None and frame.link == link and peer.sources.get(here, "") != datagram.source:
                 peer.sources[here] = datagram.source
                 self.revision += 1
-            if frame.answer_please or before != after:
+            if frame.reply_requested or before != after:
                 self._schedule.request_reply(datagram.at_ms)
             if frame.sequence > newest and self._joins_peer(frame, datagram.at_ms):
                 self._schedule.send_by(datagram.at_ms)
@@ -477,10 +477,10 @@ class Node:
         waits |= self._fast_takeover.unsettled
         wants_reply = (waits and not reply) or self._quorum.wants_reply(self._groups.all, self._peers, self.config, now)
         first = self._peers.sent.newest + 1
-        out.append(self._frame(now, answer_please=wants_reply or asks))
+        out.append(self._frame(now, reply_requested=wants_reply or asks))
         self._path_change.sent(first, self._peers.sent.newest, now, proof=self._path_change.proving)
 
-    def _frame(self, now: int, *, answer_please: bool) -> Send:
+    def _frame(self, now: int, *, reply_requested: bool) -> Send:
         """Return the next frame, and schedule the one after it."""
         send, newest = frame_builder.frame(
             self.config,
@@ -488,7 +488,7 @@ class Node:
             self._groups.entries.values(),
             now,
             leaving=self._graceful_leave.begun,
-            answer_please=answer_please,
+            reply_requested=reply_requested,
             former=self._path_change.uses_old_links and not self._path_change.proving,
             votes=self._quorum.promise(now),
             consent=self._fast_takeover.consent,

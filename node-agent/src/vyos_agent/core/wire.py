@@ -57,7 +57,7 @@ LEAVE_AHEAD = 128
 """How far the sequence of a prepared leave frame is ahead of the frame that it is made of. If the sender is still
 running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
-_LEAVING, _ANSWER = 1, 2
+_LEAVING, _REPLY_REQUESTED = 1, 2
 _CONSENT_SHIFT = 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _WITHHOLDS_ALL, _CLAIM_WITHHOLDS_ALL = 1, 2, 4, 8, 16, 32, 64
@@ -183,7 +183,7 @@ class Frame(msgspec.Struct, frozen=True):
     keepalive_ms: int
     generation: int
     leaving: bool
-    answer_please: bool
+    reply_requested: bool
     link: int
     peers: tuple[PeerEntry, ...]
     groups: tuple[GroupEntry, ...]
@@ -232,7 +232,7 @@ def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
         MAGIC,
         VERSION,
         keyring.send_id,
-        frame.leaving * _LEAVING | frame.answer_please * _ANSWER | frame.consent << _CONSENT_SHIFT,
+        frame.leaving * _LEAVING | frame.reply_requested * _REPLY_REQUESTED | frame.consent << _CONSENT_SHIFT,
         frame.link,
         frame.part,
         frame.parts,
@@ -358,7 +358,7 @@ def _decode(body: bytes) -> Frame | Drop:
         keepalive_ms=keepalive_ms,
         generation=generation,
         leaving=bool(flags & _LEAVING),
-        answer_please=bool(flags & _ANSWER),
+        reply_requested=bool(flags & _REPLY_REQUESTED),
         link=link,
         peers=tuple(peers),
         groups=groups,
