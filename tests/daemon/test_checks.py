@@ -189,6 +189,7 @@ async def test_https_check_accepts_self_signed_certificates(tmp_path: Path) -> N
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         await writer.drain()
+        writer.transport.abort()
 
     listener = await asyncio.start_server(answer, LOCAL, 0, ssl=context)
     port = listener.sockets[0].getsockname()[1]
