@@ -94,6 +94,7 @@ def test_restart_writes_nothing_and_repeats_no_event(api: Api, run_operator: Run
         operator.process.wait()
     agents.owns("node2", "cluster", 4, "PeerLeft")
     agents.owns("node1", "cluster", 5, "Failback", since=ago(3600))
+    agents.rests("node1", "node2")
     with run_operator() as operator:
         operator.wait_for_reconciliation()
         until(lambda: api.cluster("edge")["status"]["owners"] == "cluster=node1", "the status to catch up")
