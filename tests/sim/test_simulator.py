@@ -17,7 +17,7 @@ from vyos_api.states_and_reasons import Quorum
 
 def test_violation_is_detected_and_its_schedule_is_shortened(monkeypatch: pytest.MonkeyPatch) -> None:
     """The core is changed to report Standby too early. The simulator must fail and shorten the schedule."""
-    monkeypatch.setattr(guards, "_is_swept", lambda machine, turn, **but: True)
+    monkeypatch.setattr(guards, "_holds_none", lambda machine, turn, **but: True)
     scenario = Scenario.drawn("check/2/any")
     noise = Burst((Fault(5, "wall-step", ("a", "50")), Fault(5, "hint", ("b", "g0", "3"))), "settled")
     apart = Fault(5, "partition", ("a|b,c,d,e,f,g,h", str(4 * scenario.shape.dead_ms)))
