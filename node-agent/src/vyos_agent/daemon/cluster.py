@@ -111,7 +111,7 @@ class SharedResources:
 class Cluster:
     """One cluster that this node serves. Call `start` once, then `update` and `link_changed`, and `stop` at the end.
 
-    It is the `LocalMember` of its components, and the `Ports` of its runner.
+    This class implements `LocalMember` for the components, and `Ports` for the runner.
     """
 
     def __init__(
@@ -182,7 +182,7 @@ class Cluster:
         await self._shared.addresses.read()
         # Open the new endpoints before the core uses them; the previous ones are closed later.
         await self._heartbeats.apply(desired)
-        self.desired = desired  # not before, so that a failed update can be repeated
+        self.desired = desired  # set only now, so that a failed update can be repeated
         self.turn(*self._configure(), Configured(self._heartbeats.core))
         self._heartbeats.current.settle()
         self.deviations_changed()
@@ -202,7 +202,7 @@ class Cluster:
     async def close(self, *, keep: bool = False) -> None:
         """End immediately: remove the remaining addresses and stop the remaining services.
 
-        `keep` leaves addresses, services and fence to the next incarnation, which adopts them. They expire without it.
+        With `keep`, the addresses, services and fence stay until the next incarnation adopts them or they expire.
         """
         if self._runner is not None:
             self._runner.end()
@@ -212,14 +212,14 @@ class Cluster:
         self._link_states.close()
         components, self._components = self._components, []
         with contextlib.closing(self._lock):
-            # Together, so that neither an error nor a slow host service keeps the addresses in the kernel.
+            # Close concurrently, so that an error or a slow host service cannot keep the addresses in the kernel.
             closing = [*(component.close(keep=keep) for component in components), self._heartbeats.close()]
             for error in await asyncio.gather(*closing, return_exceptions=True):
                 if error is not None:
                     raise error
 
     def _configure(self) -> list[Event]:
-        """Apply the configuration to the components. Returns the events that the core needs before it applies it."""
+        """Configure the components. Returns the events that the core must get before the new configuration."""
         for edit in self.desired.deferred:
             self._log.warning("deferred an edit of group %s", edit.text)
         self._save_endpoints()

@@ -71,8 +71,8 @@ class Daemon:
         plans: ReleasePlans | None = None,
         system: System = LINUX,
     ) -> None:
-        """With `keep_configs`, the state directory keeps the configurations for the next start. A daemon that keeps
-        none reads a manifest on the router itself, and so runs programs as its own children.
+        """With `keep_configs`, configurations are saved in the state directory for the next start. Without it, the
+        daemon is assumed to run directly on the router with a manifest, and runs programs as child processes.
 
         `services` decides which host services clusters may use. `hooks` is the directory of the hooks. `plans` is the
         memory that this process shares with its guardian.
@@ -92,7 +92,7 @@ class Daemon:
         """Identifies this run of the daemon."""
         self._supervisors: dict[bytes, Supervisor] = {}
         self._leaving: dict[bytes, asyncio.Task[None]] = {}
-        """The task of each cluster that is stopping. That takes seconds if a host service stops slowly."""
+        """The task of each cluster that is stopping. Stopping takes seconds if a host service is slow."""
         self._rejected: tuple[RejectedCluster, ...] = ()
         """The clusters of the latest `configure` request that failed validation."""
         self._lock = asyncio.Lock()
@@ -193,7 +193,7 @@ class Daemon:
         return dataclasses.replace(request, clusters=(*request.clusters, *confirmed))
 
     def takes_file(self, desired: DesiredCluster) -> bool:
-        """Return whether the manifest of a cluster still applies: Kubernetes has never configured it here."""
+        """Return whether a cluster's manifest applies, which it does until Kubernetes configures the cluster here."""
         cluster_id = desired.core.cluster_id
         if cluster_id in self._supervisors and not self._supervisors[cluster_id].desired.from_file:
             self._state.retire_manifest(cluster_id)
@@ -271,7 +271,7 @@ class Daemon:
             return self._rejections()
 
     async def _sweep(self) -> None:
-        """After the first configuration, remove the kernel objects that no cluster names. They have no lifetime."""
+        """After the first configuration, remove the kernel objects that no cluster uses, because they never expire."""
         if not self._swept:
             self._swept = True
             await self._links.run(lambda: objects.sweep(self._shared.system.kernel, self._object_locks.is_locked))
@@ -306,7 +306,7 @@ class Daemon:
         self._report_revision.compare_soon()
 
     async def _await_conflicting(self, wanted: Collection[DesiredCluster]) -> None:
-        """Wait until this node has left the clusters that conflict with these (`configure_request.shares`)."""
+        """Wait until this node has left the clusters that conflict with `wanted` (`configure_request.shares`)."""
         conflicting = [
             task
             for i, task in self._leaving.items()
@@ -316,7 +316,7 @@ class Daemon:
             await asyncio.wait(conflicting)  # if this is cancelled, the tasks continue, unlike with `gather`
 
     async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
-        """Monitor the interfaces, untrack the ports and hold the locks of all current and `coming` clusters."""
+        """For all current and `coming` clusters, monitor interfaces, exempt ports from conntrack, and lock objects."""
         configs = [
             *coming,
             *(desired for supervisor in self._supervisors.values() for desired in supervisor.configurations),
@@ -436,7 +436,7 @@ class Daemon:
         )
 
     async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
-        """Wait until a command's targets have synced the conntrack entries. After a timeout, return the reasons."""
+        """Wait until a command's targets are in sync. After a timeout, return why they are not in sync."""
         end_ms = clock.now() + PREPARE_LIMIT_MS
         while True:
             results = (

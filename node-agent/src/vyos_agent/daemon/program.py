@@ -36,7 +36,7 @@ BAD_USAGE = 2
 """Exit code for an invalid command line or file, as in argparse."""
 SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 SWITCH_INTERVAL_S = 0.0005
-"""How long a busy worker thread may keep the interpreter's lock while the event loop waits for it."""
+"""How long a busy worker thread may keep the GIL while the event loop waits for it."""
 
 
 class End(enum.Enum):
@@ -124,7 +124,7 @@ async def _run(options: argparse.Namespace, desired: DesiredCluster | None, plan
         daemon.tuning.end()
         if control is not None:
             await control.stop()
-        if reloading is not None:  # it must not start a cluster again
+        if reloading is not None:  # a reload must not start a cluster again
             reloading.cancel()
             await asyncio.gather(reloading, return_exceptions=True)
         await daemon.stop()
@@ -158,7 +158,7 @@ def _startup_errors() -> Iterator[None]:
 
 
 class _Shutdown:
-    """The pending request to stop or restart the daemon. A request to stop overrides one to restart."""
+    """The pending request to stop or restart the daemon. A stop request overrides a restart request."""
 
     def __init__(self) -> None:
         self.requested: asyncio.Future[None] = asyncio.get_running_loop().create_future()

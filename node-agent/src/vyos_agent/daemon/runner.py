@@ -86,7 +86,7 @@ class Runner:
         # turn, such as addresses that this node has permanently ([ELECT-15]), so that turn reads no frames.
         datagrams = self._ports.drain(at_ms) if self._begun else ()
         self._begun = True
-        # The guardian is asked after the frames, because they may acknowledge its leave frame.
+        # Check for a release by the guardian after reading the frames, which may acknowledge its leave frame.
         return Woke(datagrams, self._suspends.slept_ms(), self._ports.released())
 
     def _carry_out(self, effect: Effect, at_ms: int) -> None:

@@ -19,7 +19,7 @@ logger = logging.getLogger(__name__)
 
 INTERVAL_S = 5.0
 THROTTLED_MS = 600_000
-"""How long throttling is reported after it was last seen. It comes in bursts."""
+"""How long CPU throttling is still reported after it was last seen, because throttling comes in bursts."""
 SHORT_DEAD_MS = 1_000
 """Shorter dead intervals need real-time scheduling: on a busy node, a process may wait 500 ms for a CPU."""
 
@@ -35,7 +35,7 @@ class SelfCheck:
         self._throttled_until_ms = 0
 
     async def watch(self, configs: Callable[[], Iterable[NodeConfig]], on_change: Callable[[], None]) -> None:
-        """Update `problems` every INTERVAL_S, until cancelled. `configs()`: the clusters that are served."""
+        """Update `problems` every INTERVAL_S until cancelled. `configs()` returns the running configurations."""
         periods = await asyncio.to_thread(_throttled_periods)
         while True:
             await asyncio.sleep(INTERVAL_S)
@@ -65,11 +65,11 @@ class SelfCheck:
 
 
 def _throttled_periods() -> int:
-    """Return how often a limit has paused this process's control group (cgroup v1 or v2); 0 if that is unknown."""
+    """Return how often a CPU limit has throttled this process's cgroup (v1 or v2), or 0 if that is unknown."""
     folders: list[str] = []
     with contextlib.suppress(OSError):
         for _, controllers, path in (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()):
-            if "cpu" in controllers.split(","):  # a container has its own group at the root
+            if "cpu" in controllers.split(","):  # a container sees its own cgroup as the root
                 folders = [f"cpu{path}", "cpu", *folders]
             elif not controllers:
                 folders.append(f".{path}")

@@ -106,7 +106,7 @@ class StateStore:
     # -- reading at start-up
 
     def is_new_pod(self, pod: str) -> bool:
-        """Return whether another pod has used the directory last, and record this one. Call it once."""
+        """Return whether a different pod last used the directory, and record `pod` as its user. Call this once."""
         if self._directory is None:
             return False
         path, before = self._directory / POD, ""
@@ -136,7 +136,7 @@ class StateStore:
             return {}
 
     def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
-        """Return the endpoints and keys in use, newest first: several if a change was in progress."""
+        """Return the endpoints and keys in use, newest first. There are several if a change was in progress."""
         return self._endpoints.get(cluster_id, ())
 
     def groups(self, cluster_id: bytes) -> AppliedGroups:
@@ -163,7 +163,7 @@ class StateStore:
             self._write(self._path(cluster_id, CONFIG), saved)
 
     def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
-        """Store the highest epoch of each group. `cluster` is its name, for a person who reads the file."""
+        """Store the highest epoch of each group. The name `cluster` is stored only for people who read the file."""
         self._write(self._path(cluster_id, EPOCHS), _SavedEpochs(cluster, dict(epochs)))
 
     def save_endpoints(self, cluster_id: bytes, endpoints: tuple[Endpoints, ...]) -> None:

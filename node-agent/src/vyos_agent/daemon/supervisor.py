@@ -88,7 +88,7 @@ class Supervisor:
         return None
 
     async def configure(self, desired: DesiredCluster) -> None:
-        """Start or update the cluster, unless it may not start now. Cancelling this does not interrupt the work."""
+        """Start or update the cluster, unless starts are blocked. The work continues if the caller is cancelled."""
         self.desired = desired
         self._retries.worked()
         await asyncio.shield(self._daemon.spawn(self._attempt()))
@@ -194,7 +194,7 @@ class Supervisor:
         try:
             await cluster.update(desired)
         except Exception as error:
-            if cluster.desired is desired:  # only some parts have the new configuration, and a repetition does nothing
+            if cluster.desired is desired:  # the update is half applied, and a retry would skip it
                 self._crashed(cluster, error)
             else:
                 self._log.exception("cannot apply generation %d", desired.config.generation)
@@ -222,7 +222,7 @@ class Supervisor:
         self._daemon.spawn(self._replace(cluster, ending))
 
     async def _replace(self, cluster: Cluster, ending: Ending | None) -> None:
-        """Close a cluster that has ended or crashed (None), and restart it if that is safe."""
+        """Close a cluster that has ended, and restart it if that is safe. `ending` is None after a crash."""
         async with self._lock:
             if self.cluster is not cluster or self._stopping:
                 return
@@ -233,7 +233,7 @@ class Supervisor:
                 self._log.warning("this node was rolled back or cloned: restarting with a new incarnation")
                 await self._apply()
             elif ending is Ending.TWIN:
-                # Both nodes get the same configurations, so no later one can have solved the conflict.
+                # Both nodes get the same configurations, so a new configuration cannot resolve the name conflict.
                 self._may_start = False
                 self._problem = (
                     f"another node calls itself {self.desired.config.node}; "

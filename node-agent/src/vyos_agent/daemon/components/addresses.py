@@ -76,13 +76,13 @@ class AddressComponent(Component):
         self._worker.close(self._scope, keep=keep)
 
     def _hold_uplinks(self) -> None:
-        """Keep an owner's uplinks up even while an edit leaves it without an address, so that their routes stay."""
+        """Keep an owner's uplinks and their routes up, even while an edit leaves the owner without an address."""
         uplinks: dict[Macvlan, bool] = {}
         for group in (group for group in self._member.desired.core.groups if group.uplinks):
             reports = self._member.node.report().groups
             owns = any(report.name == group.name and report.state is State.OWNER for report in reports)
             lifetimes_ms = [self._lifetimes_ms[address] for address in group.addresses if address in self._lifetimes_ms]
-            if owns or lifetimes_ms:  # a lifetime of 0: a restarted daemon may still adopt the group
+            if owns or lifetimes_ms:  # a lifetime of 0 means that a restarted daemon may still adopt the group
                 uplinks |= {uplink.macvlan: owns or any(lifetimes_ms) for uplink in group.uplinks if uplink.macvlan}
         self._worker.hold_uplinks(self._scope, uplinks)
 

@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 CATCH_UP_S = 60.0
 """The longest time that a new member reports itself not ready while it waits for conntrack entries."""
 LOSS_REPORT_MS = 60_000
-"""How long a failed merge is reported: long enough for an Event, and too short for the alert."""
+"""How long a failed merge is reported. This is long enough to cause a Kubernetes Event, but not an alert."""
 LATE = f"it could not pass its conntrack entries to the owner within {MERGE_S:g} s: see the condition FailoverReady"
 
 
@@ -46,7 +46,7 @@ class _Merge(NamedTuple):
     until_ms: int
     """The deadline, which also serves as the ID of the request."""
     contested: bool
-    """Whether there were two owners. Otherwise, the next owner reports whether it lacks entries."""
+    """Whether the group had two owners. If it did not, the next owner reports missing conntrack entries itself."""
 
 
 class ConnectionComponent(Component):
@@ -69,7 +69,7 @@ class ConnectionComponent(Component):
         self._deviations: list[Deviation] = []
         self._merges: dict[str, _Merge] = {}
         self._failed_merges: dict[str, tuple[int, str]] = {}
-        """By group: until when the failure is reported, and why it has failed."""
+        """For each group with a failed merge, the time until which the failure is reported, and its cause."""
         self._limit = asyncio.get_running_loop().call_later(CATCH_UP_S, self._caught_up) if self.catching_up else None
         process.listeners.add(self._review)
 
@@ -140,7 +140,7 @@ class ConnectionComponent(Component):
         )
         if group.uplinks and report is not None:
             sync_config = self._with_uplinks(sync_config, group, report)
-        if sync is None or report is None:  # a member that was removed from the group has a report while it owns it
+        if sync is None or report is None:  # a member removed from the group has a report while it is still the owner
             return sync_config
         owner = self._member.desired.core.me if report.state in OWNING else report.owner
         paths = tuple(
@@ -161,7 +161,7 @@ class ConnectionComponent(Component):
         )
 
     def _with_uplinks(self, sync_config: GroupSyncConfig, group: Group, report: CoreGroupReport) -> GroupSyncConfig:
-        """Add the addresses that the owner has from the provider ([UPLINK-2])."""
+        """Return `sync_config` with the addresses that the provider has assigned to the owner ([UPLINK-2])."""
         history = self._histories[group.name]
         held = self._uplinks.addresses(group) if report.state in OWNING else {}
         owner_profile = profile.decode(report.profiles.get(report.owner or "", b""))
@@ -176,7 +176,7 @@ class ConnectionComponent(Component):
         )
 
     def _state(self, name: str) -> GroupState | None:
-        """Return the process's report on a group, unless that refers to a previous owner."""
+        """Return the sync process's report on a group, or None if there is no report for the current owner."""
         state = self._process.states.get((self._id, name))
         return state if state is not None and state.owner == self._owners[name] else None
 

@@ -1,4 +1,4 @@
-"""Ping the owner that the core names, and record how long its kernel is silent."""
+"""Ping the owner that the core selects, and record how long the owner's kernel takes to reply."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class FastTakeoverComponent(Component):
             return
         report = self._member.node.fast_takeover()
         self._log_changes(report)
-        # Addresses do not restart the pings: that of a direct cable may vanish when the owner loses power.
+        # Address changes do not restart the pings, because a direct link may lose its address when the owner dies.
         settings = (report.pinged, config.fast_takeover_ms, config.interfaces) if report.pinged else None
         if settings == self._settings:
             self._update_addresses(report.pinged)
@@ -53,7 +53,7 @@ class FastTakeoverComponent(Component):
         self._member.turn(EchoesChanged(Arming.STARTING))
 
     def silences(self) -> Silences | None:
-        """Return the histogram since the cluster was started here; None without `spec.fastTakeover`."""
+        """Return the histogram of the owner's reply delays, or None if `spec.fastTakeover` is not set."""
         enabled = self._member.desired.config.fast_takeover_ms
         return Silences(BOUNDS_MS, tuple(self._counts), self._sum_ms) if enabled else None
 

@@ -7,7 +7,7 @@ egress rule updates the set and drops the packet. A renewal takes 4 microseconds
 generation. Transactions every 10 ms would prevent other users of nftables from listing a large ruleset: `nft list
 ruleset` with 3,000 chains did not finish within 30 s.
 
-A virtual MAC address is fenced as a whole, on the parent interface, which all frames of its macvlan pass.
+All traffic of a virtual MAC address is fenced on the parent interface, which carries every frame of the macvlan.
 
 The nft program loads the rules of `daemon.kernel.nftables.fence_rules`. A daemon in a container runs the host's nft.
 """
@@ -136,7 +136,7 @@ class NftablesFence:
         self._clock = clock
         self._wanted: FenceTable | None = None
         self._known: TableState | None = ruleset.latest.get(self._table)
-        """The table as it was after it was last loaded or removed."""
+        """The state of the table just after this daemon last loaded or removed it."""
         self._loaded = None if self._known is None else FOREIGN
         self._keepalive_ms = 0
         self._renewed_ms: dict[Address, int] = {}
@@ -220,7 +220,7 @@ class NftablesFence:
     async def _load(self, wanted: FenceTable | None) -> str:
         """Replace the table. Returns what went wrong, or "" for success."""
         try:
-            if self._sock is None:  # without it, no address in the table could be renewed
+            if self._sock is None:  # the socket is needed to renew the addresses in the table
                 self._sock = self._open_socket()
             problem = await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
             if problem:

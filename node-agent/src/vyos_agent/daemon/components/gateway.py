@@ -44,7 +44,7 @@ class GatewayComponent(Component):
             for gateway in self._member.desired.core.groups:
                 if gateway.uplinks and gateway.name in self._examiners:
                     self._examiners[gateway.name].inspect_soon()
-                    self._member.deviations_changed()  # the report has the addresses
+                    self._member.deviations_changed()  # the report lists the uplink addresses
         elif notice is Change.REPORT and (self._examiners or self._reported.gateways):
             report = self._member.node.report()
             for group in (group for group in report.groups if group.name in self._examiners):

@@ -27,7 +27,7 @@ class HookComponent(Component):
         self._started: set[str] = set()
         """The groups in which this member has had a role since it started."""
         self._preparations: dict[str, asyncio.Future[None]] = {}
-        """For each group that is offered or owned: completed when its addresses no longer wait for before-acquire."""
+        """A future for each offered or owned group. It is done when the addresses stop waiting for before-acquire."""
         self._addresses: dict[str, tuple[Address, ...]] = {}
         """The addresses of each group, including removed groups whose release hook has yet to run."""
         programs.listeners.append(member.preparation_changed)

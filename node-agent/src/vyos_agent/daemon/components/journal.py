@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 
 class Journal(Component):
-    """What has happened to the groups of one cluster since it was started here."""
+    """Records the state changes of one cluster's groups since the cluster was started on this node."""
 
     def __init__(self, member: LocalMember) -> None:
         self._member = member

@@ -31,8 +31,8 @@ from vyos_api.states_and_reasons import AWAY, AddressProblem, DeviationKind, Rea
 logger = logging.getLogger(__name__)
 
 TEACH_S = 1.0
-"""How often an owner sends a frame from each virtual MAC address, as VRRP does by default. That repairs the entry of a
-switch that has forgotten it, or has learned it from a previous owner."""
+"""How often an owner sends a frame from each virtual MAC address, as VRRP does by default. The frame corrects the MAC
+table of a switch that has forgotten the address, or has learned it on the port of a previous owner."""
 
 
 class LanComponent(Component):
@@ -103,7 +103,7 @@ class LanComponent(Component):
         """Correct the switches' MAC tables after another host has sent a frame from our virtual MAC address."""
         if self._timer is not None:
             self._timer.cancel()
-            self._timer = asyncio.get_running_loop().call_later(0, self._teach)  # once for all replies that are read
+            self._timer = asyncio.get_running_loop().call_later(0, self._teach)  # runs once for a batch of replies
 
     def _teach(self) -> None:
         uplinks = {group.name: group.uplinks for group in self._member.desired.core.groups}

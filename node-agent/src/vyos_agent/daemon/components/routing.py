@@ -53,12 +53,12 @@ class _Backoff:
     """When the kernel last rejected an object."""
 
     def observe(self) -> None:
-        if now() > self.observed_ms + self.delay_ms + BACKOFF_MAX_MS:  # not the same fault
+        if now() > self.observed_ms + self.delay_ms + BACKOFF_MAX_MS:  # after such a long time, this is a new fault
             self.delay_ms = BACKOFF_MS
         self.observed_ms = now()
 
     def expire(self) -> bool:
-        """Return whether the delay is over, and double the next one if so."""
+        """Return whether the delay is over. If it is over, double the delay for the next failure."""
         is_over = now() >= self.observed_ms + self.delay_ms
         if is_over:
             self.delay_ms = min(2 * self.delay_ms, BACKOFF_MAX_MS)

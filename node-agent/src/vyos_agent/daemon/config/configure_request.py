@@ -45,7 +45,7 @@ class RequestedClaim(msgspec.Struct, frozen=True):
 
 
 class RequestedCluster(msgspec.Struct, frozen=True):
-    """One of the request's `clusters`. `config` and `keys` are read separately, so that newer fields are logged."""
+    """An entry in the request's `clusters`. `config` and `keys` are parsed separately, to log unknown fields."""
 
     config: Any = None
     keys: Any = None
@@ -64,11 +64,11 @@ class DesiredCluster:
     unlocated: frozenset[str] = frozenset()
     """Addresses without a configured interface; `core` has the interface that was found."""
     deferred: tuple[control_protocol.Deviation, ...] = ()
-    """The edits that cannot be applied yet, and that `config` and `core` lack (`kernel/deferred_edits.py`)."""
+    """The edits that cannot be applied yet. `config` and `core` do not contain them (`kernel/deferred_edits.py`)."""
 
     @property
     def uid(self) -> str:
-        """The UID of the VyosCluster. A cluster that is created again under the same name has another."""
+        """The UID of the VyosCluster. A cluster that is recreated under the same name gets a new UID."""
         return self.config.uid
 
     @property
@@ -78,7 +78,7 @@ class DesiredCluster:
 
 
 class AppliedGroups(msgspec.Struct, frozen=True):
-    """The groups of the configuration that was last applied. Both forms are equal unless an edit is deferred."""
+    """The groups of the last applied configuration. `written` and `in_use` differ only if an edit is deferred."""
 
     written: tuple[Group, ...] = ()
     in_use: tuple[Group, ...] = ()
@@ -116,7 +116,7 @@ class DesiredClusters:
     """Whether the clusters are from a file, not from Kubernetes. Neither source removes the clusters of the other."""
 
     def keeps(self, running: DesiredCluster) -> bool:
-        """Return whether a running cluster stays as it is, unless `clusters` has one of its name."""
+        """Return whether a running cluster stays unchanged if `clusters` has no entry with its name."""
         named = any(identity.cluster == running.config.cluster for identity in self.unchanged)
         return named or running.from_file != self.from_file
 
@@ -124,7 +124,7 @@ class DesiredClusters:
 def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredClusters:
     """Read the `clusters` of a request. Raises InvalidClusters if they are not a list of objects.
 
-    Of two clusters that conflict, one whose name is in `running` is accepted, and otherwise the first.
+    If two clusters conflict, a cluster that is named in `running` wins. Otherwise, the first cluster wins.
     """
     if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
         raise InvalidClusters("clusters: must be a list of objects")
@@ -176,7 +176,7 @@ def node_targets(running: Iterable[DesiredCluster]) -> dict[str, str]:
 
 
 def check_shares_no_target(new: DesiredCluster, targets: Mapping[str, str]) -> None:
-    """Raise ConfigError if another cluster sends heartbeats to a shared address of this one."""
+    """Raise ConfigError if another cluster sends heartbeats to a shared address of the cluster `new`."""
     for ip in sorted(shared_ips([new]) & targets.keys()):
         if targets[ip] != new.config.cluster:
             raise ConfigError(f"groups: cluster {targets[ip]} sends heartbeats to {ip}; share another address")
@@ -185,7 +185,7 @@ def check_shares_no_target(new: DesiredCluster, targets: Mapping[str, str]) -> N
 def without_targets(desired: DesiredCluster, shared: set[str], previous: DesiredCluster | None) -> DesiredCluster:
     """Remove shared addresses from the unicast targets. Affected members fall back to their previous node addresses.
 
-    The operator does the same, but it does not know clusters from files, and may be of an earlier release.
+    The operator also removes these addresses, but it does not know clusters from files, and may be an older release.
     """
     nodes, known = dict(desired.config.nodes), previous.config.nodes if previous else {}
     for member in desired.config.members if desired.config.unicast else ():

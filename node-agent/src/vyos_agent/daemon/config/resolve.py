@@ -71,7 +71,7 @@ def cluster_id(name: str) -> bytes:
 
 
 def _names(path: str, what: str, names: Iterable[str]) -> None:
-    """Check that no two names have the same hash in frames, as one in four billion pairs does."""
+    """Check that no two names have the same hash in frames. One in four billion pairs of names collides."""
     seen: dict[int, str] = {}
     for name in names:
         other = seen.setdefault(wire_id(name), name)
@@ -131,7 +131,7 @@ def _broadcast(path: str, text: str | None, version: int) -> str | None:
 def _distinct(groups: tuple[Group, ...]) -> None:
     """Check that no address is in two groups, where it could have two owners.
 
-    Each interface can have the same link-local address. One without a configured interface may be on any of them.
+    A link-local address may be repeated on different interfaces, but only if each entry names its interface.
     """
     seen: dict[str, str] = {}
     anywhere = {address.ip for group in groups for address in group.addresses if address.interface is None}

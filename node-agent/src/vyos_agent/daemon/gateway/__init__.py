@@ -1,1 +1,1 @@
-"""Find out whether the members of a gateway forward: test the owner as a client, and compare the others with it."""
+"""Check that a gateway's members can forward, by sending packets through the owner and comparing their settings."""

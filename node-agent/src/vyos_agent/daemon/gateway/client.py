@@ -56,7 +56,7 @@ class Inconclusive(Exception):
 
 
 class OwnerSilent(Inconclusive):
-    """Not even the owner has replied, so the fault may be in this node's own connection to the LAN."""
+    """The owner itself did not reply either, so the fault may be in this node's own connection to the LAN."""
 
 
 class Client:

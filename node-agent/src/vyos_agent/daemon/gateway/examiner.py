@@ -25,7 +25,7 @@ from vyos_api.states_and_reasons import OWNING, DeviationKind, FailoverReason
 logger = logging.getLogger(__name__)
 
 REST_S, ALERT_S = 5.0, 1.0
-"""The time between two inspections: at rest, and for ALERT_MS after a change of any member's profile."""
+"""The normal interval of inspections, and the interval that applies for ALERT_MS after any member's profile changes."""
 ALERT_MS = 20_000
 GRACE_MS = {
     FailoverReason.NOT_FORWARDING: 5_000,
@@ -41,7 +41,7 @@ GRACE_MS = {
     FailoverReason.MTU_DIFFERS: 17_000,
     FailoverReason.RULESET_DIFFERS: 17_000,
 }
-"""How long a problem must last until it is reported, and until it counts against an owner."""
+"""How long a problem must last before it is reported, and before it lowers the rank of an owner."""
 _OWN_FAULTS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
 """The problems that are still reported while the member used for the comparison is down."""
 _UNKNOWN = Inspection(Profile())
@@ -62,9 +62,9 @@ class Examiner:
         self._problems: dict[GatewayProblem, int] = {}
         """When each current problem was first seen."""
         self._differed: bool | None = None
-        """Whether this standby's settings differed from another member's after it had failed a forwarding check."""
+        """Whether this standby's settings differed from a peer's just after this member failed a forwarding check."""
         self._others_failed = False
-        """Whether another owner has failed a forwarding check since this member did."""
+        """Whether another owner has failed a forwarding check since this member's own failure."""
         self._repairs = 0
         self._tests = OwnerTests(inspector.client, on_change)
         self._alert_until_ms = 0
@@ -78,7 +78,7 @@ class Examiner:
         self.inspect_soon()
 
     def inspect_soon(self) -> None:
-        """Inspect this node now, and often for a while."""
+        """Inspect this node now, and then every ALERT_S for the next ALERT_MS."""
         self._alert_until_ms = now() + ALERT_MS
         self._wake.set()
 
@@ -109,7 +109,7 @@ class Examiner:
         exempt = {check.name: True for check in self._group.forwarding_checks if owner and not check.runs_on(owner)}
         return Examination(
             profile=msgspec.msgpack.encode(mine),
-            # A standby ranks lower at once, which harms nobody, and may prevent a failback.
+            # A standby's rank drops without a grace period, which is harmless and may prevent a bad failback.
             unfit=any(problem.unfit for problem in (self._lasting() if self._owns else self._problems)),
             repairs=self._repairs,
             owner=MemberId(wire_id(owner)),
@@ -119,7 +119,7 @@ class Examiner:
         )
 
     def deviations(self) -> Iterator[Deviation]:
-        """Yield the problems that have lasted, and the forwarding checks that have failed or cannot be run."""
+        """Yield the problems that have outlasted GRACE_MS, and the forwarding checks that failed or cannot run."""
         kind, group, me = DeviationKind.GATEWAY, self._group.name, self._config.node
         if self._mine is _UNKNOWN:
             yield Deviation(kind, "", FailoverReason.OTHER, group, f"{me} cannot examine itself: see its agent's log")
@@ -153,7 +153,7 @@ class Examiner:
         checks = self._group.forwarding_checks
         forwards = self._owns and bool(checks) and all(self._results.get(check.name) for check in checks)
         for problem, since_ms in self._problems.items():
-            needless = forwards and problem.reason is FailoverReason.NO_NAT  # then the standby's rule is the mistake
+            needless = forwards and problem.reason is FailoverReason.NO_NAT  # the standby's NAT rule is superfluous
             if now() - since_ms >= GRACE_MS[problem.reason] and not needless:
                 yield problem
 
@@ -180,7 +180,7 @@ class Examiner:
         self._compare()
         if not failed or before is None:
             self._differed, self._others_failed = None, False
-        elif self._differed is None:  # what has changed until now is the fault itself
+        elif self._differed is None:  # changes up to this point are the fault, not a repair
             self._differed = any(peer.settings != mine.profile.settings for peer in self._peers.values())
         else:
             recovered = was_unfit and not any(problem.unfit for problem in self._problems)
@@ -190,7 +190,7 @@ class Examiner:
         """Count a repair if this member's settings have `changed`, or it has `recovered` ([GATEWAY-5])."""
         owner_fails = any(check.passes is False for check in self._tests.testers)
         self._others_failed |= owner_fails
-        # The next hop also returns at the end of an outage. And settings with which another member passes are no cause.
+        # Do not count the end of an outage that also hit other owners, or a change of settings that work on the owner.
         self._repairs += (recovered and not self._others_failed) or (changed and (self._differed or owner_fails))
 
     def _compare(self) -> None:

@@ -13,8 +13,8 @@ from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group
 from vyos_api.states_and_reasons import State
 
 DIAL_S = 30.0
-"""How long an owner may lack an uplink address until its failures count. A DHCP client has sent four requests by then
-(RFC 2131 section 4.1)."""
+"""How long failed checks are ignored while the owner has no uplink address. A DHCP client sends four requests in this
+time (RFC 2131 section 4.1)."""
 
 
 class OwnerTests:
@@ -26,7 +26,7 @@ class OwnerTests:
         self._new_client, self._on_change = new_client, on_change
         self._settings: object = None
         self._handed_over_for: set[str] = set()
-        """The failed checks that made this member hand the group over. They prove that it replies on the LAN."""
+        """The failed checks that made this member hand the group over. They prove that its LAN connection works."""
 
     def update(
         self, group: Group, report: CoreGroupReport, peers: Mapping[str, Profile], results: Mapping[str, bool | None]
@@ -56,14 +56,14 @@ class ForwardingTester:
     """Runs one forwarding check through one owner, and keeps its verdict."""
 
     def __init__(self, spec: Check, *, lan_works: bool) -> None:
-        """If this node has just replied on the LAN (`lan_works`), an owner that has never replied is at fault."""
+        """`lan_works` means that this node's LAN link works, so an owner that never replies fails the check."""
         self._lan_works = lan_works
         self.spec = spec
         self.passes: bool | None = None
         self.passed_late = False
         """Whether a run has failed before there was a verdict."""
         self.obstacle = ""
-        """Why there is no verdict although there were enough runs, and the fix."""
+        """Why the check has no verdict despite enough runs, and how to fix that."""
         self._passes_in_row = self._failures_in_row = self._runs_since_pass = 0
         self._dialing = False
         self._grace_until_s = 0.0
@@ -71,7 +71,7 @@ class ForwardingTester:
         """When the check last passed; initially, when it was started."""
 
     def set_dialing(self, *, dialing: bool) -> None:
-        """State whether the owner waits for the address of its uplink ([UPLINK-4])."""
+        """Record whether the owner is waiting for an uplink address ([UPLINK-4])."""
         if dialing != self._dialing:
             # The run that is under way when the address arrives may still fail.
             grace_s = DIAL_S if dialing else self.spec.timeout_ms / 1000

@@ -29,7 +29,7 @@ from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_api.agent.node_config import Group, NodeConfig, Route, subnets
 
 PROBE_WAITS_S = (0.05, 0.25, 0.5)
-"""How long to wait after each probe of a next hop. The first goes to its known MAC address, the others to all hosts."""
+"""How long to wait after each probe of a next hop. Only the first probe is unicast to the known MAC address."""
 PATIENT_WAITS_S = (*PROBE_WAITS_S, 0.5, 0.25)
 """Longer waits for a next hop that has replied before, because it may be rate-limiting its replies."""
 PROBE_GAP_S = 4.0
@@ -70,7 +70,7 @@ class _NextHopProbe:
             return self._state
 
     async def _probe(self, query: NeighborQuery, link: Link) -> NextHop:
-        list(self.listener.receive())  # old frames
+        list(self.listener.receive())  # discard old frames
         for attempt, wait_s in enumerate(PATIENT_WAITS_S if self.mac else PROBE_WAITS_S):
             if not query.ask(self._address, link, to=None if attempt else self.mac):
                 return NextHop.UNKNOWN
@@ -100,7 +100,7 @@ class Inspector:
         return Client(self._links, self._addresses)
 
     async def inspect(self, group: Group, config: NodeConfig, *, owns: bool) -> Inspection:
-        """Inspect this node as a member of a group. What cannot be read is missing from the result."""
+        """Inspect this node as a member of a group. The result omits settings that cannot be read."""
         for unused in [key for key, probe in self._probes.items() if time.monotonic() > probe.used_s + UNUSED_S]:
             self._probes.pop(unused).listener.close()
         ruleset = await self._in_worker(lambda: self._read_firewall(config.ignored_chains))
@@ -168,7 +168,7 @@ class Inspector:
                 state = await probe.ask(self._query, link)
                 if owns and state is not NextHop.REPLIES:
                     index = link.index if route.interface and not route.mac else None
-                    # Some routers ignore probes, so only the kernel's own failure counts against an owner.
+                    # Some routers ignore probes, so an owner is at fault only if its kernel cannot resolve them.
                     unresolved = await self._in_worker(
                         lambda: neighbors.is_unresolved(address, index, in_doubt=probe.mac is not None)
                     )

@@ -17,7 +17,7 @@ from vyos_api.agent.node_config import Address, Group, Route
 from vyos_api.states_and_reasons import FailoverReason
 
 INTERFACES_MAX, INTERFACES_BESIDE_UPLINKS = 40, 24
-"""The most interfaces in a profile, without and with uplinks. A profile must fit into one part of a frame."""
+"""The maximum number of interfaces in a profile, without and with uplinks. A profile must fit into one datagram."""
 ROWS, COLUMNS = 6, 16
 """The size of a ruleset's `sketch`. If three chains differ, the false positive rate is 1 in 30,000."""
 NAMED_MAX = 3
@@ -47,7 +47,7 @@ class Interface(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Profile(msgspec.Struct, frozen=True, array_like=True):
-    """A member's forwarding settings for one group. Frames contain it, so only append fields, with defaults."""
+    """A member's forwarding settings for one group. This is a wire format, so only append fields, with defaults."""
 
     interfaces: dict[int, Interface] = {}
     """The group's interfaces, keyed as in the function `interfaces`."""
@@ -62,7 +62,7 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     configuration: int = 0
     """A hash of the group's configuration, or 0 if it is unknown."""
     uplinks: dict[int, Interface] = {}
-    """The group's uplinks, keyed as in the function `uplinks`. Not part of `settings`: a PPP client may create them."""
+    """The uplinks, keyed as in the function `uplinks`. `settings` omits them, because a PPP client may create them."""
     uplink_addresses: UplinkAddresses = {}
     """The addresses that the provider has assigned. Empty on a standby."""
 
@@ -72,7 +72,7 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
         return {key: (link.forwards, link.mtu) for key, link in self.interfaces.items()}, self.ruleset
 
     def macs(self, group: Group) -> dict[Address, bytes]:
-        """Return this member's MAC address for each shared address; empty if it lacks the interface."""
+        """Return this member's MAC address for each shared address, or b"" where the interface is missing."""
         known = {use: link.mac for key, use in interfaces(group).items() if (link := self.interfaces.get(key))}
         return {address: known.get(_use(address), b"") for address in group.addresses}
 
@@ -144,12 +144,12 @@ def interfaces(group: Group) -> dict[int, InterfaceUse]:
 
 
 def uplinks(group: Group) -> dict[int, InterfaceUse]:
-    """Return the uplinks of a group, by a key of their names."""
+    """Return the uplinks of a group, keyed by a hash of each uplink's name."""
     return {key(uplink.text): InterfaceUse(uplink.interface, uplink.names[-1], 4) for uplink in group.uplinks}
 
 
 def has_nat(firewall: Firewall, group: Group) -> bool:
-    """Return whether a rule for source NAT names an interface of the group, or else one of its addresses or subnets."""
+    """Return whether a source NAT rule names one of the group's interfaces, addresses or subnets."""
     names = [name for use in (interfaces(group) | uplinks(group)).values() for name in (use.interface, use.device)]
     shared = [ipaddress.ip_interface((address.ip, address.prefix)) for address in group.addresses]
     # nft compares only the bytes of a prefix.
@@ -164,9 +164,9 @@ def has_nat(firewall: Firewall, group: Group) -> bool:
 
 
 def sketch(firewall: Firewall) -> bytes:
-    """Return 192 bytes from which another member can tell which of its chains differ, however many there are.
+    """Return a 192-byte summary of any number of chains, from which a peer can tell which of its chains differ.
 
-    As in a Bloom filter, each chain belongs to one cell of each row. A cell is the XOR of two bytes of their digests.
+    As in a Bloom filter, each chain maps to one cell per row. A cell is the XOR of two digest bytes of each chain.
     """
     cells = bytearray(2 * ROWS * COLUMNS)
     for name, value in firewall.digests.items():
@@ -185,7 +185,7 @@ def _cells(name: str) -> list[int]:
 
 
 def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile) -> Iterator[GatewayProblem]:
-    """Yield the problems that a comparison with a peer's profile shows. Both members word a difference alike."""
+    """Yield the problems found by comparing with a peer's profile. Both members use the same text for a difference."""
     both = " and ".join(sorted((me, peer)))
     if theirs.configuration not in (0, configuration(group)):
         message = f"{both} run different addresses, routes, uplinks, checks or connectionSync: apply the same manifest"
@@ -216,7 +216,7 @@ def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile)
     if theirs.sketch and mine.profile.ruleset not in (None, theirs.ruleset):
         cells = sketch(mine.firewall)
         unequal = {at for at in range(0, len(cells), 2) if cells[at : at + 2] != theirs.sketch[at : at + 2]}
-        # A chain that only the other member has is in that one's report.
+        # If only the peer has a chain, the peer reports that chain.
         if chains := [name for name in mine.firewall.digests if unequal.issuperset(_cells(name))]:
             hint = "load the same, or see spec.ignoredChains"
             message = f"the rulesets of {both} differ in {_listed(chains)}: {hint}"
@@ -236,7 +236,7 @@ def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -
     for macvlan in sorted(other for other in group.macvlans if not other.of_uplink or other.interface in on_ethernet):
         chains = []
         for chain, rules in mine.firewall.rules.items():
-            # Heartbeats do use the parent interface.
+            # Rules for heartbeats are skipped, because heartbeats use the parent interface and not the macvlan.
             for_clients = (rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants)
             named = {name for rule in for_clients for name in rule.interfaces}
             siblings = [other.name for other in group.macvlans if other.interface == macvlan.interface]

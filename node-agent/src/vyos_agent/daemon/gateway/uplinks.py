@@ -17,7 +17,7 @@ from vyos_api.states_and_reasons import FailoverReason
 
 
 class Uplinks:
-    """The uplinks of this node, by the daemon's tables of links and addresses. No method blocks."""
+    """Looks up this node's uplinks in the daemon's tables of links and addresses. No method blocks."""
 
     def __init__(self, links: Links, addresses: NodeAddresses) -> None:
         self._links, self._addresses = links, addresses
@@ -35,7 +35,7 @@ class Uplinks:
         return tuple(f"{entry.address}/{entry.prefix}/{uplink.interface}" for uplink, entry in self._assigned(group))
 
     def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[GatewayProblem]:
-        """Yield what is wrong with this member's uplinks. One that the client creates, such as ppp0, may be missing."""
+        """Yield the problems of this member's uplinks. An uplink that its client creates (ppp0) may be missing."""
         # An IPv6 address may come from a router advertisement, although the client has no lease.
         version = min((address.version for address in group.addresses), default=4)
         if owns and group.uplinks and all(entry.ip.version != version for _, entry in self._assigned(group)):
@@ -52,7 +52,7 @@ class Uplinks:
                 yield GatewayProblem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
         for uplink in group.uplinks:
             name, link, device = uplink.interface, self._links.get(uplink.interface), self.device(uplink)
-            # Without a virtual MAC, the client's unit may be what sets the interface up.
+            # Without a virtual MAC, a disabled interface is normal, because the DHCP or PPP client may enable it.
             if link and link.type == ARPHRD_ETHER and not link.up and (link.details.enabled or uplink.mac):
                 message = f"the uplink {name} of {me} is down: set it up, and check its cable"
                 yield GatewayProblem(FailoverReason.UPLINK_DOWN, name, message, unfit=True)
@@ -70,7 +70,7 @@ class Uplinks:
         return uplink.macvlan.name if uplink.macvlan and self._links.get(uplink.macvlan.name) else uplink.interface
 
     def _assigned(self, group: Group) -> list[tuple[Uplink, KernelAddress]]:
-        shared = {address.ip for address in group.addresses}  # kernels before 5.18 do not mark them
+        shared = {address.ip for address in group.addresses}  # kernels before 5.18 do not mark shared addresses
         entries = ((uplink, entry) for uplink in group.uplinks for name in uplink.names for entry in self._on(name))
         usable = [(uplink, own) for uplink, own in entries if not own.ip.is_link_local and own.address not in shared]
         return sorted(usable, key=lambda pair: pair[1].ip.version)[: limits.UPLINK_ADDRESSES]
@@ -81,7 +81,7 @@ class Uplinks:
 
 
 class AddressHistory:
-    """The uplink addresses of one group over time. An address counts until another one replaces it ([UPLINK-2])."""
+    """The uplink addresses of one group over time. An address stays current until it is replaced ([UPLINK-2])."""
 
     def __init__(self) -> None:
         self._latest: UplinkAddresses = {}
@@ -96,12 +96,12 @@ class AddressHistory:
 
     @property
     def current(self) -> tuple[str, ...]:
-        """The latest uplink addresses. They stay current while a new owner waits for its own."""
+        """The latest uplink addresses. They stay current while a new owner waits for addresses from the provider."""
         return ips(self._latest)
 
     @property
     def replaced(self) -> tuple[str, ...]:
-        """The last addresses that the provider has taken back."""
+        """The most recent uplink addresses that the provider has replaced."""
         return tuple(ip for ip in self._replaced if ip not in self.current)
 
 

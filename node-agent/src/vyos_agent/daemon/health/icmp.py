@@ -28,7 +28,7 @@ ECHO = struct.Struct("!BBHHH")
 TAIL = struct.Struct("!8sI")
 """The payload: this process's secret and the target's number."""
 REPLIES_MAX = 256
-"""Limit of replies read at a time; the others wake the event loop again."""
+"""The maximum number of replies that are read at a time. Remaining replies wake the event loop again."""
 RECEIVE_BUFFER = 256 * 1024
 SO_RCVBUFFORCE = 33
 PAYLOAD_MAX = 256

@@ -57,7 +57,7 @@ class MonitorTarget:
         return min(self.next_ms, silent_ms + self.cluster.dead_ms)
 
     def record_request(self, at_ms: int) -> None:
-        """Record a request. The silence counts from the first unanswered one."""
+        """Record a request. The timeout runs from the first unanswered request."""
         self.sequence += 1
         self.next_ms = at_ms + self.cluster.interval_ms
         if self.unanswered_ms is None:
@@ -67,7 +67,7 @@ class MonitorTarget:
         """Process a reply. Returns whether it changes the verdict."""
         behind = (self.sequence - sequence) & 0xFFFF
         if behind >= self.sequence - self.answered:
-            return False  # a duplicate, or never sent
+            return False  # the reply is a duplicate, or its request was never sent
         self.answered = self.sequence - behind
         self.unanswered_ms = None
         changed = self.verdict is not True
@@ -75,7 +75,7 @@ class MonitorTarget:
         return changed
 
     def restart_timeout(self, at_ms: int) -> None:
-        """Restart the time without a reply, after the process was paused."""
+        """Restart the reply timeout after the process was paused."""
         if self.unanswered_ms is not None:
             self.unanswered_ms = at_ms
 

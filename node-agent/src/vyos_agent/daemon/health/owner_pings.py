@@ -1,4 +1,4 @@
-"""When a standby pings the owner's kernel, and what it reports to the core ([FAST-1] to [FAST-4]).
+"""Decide when a standby pings the owner's kernel, and what the standby reports to the core ([FAST-1] to [FAST-4]).
 
 This module has no clock. It counts rounds, so a pause of the standby is never taken for a silence of the owner.
 """
@@ -17,11 +17,11 @@ ROUNDS = 8
 """After a missing reply, this many requests go out on each link. With two links and 5 % loss each way, all of them fail
 once in 10^16 times."""
 ASKING_ROUNDS = (2, 6)
-"""The retry rounds in which a frame also queries the owner's daemon. A single lost ping does not wake it."""
+"""The retry rounds in which a frame also queries the owner's daemon. A single lost ping does not wake that daemon."""
 ARM_AFTER = 20
 """The consecutive replies that arm the fast takeover. This exceeds the default burst of an nftables rate limit."""
 RECENT_PINGS = 30
-"""For how many pings a link counts after its last reply. The links of a failing owner may die one after the other."""
+"""A link counts as working for this many pings after its last reply, because an owner's links may fail one by one."""
 DISARMED_GAP_MS = 1_000.0
 """The time between pings while too few links reply. A higher rate could use up the owner's rate limit for ICMP."""
 
@@ -36,13 +36,13 @@ class EchoLinks(Protocol):
         """Return whether an interface or an address has changed since `reopen`."""
 
     def reopen(self) -> Mapping[str, Set[object]]:
-        """Use the members' current addresses. Returns the usable links, and the physical devices below each one."""
+        """Reopen the sockets with the current addresses. Returns the physical devices of each usable link."""
 
     def send(self, link: str) -> bool:
         """Send an echo request. Returns whether the kernel has accepted it."""
 
     def reply_ms(self, link: str) -> float | None:
-        """Read the queued replies. Returns how long after the last request the first one arrived; None if none did."""
+        """Read the queued replies. Returns the time from the last request to its reply, or None without a reply."""
 
 
 class OwnerPings:
@@ -56,7 +56,7 @@ class OwnerPings:
         """The number of the last ping to which each link has replied."""
 
     def steps(self) -> Generator[Step, None, None]:
-        """Ping without end: slowly until two independent links reply, and at the full rate while they do."""
+        """Ping forever. The full rate is used only while two independent links reply."""
         reported = None
         while True:
             self._devices, self._replied_at = self._links.reopen(), {}
@@ -88,7 +88,7 @@ class OwnerPings:
         return Arming.NO_ECHO_REPLY
 
     def _review_links(self, number: int) -> Arming | None:
-        """Forget the links that have not replied recently. Returns why the others are not enough, or None."""
+        """Forget the links without a recent reply. Returns why the remaining links are not enough, or None."""
         if number % RECENT_PINGS == 0 and self._links.is_outdated():
             self._devices = self._links.reopen()
         recent = ((link, at) for link, at in self._replied_at.items() if number - at < RECENT_PINGS)
@@ -98,12 +98,12 @@ class OwnerPings:
     def _retry(self, number: int, silence_ms: float) -> Generator[Step, None, bool]:
         """Ping on all links for the rest of the timeout. Returns whether one of them has replied.
 
-        `silence_ms` is the time so far, for the histogram. Waiting for a link that is known to be dead does not count.
+        `silence_ms` is the time already waited, for the histogram. It excludes waiting on a link known to be dead.
         """
         gap_ms = self._timeout_ms * (1 - 1 / PINGS_PER_TIMEOUT) / ROUNDS
         for round_number in range(1, ROUNDS + 1):
             if not sum(map(self._links.send, self._devices)):
-                return False  # the fault is this node's
+                return False  # this node cannot send, so the owner is not at fault
             if round_number in ASKING_ROUNDS:
                 yield EchoesMissed(first=round_number == ASKING_ROUNDS[0])
             yield gap_ms

@@ -1,4 +1,4 @@
-"""The sockets and the thread for the pings of the fast takeover. The event loop would need 50 % more CPU time."""
+"""Send the pings of the fast takeover from a thread, because the event loop would need 50 % more CPU time for them."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ REPLIES_MAX = 64
 class _Link(NamedTuple):
     sender: socket.socket
     receiver: socket.socket
-    """A packet socket. It gets replies before this node's firewall, so a mistake there cannot displace the owner."""
+    """A packet socket. It gets replies before this node's firewall, so a wrong rule cannot cause a takeover."""
     request: bytes
     secret: bytes
 
@@ -44,7 +44,7 @@ class PingThread:
 
     def __init__(self) -> None:
         self.addresses: Mapping[str, tuple[int, str, str]] = {}
-        """By interface: its index, this node's address and the owner's. The event loop replaces it as a whole."""
+        """The index, local address and owner's address of each interface. The event loop replaces the whole map."""
         self._opened: Mapping[str, tuple[int, str, str]] = {}
         self._identifier = secrets.randbelow(0xFFFF) + 1
         self._links: dict[str, _Link] = {}
@@ -68,7 +68,7 @@ class PingThread:
                 self._processed.acquire()
 
         thread = threading.Thread(target=self._run, args=(steps, report), name="pings", daemon=True)
-        loop.run_in_executor(None, thread.start)  # it blocks until the new thread gets a processor
+        loop.run_in_executor(None, thread.start)  # `start` blocks until the new thread gets a CPU
 
     def stop(self) -> None:
         """Let the thread end after its current step."""
@@ -80,7 +80,7 @@ class PingThread:
         return self._opened != self.addresses
 
     def reopen(self) -> dict[str, Set[object]]:
-        """Open a socket for each of `addresses`. Returns the physical devices of the links for which that worked."""
+        """Open sockets for each link in `addresses`. Returns the physical devices of each link that was opened."""
         self._sockets.close()
         devices: dict[str, Set[object]] = {}
         self._opened = self.addresses
@@ -100,7 +100,7 @@ class PingThread:
             return False
 
     def reply_ms(self, link: str) -> float | None:
-        """Return the round-trip time of the last request, 0 if only older ones got a reply, or None if none did."""
+        """Return the last request's round-trip time, 0 if only older requests got a reply, or None without a reply."""
         _, receiver, _, secret = self._links[link]
         late_ms = None
         for _ in range(REPLIES_MAX):
@@ -108,7 +108,7 @@ class PingThread:
                 reply, control, _, _ = receiver.recvmsg(icmp.PAYLOAD_MAX, SPACE)
             except BlockingIOError:
                 break
-            except OSError:  # the interface was down; replies may be queued behind it
+            except OSError:  # the interface was down; replies may be queued behind this error
                 continue
             if secret in reply:
                 seconds, nanoseconds = STAMP.unpack_from(control[0][2])

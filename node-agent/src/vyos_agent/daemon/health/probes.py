@@ -104,7 +104,7 @@ async def _read_rest(reader: asyncio.StreamReader) -> None:
 def _server_name(host: str) -> str:
     """Return the name for TLS: without a port, and without the brackets of an IPv6 address.
 
-    Raises ValueError for a name that TLS cannot send. asyncio would do so only after it has opened a socket.
+    Raises ValueError for a name that TLS cannot send. asyncio would raise it only after opening a socket.
     """
     if host.startswith("["):
         return host[1:].partition("]")[0]

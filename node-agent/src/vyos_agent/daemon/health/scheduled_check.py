@@ -92,7 +92,6 @@ class ScheduledCheck:
         await self._owned.wait()
 
     async def _run(self, probe: Probe) -> None:
-        """Run the check once."""
         running = asyncio.ensure_future(probe())
         limit_s = self.spec.timeout_ms / 1000
         try:

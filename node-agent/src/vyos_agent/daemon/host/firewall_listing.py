@@ -1,7 +1,7 @@
 """Print the node's firewall as JSON, `{"text": ...}` or `{"error": ...}`, for `vyos-cluster support-bundle`.
 
-The agent's image has no nft, so the node's systemd runs the node's. The argument is a directory that the container and
-the node have under the same path.
+The agent's image has no nft, so the node's systemd runs the node's own nft. The argument is a directory that has the
+same path in the container and on the node.
 """
 
 from __future__ import annotations

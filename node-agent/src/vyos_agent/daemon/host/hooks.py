@@ -39,7 +39,7 @@ HOOK_S = 10.0
 SCAN_S = 5.0
 """How often the directory is checked for a new or removed before-acquire hook."""
 QUEUE_MAX = 16
-"""Events that may wait for each group; when more arrive, the oldest is dropped."""
+"""The maximum number of queued events per group. If more events arrive, the oldest is dropped."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
@@ -107,7 +107,7 @@ class Hooks:
                 listener()
 
     def call(self, call: HookCall) -> asyncio.Future[None]:
-        """Run a hook after the earlier ones of its group. The future completes when it has ended or does not exist."""
+        """Queue a hook behind its group's earlier hooks. The future completes when the hook ends or is not found."""
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         if self._directory is None:
             done.set_result(None)

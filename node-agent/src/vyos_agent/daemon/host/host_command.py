@@ -12,7 +12,7 @@ from vyos_agent.daemon.host.systemd import Properties, Systemd, SystemdError, Sy
 
 POLL_S = 0.02
 POLL_MAX_S = 0.5
-"""Longest interval at which the unit's state is checked; it increases from LOOK_S."""
+"""The longest interval between two checks of the unit's state. The interval starts at POLL_S and increases."""
 USEC = 1_000_000
 KILL_S = 1.0
 """Time for the unit to end after SIGTERM, before systemd sends SIGKILL."""

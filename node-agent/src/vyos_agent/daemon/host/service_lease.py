@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 MARGIN_MS = 500
 """Time for systemd to stop the services before another member starts them."""
 STALL_MS = 600
-"""How late a renewal may be: half for a busy machine, half for systemd."""
+"""How late a renewal may be. Half of this time allows for a busy machine, and the other half for a slow systemd."""
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
 SLEEP, NOTHING = ["/bin/sleep", "2147483647"], ["/bin/true"]
@@ -79,7 +79,7 @@ class ServiceLease:
 
     @property
     def unit(self) -> str | None:
-        """The lease's unit, or None if it is not armed. If it is killed, systemd stops the services immediately."""
+        """The lease's unit, or None if the lease is not armed. Killing this unit makes systemd stop the services."""
         return self._armed
 
     def renew(self, at_ms: int, keepalive_ms: int) -> None:
@@ -98,7 +98,7 @@ class ServiceLease:
             await self._end(lease)
 
     async def _make(self, lease: str, units: tuple[str, ...], life: int) -> None:
-        """Create the lease, or continue one from before a restart, which may be about to expire."""
+        """Create the lease. If it exists from before a restart, renew it, because it may be about to expire."""
         stopper = f"vyos-cluster-stop-{self._name}-{_digest(*units, str(life))}.service"
         for attempt in range(TRIES):
             try:
@@ -130,7 +130,7 @@ class ServiceLease:
             self._renewal = None
 
     async def sweep(self, *, but: str = "") -> None:
-        """End leases from before a restart that were for other services. Raises SystemdUnreachable."""
+        """End this group's leases from before a restart, except the lease `but`. Raises SystemdUnreachable."""
         for lease in await self._systemd.names(f"vyos-cluster-lease-{self._name}-*.service"):
             if lease != but:
                 await self._end(lease)

@@ -25,7 +25,7 @@ from vyos_api.states_and_reasons import Serving
 logger = logging.getLogger(__name__)
 
 CLOSE_S = 4.0
-"""How long a stopping cluster waits for its services. Their lease stops those that still run then."""
+"""How long a stopping cluster waits for its services. systemd stops any remaining services when their lease expires."""
 
 
 class ClusterServices:
@@ -55,7 +55,7 @@ class ClusterServices:
     def configure(self, config: Config) -> list[Served]:
         """Set the units of each group, and how long they may run without this process.
 
-        Returns the new states for the core: services of a group that this member joins may run since boot.
+        Returns a Stopping event for each group that this member joins, whose services may be running since boot.
         """
         self._units = {group.name: group.units for group in config.my_groups if group.units}
         self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
@@ -65,7 +65,7 @@ class ClusterServices:
             own = self._units.get(name, ())
             group.adjust(own, self._life_ms, {unit for units in self._units.values() for unit in units} - {*own})
             self._forget_removed(name)
-        # If this member joins a group, the core repeats no request: it wants none of the services before and after.
+        # The core sends no new request when this member joins a group, because it still wants no services to run.
         joined = self._running.keys() & self._units.keys() - self._groups.keys()
         for name in joined:
             self._serve(name, self._running[name])
@@ -98,7 +98,7 @@ class ClusterServices:
         return self._services.prepared_kills(tuple(unit for unit in leases if unit is not None))
 
     def check_soon(self) -> None:
-        """Check all units soon."""
+        """Schedule a check of the units of all groups."""
         for group in self._groups.values():
             group.check_soon()
 
@@ -128,7 +128,7 @@ class ClusterServices:
     async def close(self, *, keep: bool = False) -> None:
         """Stop all services, within at most CLOSE_S, and report nothing afterwards.
 
-        With `keep`, they run until their lease ends, unless the next incarnation continues it ([ADOPT-6]).
+        With `keep`, the services run until their lease expires, unless the next incarnation renews it ([ADOPT-6]).
         """
         self.closed = True
         groups = list(self._groups.values())

@@ -1,6 +1,6 @@
 """Run the sync process (`vyos_agent.conntrack`) while a group needs it, and start it again if it ends or hangs.
 
-Nothing here waits for it: a configuration that it has not read is replaced by a newer one.
+The daemon never waits for the sync process. A configuration that has not been sent yet is replaced by a newer one.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class SyncProcess:
         self.states: dict[GroupKey, GroupState] = {}
         """The state of each group in the latest report. Empty while the process does not report."""
         self.problem = ""
-        """Why the process does not report; "" if it does, or is starting for the first time."""
+        """Why the process sends no reports. It is "" while reports arrive, and during the first start."""
         self.listeners: set[Callable[[], None]] = set()
         """Called after each report, and when the process stops reporting."""
         self._addresses = addresses
@@ -55,17 +55,17 @@ class SyncProcess:
 
     @property
     def errors(self) -> dict[str, int]:
-        """How often each SyncError has occurred; nothing while no group needs the process."""
+        """How often each SyncError has occurred. The result is empty while no group needs the process."""
         counts = self._errors + collections.Counter(self._reported_errors)
         return {error.value: counts[error] for error in SyncError} if self._task is not None else {}
 
     @property
     def listing(self) -> bool:
-        """Whether a sync process may be dumping the conntrack table. An exiting process does so unannounced."""
+        """Whether a sync process may be dumping the conntrack table. An exiting process dumps it without notice."""
         return bool(self._listing or self._ending)
 
     def configure(self, name: str, cluster: ClusterSyncConfig) -> None:
-        """Set what to do for the cluster with this name."""
+        """Set the sync configuration of the cluster with this name."""
         if self._clusters.get(cluster.id) != (name, cluster):
             self._clusters[cluster.id] = name, cluster
             self._apply()
@@ -85,7 +85,7 @@ class SyncProcess:
         needed |= self._has_copies and bool(self._clusters)
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
-        elif not needed and self._task is not None:  # it keeps its last configuration, and sends the last connections
+        elif not needed and self._task is not None:  # the exiting process still sends its last conntrack entries
             self._ending.add(self._task)
             self._task.add_done_callback(self._ended)
             self._task.cancel()
@@ -117,7 +117,7 @@ class SyncProcess:
     async def _run(self) -> str:
         """Run one process, and return how it has ended. Raises OSError."""
         loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(LINE_MAX)
-        # Starting blocks. If this is cancelled meanwhile, the process ends because its pipes are closed.
+        # Starting a process blocks. If this task is cancelled meanwhile, the closed pipes make the process exit.
         process = await asyncio.to_thread(_start)
         reading, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), process.stdout)
         writing, flow = await loop.connect_write_pipe(_FlowControl, process.stdin)
@@ -142,7 +142,7 @@ class SyncProcess:
             await self._changed.wait()
 
     async def _read_reports(self, reader: asyncio.StreamReader) -> bool:
-        """Read until the process ends. Returns whether it hangs instead."""
+        """Read reports until the process exits or hangs. Returns True if it hangs."""
         limit_s = START_S
         while True:
             try:
@@ -161,12 +161,12 @@ class SyncProcess:
             report, limit_s = msgspec.json.decode(line, type=SyncReport), LATE_S
             self._reported_errors, self._listing = report.errors, report.listing
             self._update({state.key: state for state in report.groups}, "")
-            if report.listing not in (0, self._announced):  # the listeners have sent their frames
+            if report.listing not in (0, self._announced):  # the listeners have announced the dump to the peers
                 self._announced = report.listing
                 self._changed.set()
             if report.has_copies != self._has_copies:
                 self._has_copies = report.has_copies
-                asyncio.get_running_loop().call_soon(self._apply)  # it may cancel this task
+                asyncio.get_running_loop().call_soon(self._apply)  # `_apply` may cancel this task
 
     def _update(self, states: dict[GroupKey, GroupState], problem: str) -> None:
         self.states, self.problem = states, problem

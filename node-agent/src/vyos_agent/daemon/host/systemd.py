@@ -35,7 +35,7 @@ RETRY_MS, RETRY_MAX_MS = 200, 5_000
 STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """Properties of a unit that list the units which systemd stops with it."""
 AFFECTED_MAX = 256
-"""Limit of units that are checked because they stop with another one."""
+"""The maximum number of dependent units that `Systemd.affected` follows."""
 NO_SUCH_UNIT = "org.freedesktop.systemd1.NoSuchUnit"
 UNIT_EXISTS = "org.freedesktop.systemd1.UnitExists"
 ABSENT = frozenset({"org.freedesktop.DBus.Error.NoReply", "org.freedesktop.DBus.Error.ServiceUnknown"})
@@ -118,7 +118,7 @@ class Systemd:
     """
 
     def __init__(self, address: str, on_unit: Callable[[], None], on_link: Callable[[str | None], None]) -> None:
-        """`on_unit` is called when a unit may have changed. `on_link` gets None on connecting, or else the error."""
+        """`on_unit` is called when a unit may have changed. `on_link` gets a connection error, or None on success."""
         self._address = address
         self._on_unit = on_unit
         self._on_link = on_link
@@ -160,7 +160,7 @@ class Systemd:
         return UnitState(name, load, active, path, job)
 
     async def affected(self, unit: str) -> AffectedUnits:
-        """Return the unit's names, and what stops with it."""
+        """Return the unit's names, and the other units that systemd stops when this unit starts or stops."""
         state = await self.state(unit, watch=False)
         if state.load == NOT_FOUND.load:
             return AffectedUnits(frozenset({unit, state.id} - {""}))
@@ -275,7 +275,6 @@ class Systemd:
             await asyncio.sleep(backoff.failed() / 1000)
 
     def _on_message(self, message: Message) -> None:
-        """Handle a message; signals show that a unit may have changed."""
         if message.message_type is not MessageType.SIGNAL:
             return
         if message.member == "JobRemoved" or (message.member == "PropertiesChanged" and message.path in self._watched):
@@ -287,7 +286,7 @@ class Systemd:
 @contextlib.asynccontextmanager
 async def _connected(address: str, on_message: Callable[[Message], None]) -> AsyncIterator[MessageBus]:
     """Connect and subscribe to systemd's signals; the connection is closed at the end."""
-    bus = None  # until `connect` returns: if that is cancelled, it closes the socket, but may not reset `connected`
+    bus = None  # a cancelled `connect` closes the socket itself, but may not reset `bus.connected`
     try:
         async with asyncio.timeout(CALL_S):
             bus = await MessageBus(bus_address=address).connect()

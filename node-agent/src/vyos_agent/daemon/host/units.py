@@ -55,7 +55,7 @@ class UnitTimeouts:
     ended_s: float = 1.0
     """A unit that stops and runs again within this time was only restarted, which is no failure."""
     pause_s: float = 1.0
-    """Pause after a pass that changed something, so that a unit that keeps changing causes no constant work."""
+    """The pause after a pass that started or stopped a unit, so that a flapping unit cannot cause a busy loop."""
     again_s: float = 30.0
     again_max_s: float = 300.0
     """Longest delay before a failed start is tried again."""
@@ -121,7 +121,7 @@ class UnitGroup:
         self.task = asyncio.get_running_loop().create_task(self._run(), name=f"services of {name}")
 
     def serve(self, wanted: tuple[str, ...], units: tuple[str, ...], life_ms: int) -> None:
-        """Run exactly `wanted` of the group's `units`, as long as the lease is renewed within `life_ms`."""
+        """Of the group's `units`, run only those in `wanted`. They stop unless the lease is renewed in `life_ms`."""
         self._configured = tuple(dict.fromkeys([*units, *wanted]))
         # A unit that left the configuration is stopped once, and afterwards belongs to the administrator.
         known = tuple(dict.fromkeys([*self._configured, *(() if self.idle.is_set() else self._units)]))
@@ -141,7 +141,7 @@ class UnitGroup:
     def adjust(self, units: tuple[str, ...], life_ms: int, elsewhere: Collection[str]) -> None:
         """Change the group's units, or how long they may run without a renewal.
 
-        `elsewhere` are the units of other groups. Only those groups may stop them, even if they were this one's.
+        `elsewhere` lists the units of other groups. This group does not stop them, even if it had them before.
         """
         self._elsewhere = elsewhere
         if self._wanted is not None:
@@ -158,7 +158,6 @@ class UnitGroup:
             self.serve((), self._units, self._life_ms)
 
     async def _run(self) -> None:
-        """Apply the wanted state until cancelled."""
         while True:
             if self._wanted is None:
                 await self._changed.wait()
@@ -176,7 +175,7 @@ class UnitGroup:
                 await self._unreachable(str(error))
 
     async def _round(self) -> None:
-        """Make one pass, and wait for a reason to make another."""
+        """Apply the wanted state once, and then wait for a change, a signal or the next periodic check."""
         assert self._wanted is not None
         seen, self._acted = self._signals, False
         self._report(*await self._pass(self._wanted))
@@ -198,7 +197,7 @@ class UnitGroup:
         await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
 
     async def _unreachable(self, text: str) -> None:
-        """Treat a lost connection to the bus as a failure if it lasts."""
+        """Report a failure unless the connection to the bus returns within `link_s`."""
         self._signaled.clear()
         await self._wait(self._signaled, self.times.link_s)
         if not self._signaled.is_set():
@@ -316,7 +315,7 @@ class UnitGroup:
             state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
             if state.at_rest:
                 raise UnitError(Serving.FAILED, await self._how_it_ended(unit, state))
-        # A stop may still be in progress, if the group was given up a moment ago. The start then follows it.
+        # If the group was just released, the unit may still be stopping. systemd then starts it after the stop.
         if state.at_rest or (unit not in self._ran and (state.job or state.active == "deactivating")):
             self._report(Serving.STARTING)
             self._acted = True

@@ -26,7 +26,7 @@ def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:
 
 
 def defer(open_kernel: type[Kernel], desired: DesiredCluster, previous: AppliedGroups) -> DesiredCluster:
-    """Return what this member can run now, with a deviation for each deferred part. Blocks. Raises OSError."""
+    """Return the usable configuration, with a deviation for each deferred part. Blocks. Raises OSError."""
     core = desired.core
     with contextlib.closing(open_kernel()) as kernel:
         edit = _Edit(kernel, core.groups, previous)
@@ -88,7 +88,7 @@ class _Edit:
         return address
 
     def _uplinks(self, group: Group) -> tuple[Uplink, ...]:
-        """Keep the old uplinks if a new one is missing, unless a changed host service might create it."""
+        """Keep the old uplinks if a new uplink is missing, unless a changed host service might create that uplink."""
         previous = self._previous.get(group.name)
         if previous is None or previous.units != group.units:
             return group.uplinks
@@ -121,7 +121,7 @@ class _Edit:
         old = next((other.probe for other in checks if other.name == check.name), None)
         if not (isinstance(check.probe, LinkProbe | ForwardingProbe) and isinstance(old, LinkProbe | ForwardingProbe)):
             return check
-        # It follows a deferred address. For any other check, a missing interface is a result like others.
+        # A check is deferred only together with an address. Otherwise, a missing interface is a normal check result.
         if (old.interface, check.probe.interface) not in self._moves:
             return check
         problem = self._interface_problem(check.probe.interface)

@@ -41,7 +41,7 @@ SYSCTLS = (
 
 
 def _dump(kind: int) -> Iterator[dict[str, Any]]:
-    """Yield the numbers and texts of each object. Nested attributes are left out: those of tunnels may be keys."""
+    """Yield the scalar attributes of each object. Nested attributes are omitted, as they may contain tunnel keys."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as sock:
         sock.send(HEADER.pack(32, kind, NLM_F_REQUEST | NLM_F_DUMP, 1, 0) + bytes(16))
         while True:
@@ -61,7 +61,7 @@ def _sysctls() -> Iterator[tuple[str, str]]:
 
 
 def main() -> None:
-    """Print the facts."""
+    """Print the kernel version, the network objects and the sysctls as JSON."""
     dumps = {name: list(itertools.islice(_dump(kind), OBJECTS_MAX)) for name, kind in DUMPS.items()}
     json.dump({"kernel": os.uname().release, **dumps, "sysctls": dict(_sysctls())}, sys.stdout, indent=1)
 

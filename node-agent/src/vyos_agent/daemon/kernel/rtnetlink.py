@@ -45,7 +45,7 @@ class LinkDetails:
     """The properties of an interface that matter for macvlans. Their changes are not reported to clusters."""
 
     enabled: bool = False
-    """Whether it is administratively up."""
+    """Whether the interface is administratively up."""
     lower: int = 0
     """The index of a macvlan's parent interface; 0 for other interfaces."""
     master: int = 0
@@ -71,12 +71,12 @@ class Link:
     promotes: bool
     """Whether secondary addresses survive the removal of the primary address of their subnet."""
     in_vrf: bool = False
-    """Whether it belongs to a VRF, which has its own routing table."""
+    """Whether the interface belongs to a VRF, which has its own routing table."""
     details: LinkDetails = dataclasses.field(default=LinkDetails(), compare=False)
 
     @property
     def on_ethernet(self) -> bool:
-        """Whether it has a carrier and Ethernet headers, as ARP and neighbor discovery need."""
+        """Whether the interface has a carrier and Ethernet headers, which ARP and neighbor discovery need."""
         return self.up and self.type == ARPHRD_ETHER and len(self.mac) == 6
 
 
@@ -91,7 +91,7 @@ class KernelAddress:
     left_s: int = dataclasses.field(default=0, compare=False)
     """The remaining lifetime when the kernel was asked, rounded up (inet_fill_ifaddr); 0 if it has expired."""
     broadcast: str | None = dataclasses.field(default=None, compare=False)
-    """IPv4 only. Not compared, because the kernel identifies an address without it."""
+    """The IPv4 broadcast address. Comparisons ignore it, because it is not part of an address's identity."""
     deprecated: bool = dataclasses.field(default=False, compare=False)
     has_subnet_route: bool = dataclasses.field(default=False, compare=False)
     """Whether the kernel has added a subnet route for the address: it has neither a host prefix nor noprefixroute."""
@@ -214,7 +214,7 @@ class Kernel:
     def add_object(self, obj: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
         """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's error, or None.
 
-        `shared` are the cluster's addresses on this node. A next hop in the subnet of one uses its interface.
+        `shared` are the cluster's addresses here. A next hop in the subnet of such an address uses its interface.
         """
         try:
             index = self._index(obj, shared) if isinstance(obj, Route) else None
@@ -278,7 +278,7 @@ def _ip(text: str) -> IpAddress:
     return ipaddress.ip_address(text)
 
 
-# A takeover repeats the requests of the cluster's start, and mostly gets the same replies. The caches save 1 ms then.
+# A takeover repeats the requests from the cluster's start, mostly with the same replies, so these caches save it 1 ms.
 @functools.lru_cache(maxsize=1024)
 def _link_request(name: str | int) -> bytes:
     if isinstance(name, int):
@@ -375,7 +375,7 @@ def _link(reply: bytes) -> Link:
 def _entry(reply: bytes) -> KernelAddress | None:
     """Decode one address. Returns None if it is not an IP address.
 
-    Cached, because a node may have thousands of permanent ones (kube-proxy in IPVS mode).
+    The result is cached, because kube-proxy in IPVS mode may give a node thousands of permanent addresses.
     """
     with decoded(ifaddrmsg(), reply) as address:
         if address["family"] not in (socket.AF_INET, socket.AF_INET6):

@@ -60,7 +60,7 @@ class Announcer:
         return any([self._send(link, frame) for frame in frames(address.ip, source)])
 
     def teach_switches(self, macvlan: Macvlan) -> None:
-        """Broadcast a frame from a virtual MAC address that hosts ignore: reverse ARP, as QEMU and ESXi do."""
+        """Broadcast a reverse ARP frame from a virtual MAC, as QEMU does. Switches learn the MAC; hosts ignore it."""
         link, mac = self._link_named(macvlan.interface), packed(macvlan.mac)
         if link is not None and link.on_ethernet:
             body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, RARP_REQUEST, mac, bytes(4), mac, bytes(4))

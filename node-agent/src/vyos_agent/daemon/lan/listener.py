@@ -58,7 +58,7 @@ class NeighborReply(NamedTuple):
     receiver: bytes
     """The frame's destination."""
     to_probe: bool = True
-    """Whether it can be a reply to a probe. False for ARP requests, and for replies to ordinary requests."""
+    """Whether the message can be a reply to a probe. False for ARP requests, and for replies to ordinary requests."""
 
 
 class NeighborListener:
@@ -118,7 +118,7 @@ def _close(sockets: Iterable[socket.socket]) -> None:
 def request_frame(ip: IpAddress, link: Link, source: ipaddress.IPv6Address | None) -> bytes | None:
     """Build the frame that asks for an address. Returns None for IPv6 on an interface without a source address.
 
-    With the source `::`, it is a check for duplicates, and the holder replies to all nodes.
+    With the source `::`, the frame is a duplicate address detection probe, and the reply goes to all nodes.
     """
     if isinstance(ip, ipaddress.IPv4Address):
         sender, wanted = (link.mac, bytes(4)), (bytes(6), ip.packed)
@@ -208,9 +208,9 @@ class NeighborQuery:
         self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
 
     def ask(self, ip: IpAddress, link: Link, *, duplicate: bool = False, to: bytes | None = None) -> bool:
-        """Ask once for an address. Returns whether the request was sent.
+        """Send one ARP request or neighbor solicitation for an address. Returns whether it was sent.
 
-        `duplicate` says whether this node is about to use the address. `to` is the only MAC address that is asked.
+        `duplicate` selects IPv6 duplicate address detection. With `to`, the request is unicast to that MAC address.
         """
         if not link.on_ethernet:
             return False

@@ -1,9 +1,9 @@
 """Check by ARP and NDP which MAC replies for each shared address.
 
-All members send requests regularly. A standby expects one reply, from the owner's MAC, which it learns by a request
-for the address that the owner's frames come from. The owner expects no reply, and also notices unsolicited claims by
-other hosts. A standby sends its first request only to the virtual MAC, if there is one: a LAN may pass the frames from
-that address, and drop those to it. Replies are not authenticated, so none stops a takeover.
+All members send requests regularly. A standby expects one reply, from the owner's MAC, which it learns by resolving the
+source address of the owner's heartbeats. The owner expects no reply, and also notices announcements by other hosts. A
+standby unicasts its first request to the virtual MAC, if there is one, because a LAN may pass frames from that MAC but
+drop frames to it. Replies are not authenticated, so they never stop a takeover.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ HEARD_MAX = 16
 RECORDED_MAX = 256
 """Limit of MACs recorded per address before its first use. It is high because the MACs of members count too."""
 AGAIN_MS = 3_000
-"""Delay before a failed check is repeated (a lost frame is no failure), and between an owner's checks in a conflict."""
+"""The delay before a failed check is repeated to rule out a lost frame, and between an owner's checks in a conflict."""
 ASK_GAP_MS = 300
 ASKS = 2
 WAIT_MS = 1_000
@@ -87,7 +87,7 @@ class AddressProbe:
         self.interface = address.interface or ""  # only addresses with an interface are checked
         self.mac = packed(address.mac) if address.mac else None
         self.reached = False
-        """Whether the virtual MAC has replied to the request that was sent only to it."""
+        """Whether the request that was unicast to the virtual MAC got a reply."""
         self.cluster = cluster
         self.role = Role(None, mine=False)
         self.verdict: ProbeFailure | None = None
@@ -175,7 +175,7 @@ class Prober:
         self._query = NeighborQuery()
         self._probes: list[AddressProbe] = []
         self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
-        """The checks that a reply concerns, by its interface and address."""
+        """The probes that wait for replies, by interface and IP address."""
         self._records: dict[Target, ReplyRecord] = {}
         self._listeners: dict[str, NeighborListener] = {}
         self._listen_timer: asyncio.TimerHandle | None = None
@@ -224,7 +224,7 @@ class Prober:
     ) -> dict[Address, bytes]:
         """Probe these addresses. Returns those that another host has, with that host's MAC address.
 
-        Replies from `live_peers` are ignored. Their frames say what they own, so any other address is a leftover.
+        Replies from `live_peers` are ignored, because their heartbeats already say which addresses they own.
         """
         names = {address.interface for address in addresses}
         links = {name: link for name in names if name and (link := self._link_named(name)) is not None and link.up}
@@ -255,7 +255,7 @@ class Prober:
     def _recording(self, targets: Collection[Target]) -> Iterator[dict[Target, Set[bytes]]]:
         """Record the MACs that reply for these addresses from now on.
 
-        The listeners are those of the routine checks. Opening one takes about 2 ms, too long for hundreds of clusters.
+        The listeners of the routine checks are reused, because opening a listener takes about 2 ms for each cluster.
         """
         names = {name for name, _ in targets}
         for name in names:
@@ -349,7 +349,7 @@ class Prober:
     # -- listeners
 
     def _listen_soon(self) -> None:
-        """Update the listeners once for many changes, because it takes about 1 ms for 200 addresses."""
+        """Schedule one update of the listeners for many changes, because an update takes 1 ms for 200 addresses."""
         if self._listen_timer is None:
             self._listen_timer = self._loop.call_later(GRAIN_MS / 1000, self._listen)
 
@@ -418,7 +418,7 @@ class Prober:
         if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and reply.mac in ours()):
             return
         if probe.role.mine and reply.mac == probe.mac and reply.receiver != link.mac:
-            return  # it may be this owner's own frame, which the LAN has returned
+            return  # the LAN may have reflected this owner's own frame
         _add_limited(probe.heard, reply.mac)
         at_ms = now()
         if probe.role.mine and at_ms - probe.since_ms >= FIRST_MS:
@@ -434,7 +434,7 @@ class Prober:
 
 
 def _jitter() -> Iterator[float]:
-    """Yield random numbers between 0 and 1, each BATCH_SIZE times."""
+    """Yield random numbers between 0 and 1, repeating each number BATCH_SIZE times."""
     while True:
         yield from itertools.repeat(random.random(), BATCH_SIZE)
 

@@ -1,7 +1,7 @@
 """Allow only one daemon in a network namespace to use a route, a rule or a macvlan.
 
-All daemons mark theirs in the same way. Without the locks, one that starts would remove those of the others as
-leftovers of its own previous run.
+All daemons mark their objects in the same way. Without the locks, a starting daemon would mistake the objects of other
+daemons for leftovers of its own previous run, and remove them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class ObjectLocks:
         self._locks: dict[str, socket.socket] = {}
 
     def hold(self, configs: Iterable[Config]) -> None:
-        """Lock the objects of these configurations, as far as they are free, and unlock all others."""
+        """Lock the objects of these configurations unless another daemon has locked them. Release all other locks."""
         names = {_name(used) for config in configs for used in _objects(config)}
         for name in self._locks.keys() - names:
             self._locks.pop(name).close()

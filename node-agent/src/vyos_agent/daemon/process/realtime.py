@@ -31,7 +31,7 @@ LOOP_PRIORITY, WORKER_PRIORITY = 2, 1
 FILE_WORKERS = 4
 """Threads for `asyncio.to_thread`."""
 LATE_MS = 20
-"""The event loop counts as late from this lag on. It is most of a keepalive interval of 30 ms, but harmless at 1 s."""
+"""The lag at which the event loop counts as late. It matters with a keepalive interval of 30 ms, but not with 1 s."""
 WINDOW = 12
 """The report has the maximum lag of the event loop over this many periods of YOUNG_S: one minute."""
 YOUNG_S, OLD_EVERY = 5.0, 60
@@ -39,8 +39,8 @@ YOUNG_S, OLD_EVERY = 5.0, 60
 GROWTH = 1.02
 """Growth of the heap that triggers a full garbage collection, which stops the event loop for 0.2 ms per cluster."""
 THRESHOLDS = 1_000, 0, 2**31 - 1
-"""For `gc.set_threshold`. The interpreter also collects the young generations after 1,000 additional objects, which
-takes about 1 ms; those of 200 new clusters at once would take 15 ms. It never starts a full collection."""
+"""The arguments of `gc.set_threshold`. The interpreter collects the young generations after 1,000 new objects, in about
+1 ms. Collecting the objects of 200 new clusters at once would take 15 ms. It never starts a full collection."""
 
 
 class ProcessTuning:
@@ -97,7 +97,7 @@ class ProcessTuning:
         )
 
     def record_lag(self, lag_ms: float) -> None:
-        """Record how late a timer was. There is no timer only for this, because each wake-up costs CPU time."""
+        """Record how late a timer was. No dedicated timer measures the lag, because each wake-up costs CPU time."""
         self._lags_ms[-1] = max(self._lags_ms[-1], lag_ms)
         if lag_ms >= LATE_MS:
             now_s = time.monotonic()
@@ -156,8 +156,8 @@ def worker_pool(name: str, size: int) -> concurrent.futures.ThreadPoolExecutor:
 def use_worker_priority() -> None:
     """Give the calling worker thread real-time priority, below that of the event loop.
 
-    Workers share locks with the event loop, especially the interpreter's. An ordinary thread that is preempted while it
-    holds one delays the loop, regardless of the loop's priority: by 14 ms with 16 other busy processes.
+    Workers share locks with the event loop, especially the GIL. An ordinary thread that is preempted while it holds a
+    lock delays the loop, whatever the loop's priority. With 16 other busy processes, that delay is 14 ms.
     """
     _set_priority(WORKER_PRIORITY)
 

@@ -35,7 +35,7 @@ class MoveKind(enum.StrEnum):
 
 
 class Step(enum.StrEnum):
-    """A point in time of a move, in the order of the output."""
+    """A step of a move whose time is recorded. The steps are reported in this order."""
 
     LAST_BEAT = "lastBeat"
     """The previous owner's last frame before the decision."""
@@ -48,7 +48,7 @@ class Step(enum.StrEnum):
     KEPT = "kept"
     """The handover ended without a change of owner."""
     LET_GO = "letGo"
-    """The target has the addresses, or a stronger claim: this member begins to remove them."""
+    """This member begins to remove the addresses, because the target has them or has a stronger claim."""
     REMOVED = "removed"
     """The kernel no longer holds any of the addresses."""
     VERIFIED = "verified"
@@ -104,7 +104,7 @@ class MoveContext:
     addresses: Collection[Address]
     """The group's addresses."""
     last_beat_ms: int | None
-    """When the peer named in the decision was last heard, or None if never or if no peer is named."""
+    """When the peer in the decision was last heard. None if there is no such peer, or if it was never heard."""
 
 
 class History:

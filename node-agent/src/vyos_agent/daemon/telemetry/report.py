@@ -118,7 +118,7 @@ class ClusterReporter:
             if not up:
                 yield Deviation(DeviationKind.INTERFACE, name, "Down" if self._exists(name) else "Missing")
         quorum = report.quorum
-        if quorum is not None and not quorum.reached and not listening:  # no member votes for one that listens
+        if quorum is not None and not quorum.reached and not listening:  # a listening member gets no votes
             yield Deviation(DeviationKind.QUORUM, "", "Missing", message=f"{quorum.votes} of {quorum.needed} votes")
         for text, reached in report.monitors.items():
             if reached is False:
@@ -137,7 +137,7 @@ class ClusterReporter:
 
 
 def _checks(report: NodeReport) -> protocol.Count | None:
-    """Return how many checks pass, or None if there are none, which keeps them out of the status."""
+    """Return how many checks pass. Without checks, return None, so that the status omits the count."""
     results = [passes for checks in report.checks.values() for passes in checks.values()]
     return protocol.Count(sum(passes is True for passes in results), len(results)) if results else None
 
@@ -164,7 +164,7 @@ def _relevant(report: NodeReport, of_daemon: Sequence[Deviation]) -> Iterator[De
 
 
 def _deviates(peer: PeerReport, *, listening: bool) -> bool:
-    """Return whether a peer is reported as a problem. An unheard peer is none while this member is still listening."""
+    """Return whether a peer is reported as a problem. An unheard peer is not reported while this member listens."""
     if peer.state in (Liveness.ALIVE, Liveness.LISTENING):
         return False
     return peer.state is not Liveness.UNHEARD or not listening

@@ -1,6 +1,6 @@
 """Build the snapshot of a cluster for `status` and `metrics`: the report, and everything else about each group.
 
-This is not part of the report, because it changes with nearly every frame, and the status in Kubernetes must not.
+The snapshot is separate from the report, because it changes with nearly every frame, too often for Kubernetes.
 """
 
 from __future__ import annotations

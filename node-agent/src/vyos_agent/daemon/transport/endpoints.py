@@ -1,4 +1,4 @@
-"""Describe where frames go and which key seals them, in a form that can be kept across restarts."""
+"""Describe where frames are sent and which key signs them, in a form that can be saved across restarts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Endpoints:
-    """Where frames go, and the key that seals them. The state directory stores these fields under their names."""
+    """Where frames are sent, and the key that signs them. The field names are part of the state file format."""
 
     group: str
     """The multicast group."""
@@ -25,7 +25,7 @@ class Endpoints:
     key_id: int
     key: bytes = dataclasses.field(repr=False)
     addresses: Mapping[str, Mapping[str, str]] = dataclasses.field(default_factory=dict)
-    """For each interface that carries frames by unicast: the address of each node."""
+    """The address of each node on each interface that carries frames by unicast."""
 
     @property
     def multicast_interfaces(self) -> tuple[str, ...]:
@@ -52,11 +52,11 @@ class Endpoints:
         return (*self.interfaces, UNICAST) if self.unicast else self.interfaces
 
     def reaches(self, other: Endpoints, keyring: Keyring) -> bool:
-        """Return whether a member with only the `other` endpoints can exchange frames with a member with these."""
+        """Return whether a member that uses these endpoints can exchange frames with one that uses only `other`."""
         return not self.lacks(other, keyring)
 
     def lacks(self, other: Endpoints, keyring: Keyring) -> tuple[LinkName, ...]:
-        """Return the links of `other` that these endpoints lack, or have with another number or other addresses."""
+        """Return the links of `other` that are missing from these endpoints, or whose number or addresses differ."""
         if (self.group, self.port, keyring.keys.get(other.key_id)) != (other.group, other.port, other.key):
             return other.links
         return tuple(

@@ -56,7 +56,7 @@ class Heartbeats:
         self._addresses = addresses
         self._sources = Sources()
         self._silences: dict[LinkName, tuple[int, int]] = {}
-        """Since when no frame has arrived on each interface, and when the group is joined there again."""
+        """For each silent interface, when its silence began and when to rejoin the multicast group."""
         self._wake = wake
         self._open_socket = open_socket
         self._multicast = Multicast(endpoints, poll)
@@ -89,13 +89,13 @@ class Heartbeats:
         self._listening = True
         for name in self._multicast.interfaces:
             self._listen(name)
-        for name in self.endpoints.interfaces:  # one may have been replaced while the sockets were opened
+        for name in self.endpoints.interfaces:  # an interface may have been replaced in the meantime
             self.link_changed(name, self._links.get(name))
 
     async def close(self) -> None:
-        """Close every socket, after pending work that could open another."""
+        """Wait for the tasks that may still open a socket, and then close every socket."""
         self._listening = False
-        while self._tasks:  # a retry may start another one in the meantime
+        while self._tasks:  # a retry may start another task in the meantime
             await asyncio.gather(*self._tasks)
         self._cancel_retry()
         for name in self._multicast.interfaces:
@@ -139,7 +139,7 @@ class Heartbeats:
         )
 
     def source_for(self, interface: str | None, address: str) -> str | None:
-        """Return the source of the frames for a member with this address, on an interface or (None) by unicast."""
+        """Return the source address of frames to a member's `address`. `interface` is None for the unicast link."""
         if interface is None:
             return self._sources.for_member(address)
         if interface in self.endpoints.addresses:
@@ -171,7 +171,7 @@ class Heartbeats:
             self._open_later()
 
     def addresses_changed(self) -> None:
-        """Handle a change of the node's own addresses. It may come with a loss of multicast memberships."""
+        """Handle a change of the node's own addresses. The kernel may also have dropped multicast memberships."""
         self._choose_sources()
         self._silences = {name: (since_ms, 0) for name, (since_ms, _) in self._silences.items()}
 

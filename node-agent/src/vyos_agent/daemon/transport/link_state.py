@@ -111,7 +111,7 @@ class LinkStates:
         return link is not None and link.up
 
     def _unicast_is_up(self, desired: DesiredCluster) -> bool:
-        """Return whether unicast frames arrive or an interface has a carrier. They may use any interface."""
+        """Return whether unicast frames arrive, over any interface, or a heartbeat interface has a carrier."""
         heard_ms = self._heartbeats.unicast_heard_ms
         lately = heard_ms is not None and now() - heard_ms < desired.core.dead_ms
         return lately or any(self._is_up(name) for name in desired.config.interfaces)

@@ -49,8 +49,8 @@ def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.s
 def join_again(sock: socket.socket, group: str, index: int) -> None:
     """Leave the group and join it again. Blocks. Errors are ignored, because the caller repeats this.
 
-    The socket does not learn that the kernel has dropped its membership, as it does when the MTU is too small for a
-    moment. Joining also sends a report, by which a snooping switch learns of the member again.
+    The kernel can drop a membership without telling the socket, for example when the MTU is briefly too small. Joining
+    also sends an IGMP or MLD report, from which a snooping switch learns the membership again.
     """
     for member in (False, True):
         with contextlib.suppress(OSError):
@@ -100,7 +100,7 @@ class Multicast:
         return self._sockets[interface][0] if interface in self._sockets else None
 
     def rejoining(self, interface: str) -> Callable[[], None]:
-        """Return a function for a worker thread that joins the group again on an interface with a socket."""
+        """Return a function that rejoins the multicast group on an interface. Run the function in a worker thread."""
         index, sock = self._sockets[interface]
         return lambda: join_again(sock, self.endpoints.group, index)
 
@@ -118,7 +118,7 @@ class Multicast:
         return tuple(self._sockets)
 
     def send(self, frames: Mapping[LinkName, Sequence[bytes]]) -> bool:
-        """Send a frame's parts on each interface. Returns whether at least one accepted all of them."""
+        """Send a frame's parts on each interface. Returns whether at least one interface accepted all parts."""
         target, accepted = (self.endpoints.group, self.endpoints.port), False
         for link, parts in frames.items():
             accepted |= isinstance(link, str) and self._send(link, parts, target)

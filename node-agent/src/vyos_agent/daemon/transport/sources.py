@@ -1,4 +1,4 @@
-"""Choose the source addresses of heartbeats. They are never shared ones.
+"""Choose the source addresses of heartbeats. A shared address is never used as a source.
 
 The kernel would choose a shared address whenever that is the first one of its interface. Another member that holds the
 same address drops such a datagram, so two owners would never hear each other.
@@ -28,7 +28,7 @@ class Sources:
         shared: Collection[str],
         named: Collection[str],
     ) -> None:
-        """Set the node's addresses. `indexes` are the heartbeat interfaces. `named` are its known node addresses.
+        """Set the node's addresses. `indexes` are heartbeat interfaces, and `named` are configured node addresses.
 
         A heartbeat interface that has lost its last address, as during a renewal by DHCP, keeps it as a source.
         Reverse-path filters of other members would drop frames from any other address.

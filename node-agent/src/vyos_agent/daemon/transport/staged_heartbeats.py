@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 OLD_MAX = 3
 """Maximum number of old endpoints that stay open. Each needs sockets and one more frame per keepalive."""
 NO_LINK = 255
-"""A number that no link has."""
+"""A link number that is never assigned to a link."""
 LINK = 7
 """The position of the link number in a frame (core/wire.py)."""
 
@@ -76,7 +76,7 @@ class OldEndpoints:
         return len(data) >= wire.FRAME_MIN and wire.opens(data, self.endpoints.key_id, self.endpoints.key)
 
     def _rotated(self, data: bytes, ring: Keyring) -> bool:
-        """Return whether a frame is sealed with the other key of a rotation that this key is part of."""
+        """Return whether `ring` contains both the key of these endpoints and the frame's key, as in a key rotation."""
         same_secret = ring.keys.get(self.endpoints.key_id) == self.endpoints.key
         return same_secret and _opens(data, ring)
 
@@ -112,7 +112,7 @@ class StagedHeartbeats:
     async def apply(self, desired: DesiredCluster) -> None:
         """Use the endpoints of this configuration, and keep the old ones if necessary.
 
-        The caller must then pass `core` to the core immediately, because frames already use it.
+        The caller must then pass `self.core` to the core immediately, because received frames already use its links.
         """
         new = endpoints_of(desired)
         if new.reaches(self._endpoints, desired.core.keyring):
@@ -196,7 +196,7 @@ class StagedHeartbeats:
     def _shares(
         self, datagrams: Mapping[LinkName, tuple[bytes, ...]]
     ) -> Iterator[tuple[Heartbeats, Mapping[LinkName, tuple[bytes, ...]]]]:
-        """Yield the part of a frame that each endpoint sends."""
+        """Yield the current and the old `Heartbeats`, each with the datagrams that it must send."""
         yield self.current, {name: parts for name, parts in datagrams.items() if name in self._endpoints.links}
         for stage in self._old:
             if out := stage.outgoing(datagrams):
@@ -216,7 +216,7 @@ class StagedHeartbeats:
     def old_links(self) -> tuple[LinkName, ...]:
         """The old links, as the core names them.
 
-        A link that is still configured is not an old one: members will always be heard on it.
+        A link that is still configured does not count as old, because members will always be heard on it.
         """
         ring = self._desired.core.keyring
         return tuple(stage.label(link) for stage in self._old for link in self._endpoints.lacks(stage.endpoints, ring))
@@ -263,7 +263,7 @@ class StagedHeartbeats:
         self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *old), former=old)
 
     def _is_current(self, frame: Datagram, old: OldEndpoints) -> bool:
-        """Return whether the current endpoints take a unicast frame, too: a member's address has not changed."""
+        """Return whether the current endpoints also accept a unicast frame, because its sender kept its address."""
         current = self._endpoints
         if frame.interface not in old.endpoints.addresses or old.endpoints.port != current.port:
             return False

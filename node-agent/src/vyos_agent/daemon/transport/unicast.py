@@ -70,12 +70,12 @@ class UnicastPort:
         self._hub.changed()
 
     def address(self, source_for: Callable[[LinkName, str], tuple[str, int] | None]) -> None:
-        """Set the source address and the interface's index (0: any) for each target. Call it before `send`."""
+        """Set each target's source address and interface index (0 for any interface). Call this before `send`."""
         sources = {address: source_for(link, address) for address, link in self._links.items()}
         self._ancillary = {address: (datagrams.packet_info(*source),) for address, source in sources.items() if source}
 
     def send(self, link: LinkName, parts: Sequence[bytes]) -> bool:
-        """Send a frame's parts to every address on a link. Returns whether at least one accepted all of them."""
+        """Send a frame's parts to every address on a link. Returns whether all parts were sent to any address."""
         return any([self._send(address, parts) for address in self.targets[link]])
 
     def send_error(self, link: LinkName) -> str | None:

@@ -1,1 +1,1 @@
-"""The shared addresses and the node's own ones."""
+"""The shared addresses and the node's own addresses."""

@@ -12,12 +12,12 @@ from vyos_agent.daemon.kernel.rtnetlink import KernelAddress, Link, Put
 from vyos_api.agent.node_config import Address, is_link_local
 
 SLIP_MS = 100
-"""A netlink call that takes longer than this may have outlasted the lease, so it is checked again ([LEASE-6])."""
+"""If a netlink call takes longer than this, the lease may have expired, so the lease is checked again ([LEASE-6])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Grant:
-    """The lifetime that the core granted to an address at `issued_ms`; `due` until it is written to the kernel."""
+    """The lifetime that the core granted to an address at `issued_ms`. `due` is true until the kernel has it."""
 
     life_ms: int
     issued_ms: int
@@ -28,7 +28,7 @@ class Grant:
         return Grant(self.life_ms, self.issued_ms, due=False)
 
     def seconds(self, at_ms: int) -> int:
-        """Return the lifetime to write now: what remains of the grant, but at least the kernel's unit, one second."""
+        """Return the remaining lifetime in whole seconds. A due grant that has not expired gets at least 1 s."""
         late_ms = at_ms - self.issued_ms
         if late_ms >= self.life_ms:
             return 0
@@ -63,7 +63,7 @@ class AddressDiff:
     present: dict[Address, KernelAddress]
     """Wanted addresses that exist and are ours."""
     absent: dict[Address, KernelAddress]
-    """Wanted addresses to add, and in which form."""
+    """The wanted addresses that are missing, each with the kernel entry to add."""
     surplus: tuple[KernelAddress, ...]
     """Addresses of ours that are no longer wanted."""
     replaced: dict[Address, tuple[KernelAddress, ...]]
@@ -144,9 +144,9 @@ def as_host(entry: KernelAddress) -> KernelAddress:
 def conflict(
     new: KernelAddress, others: Collection[KernelAddress], own: Collection[KernelAddress], *, in_vrf: bool
 ) -> str | None:
-    """Return why a new address must not be added beside the node's `others`, or None.
+    """Return why a new address conflicts with the node's other addresses (`others`), or None.
 
-    Its route must not replace the route to a subnet on another interface, which would cut the node off from it.
+    The new subnet route must not override the route of another interface, or the node could not reach that subnet.
     """
     if any(entry.address == new.address for entry in others):
         return f"this node has {new.address} already, on another interface: remove it there"
@@ -179,7 +179,7 @@ def _subnet_broadcast(address: str, prefix: int) -> str | None:
 
 
 def _fits(entry: KernelAddress, address: Address, new: KernelAddress) -> bool:
-    """Return whether an address of ours has the wanted form.
+    """Return whether one of our addresses has the wanted prefix and broadcast address.
 
     An address that was added with the prefix of its subnet keeps it, even if another address of that subnet is added.
     """
@@ -197,7 +197,7 @@ def _ours(entry: KernelAddress, own: Collection[KernelAddress]) -> bool:
 
 
 def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
-    """Return the configured prefix, or a host prefix if the subnet of another program's address contains this one."""
+    """Return a host prefix if the address is in the subnet of one of `others`, and otherwise the configured prefix."""
     ip = ipaddress.ip_address(address.ip)
     return ip.max_prefixlen if any(ip in entry.network for entry in others) else address.prefix
 
@@ -205,8 +205,8 @@ def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
 def _deprecates(address: Address, others: Collection[KernelAddress]) -> bool:
     """Return whether an address must be deprecated, so that the router's own connections use another source.
 
-    That needs another address of the same scope, and works only for IPv6 (RFC 6724 section 5, rule 3). Otherwise it
-    would only do harm: dnsmasq and strongSwan ignore deprecated addresses.
+    Deprecation needs another address of the same scope, and works only for IPv6 (RFC 6724 section 5, rule 3). In other
+    cases it only does harm, because dnsmasq and strongSwan ignore deprecated addresses.
     """
     scopes = (is_link_local(entry.address) for entry in others if entry.ip.version == 6)
     return ":" in address.ip and is_link_local(address.ip) in scopes

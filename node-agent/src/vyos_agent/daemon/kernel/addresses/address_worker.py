@@ -41,8 +41,8 @@ logger = logging.getLogger(__name__)
 STOP_S = 2.0
 """How long `stop` waits for the thread, which the kernel may block."""
 LAST_SECOND_MS = 500
-"""The assumed remainder of a lifetime that the kernel reports as 1 s. Without it, such an address could never be
-adopted. The core decides 0.4 s before the end ([ADOPT-3])."""
+"""The remaining lifetime that is assumed if the kernel reports 1 s. If 0 were assumed, the address could never be
+adopted, because the core decides 0.4 s before the lifetime ends ([ADOPT-3])."""
 _NONE: Mapping[Any, Any] = types.MappingProxyType({})
 
 
@@ -74,7 +74,7 @@ class AddressScope:
         self.revision = 0
         """Increases when the wanted addresses change. Results for an older revision are not delivered."""
         self.verify = True
-        """Read the kernel's addresses before the next change, because the known ones may be out of date."""
+        """Whether the cached addresses may be stale, and must be read from the kernel before the next change."""
         self.closed = False
         self.indexes: frozenset[int] = frozenset()
         """Interfaces that have the cluster's addresses."""
@@ -82,7 +82,7 @@ class AddressScope:
         self.reported: Held | None = None
         self.first = True
         self.unreported: frozenset[Address] = frozenset()
-        """Additions whose results were out of date. The next result includes them."""
+        """The added addresses from results that were discarded as outdated. The next result includes them."""
         # Used by the worker thread only:
         self.objects = GroupObjects(name, release)
         self.macvlans = Macvlans(name, release)
@@ -170,16 +170,16 @@ class AddressWorker(threading.Thread):
                 self._wake(scope)
 
     def check(self, index: int | None) -> None:
-        """Restore or adapt the addresses, after another program changed one of this interface (None: of any)."""
+        """Repair the addresses after another program changed an address on interface `index` (any, if None)."""
         with self._lock:
             for scope in self._scopes:
-                # An address that could not be removed is not wanted, but the core waits for its end.
+                # Check even if no address is wanted, because the core may be waiting for a leftover to expire.
                 if (scope.wanted or scope.indexes) and (index is None or index in scope.indexes):
                     scope.verify = True
                     self._wake(scope)
 
     def protect(self, scope: AddressScope, paths: frozenset[MemberPath]) -> None:
-        """Set the paths to the other members."""
+        """Set the paths to the other members that routes and rules must not divert."""
         with self._lock:
             before, scope.protected = scope.protected, paths
         if paths != before:
@@ -215,7 +215,7 @@ class AddressWorker(threading.Thread):
 
     def _wake(self, scope: AddressScope) -> None:
         first, self._dirty[scope] = not self._dirty, None
-        if first:  # afterwards, because the thread checks for work without the lock
+        if first:  # wake the thread only after updating `_dirty`, which the thread reads without the lock
             self.wake_thread()
 
     # -- in the worker thread
@@ -243,7 +243,7 @@ class AddressWorker(threading.Thread):
     def _undo_if_late(
         self, kernel: Kernel, scope: AddressScope, puts: Iterable[Put], at_ms: int, releases: int
     ) -> bool:
-        """Remove the addresses just written if the lease has ended during the call. Returns whether it has."""
+        """Remove the addresses just written if the lease expired during the call. Returns True if they are removed."""
         after_ms = self._clock()
         late = after_ms - at_ms > SLIP_MS or scope.release.count != releases
         if not late or scope.gate(after_ms):
@@ -440,7 +440,7 @@ class AddressWorker(threading.Thread):
                 failed[address] = f"cannot set {address.device} up: {errors[index].strerror}"
                 scope.placed.pop(address, None)
             else:
-                scope.added.add(address)  # so that it is announced, also if another program has set the link down
+                scope.added.add(address)  # announce the address, even if only its link was down
         return failed
 
     def _make_room(
@@ -462,7 +462,6 @@ class AddressWorker(threading.Thread):
         return [put.entry for put in stand_ins]
 
     def _verify_next(self, scope: AddressScope) -> None:
-        """Let the next change begin by reading the kernel's addresses."""
         with self._lock:
             scope.verify = True
 

@@ -1,4 +1,4 @@
-"""Find the interface for a shared address whose configuration names none: the one with the most specific subnet.
+"""Find the interface for a shared address that has none configured. The most specific matching subnet decides.
 
 The lookup is repeated whenever one of the node's own addresses is added or removed. A shared address keeps its
 interface until another subnet contains it, so a late DHCP renewal does not move it.
@@ -29,7 +29,7 @@ class Subnet:
 def find(address: str, subnets: Iterable[Subnet], preferred: Sequence[str]) -> str | None:
     """Return the interface, or None if no subnet contains the address.
 
-    Of equal subnets, one on a preferred interface wins, then the one on the oldest interface.
+    If several interfaces have the same subnet, a preferred interface wins, and otherwise the oldest interface.
     """
     ip = ipaddress.ip_address(address)
     fits = [subnet for subnet in subnets if subnet.entry.ip.version == ip.version and ip in subnet.entry.network]
@@ -44,7 +44,7 @@ class InterfaceFinder:
         self._interfaces: dict[tuple[str, str], str] = {}
 
     def locate(self, desired: DesiredCluster, subnets: Collection[Subnet]) -> DesiredCluster:
-        """Fill in the interface of each address that names none, if one is found."""
+        """Fill in the interface of each address that has no configured interface, where the lookup succeeds."""
         if not desired.unlocated:
             return desired
         interfaces: dict[str, str | None] = dict.fromkeys(desired.unlocated)

@@ -73,7 +73,7 @@ class NodeAddresses:
         return self._entries or ()
 
     def has(self, ip: str) -> bool:
-        """Return whether this is one of the addresses, on any interface."""
+        """Return whether the node has this IP address as its own address on any interface."""
         return ip in self._ips
 
     def families(self, index: int) -> frozenset[int] | None:
@@ -116,7 +116,7 @@ class NodeAddresses:
     def _interface(self, entry: KernelAddress) -> str | None:
         try:
             return self._name_of(entry.index)
-        except OSError:  # it was removed since
+        except OSError:  # the interface has been removed
             return None
 
 

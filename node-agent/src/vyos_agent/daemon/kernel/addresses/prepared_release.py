@@ -80,7 +80,7 @@ class PreparedRelease:
             self._write()
 
     def keep_uplinks(self, indexes: Set[int]) -> None:
-        """Set the interfaces that stay up although they have no kept address. It applies with the next `prepare`."""
+        """Set the uplinks that the guardian leaves up even without a kept address, from the next `prepare` on."""
         with self._lock:
             if indexes != self._kept_uplinks:
                 self._kept_uplinks = indexes
@@ -102,7 +102,7 @@ class PreparedRelease:
     # -- called by the address worker
 
     def cover(self, entries: Collection[KernelAddress], *, more: bool = False) -> None:
-        """Set the addresses that the kernel may have. With `more`, they are about to be added to the known ones."""
+        """Set the addresses that the kernel may have. With `more`, add `entries` to the known addresses instead."""
         with self._lock:
             entries = self._entries.union(entries) if more else frozenset(entries)
             if self._choose(entries, self._kept, self._objects, self._groups):
@@ -115,7 +115,7 @@ class PreparedRelease:
                 self._write()
 
     def cover_macvlans(self, parents: Mapping[int, int]) -> None:
-        """Set the macvlans that the kernel may have, as a map from each one's index to its parent's."""
+        """Set the macvlans that the kernel may have. `parents` maps the index of each to the index of its parent."""
         with self._lock:
             if parents != self._macvlans:
                 self._macvlans = parents
@@ -129,7 +129,7 @@ class PreparedRelease:
         objects: Objects,
         groups: Collection[str],
     ) -> bool:
-        """Encode the removals again after a change. Returns whether there was one."""
+        """Store the arguments, and encode the removal requests again if they have changed. Returns True if so."""
         if (entries, kept, objects, groups) == (self._entries, self._kept, self._objects, self._groups):
             return False
         self._entries, self._kept, self._objects, self._groups = entries, kept, objects, groups
@@ -137,11 +137,11 @@ class PreparedRelease:
         return True
 
     def _encode(self) -> None:
-        # The macvlans without a kept address are set down, or deleted if they are many.
+        # The macvlans without a kept address are set down, or deleted if there are more than DOWN_MAX.
         used = {entry.index for entry in self._entries if entry.place in self._kept}.union(self._kept_uplinks)
         down = unused = self._macvlans.keys() - used
         if len(unused) > link_requests.DOWN_MAX:
-            # One remains on each parent interface, because its alias has the settings that a later run restores.
+            # One macvlan remains on each parent, because its alias stores the sysctls that a later run restores.
             down = set({self._macvlans[index]: index for index in unused}.values())
         self._requests = (
             *rtnetlink.object_removals(obj for group in self._groups for obj in self._objects.get(group, ())),

@@ -18,7 +18,7 @@ FOREVER_S = 2**32 - 1
 
 
 def missing(kernel: Kernel, addresses: Iterable[Address], snapshot: KernelSnapshot) -> list[KernelAddress]:
-    """Return the primary address, shared or not, of each of these addresses' subnets that has lost its route.
+    """Find the subnets of `addresses` that have lost their route, and return the primary address of each subnet.
 
     Raises OSError. Interfaces in a VRF are skipped, because their routes are in another table.
     """
@@ -51,7 +51,7 @@ def restore(kernel: Kernel, primary: KernelAddress) -> bool:
 
 
 def _lacks_route(kernel: Kernel, primary: KernelAddress) -> bool:
-    """Look up addresses of the subnet, until one has no more specific route such as a local one."""
+    """Return whether the subnet route is missing. Three addresses are tried, to get past more specific routes."""
     if is_link_local(primary.address):
         return False
     subnet = primary.network

@@ -109,9 +109,9 @@ class Links:
         self._worker.shutdown()
 
     async def want(self, names: Iterable[str]) -> None:
-        """Track exactly these interfaces. Returns when the state of each one is known, or that it does not exist.
+        """Track exactly these interfaces. Returns after every new interface has been looked up.
 
-        If the kernel cannot be asked, new ones count as missing until it can.
+        If the lookup fails, new interfaces count as missing until a retry succeeds.
         """
         self._wanted = frozenset(names)
         self._table = {name: link for name, link in self._table.items() if name in self._wanted}

@@ -21,7 +21,7 @@ IPV4_SETTINGS = {
 }
 """The settings of an interface that this daemon changes, and their numbers in linux/ip.h."""
 DOWN_MAX = 8
-"""Above this number, macvlans are deleted: the kernel needs 13 ms to set one down, but 60 ms to delete 64."""
+"""The most macvlans that are set down instead of deleted. Setting one down takes 13 ms, and deleting 64 takes 60 ms."""
 DELETION_GROUP = 0x76796F73
 """The link group ("vyos") in which macvlans are deleted together."""
 

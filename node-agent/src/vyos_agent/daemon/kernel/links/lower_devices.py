@@ -11,7 +11,7 @@ from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode
 
 _WITH_PARENT = ("vlan", "macvlan", "macvtap", "ipvlan", "macsec")
-"""For other kinds, IFLA_LINK is something else, such as the other end of a veth pair."""
+"""The link kinds whose IFLA_LINK is the parent. For a veth, for example, IFLA_LINK is the other end of the pair."""
 _WITH_PORTS = ("bridge", "bond", "team")
 
 Device = tuple[int | None, int]

@@ -1,8 +1,8 @@
 """The macvlans that have the virtual MAC addresses. All calls block.
 
-Every member has them, so that its firewall and its daemons can name them, and a takeover need not create them. A
-macvlan is up only while it has shared addresses: without any it would still forward, and each frame that it sends takes
-the switches' entry for the MAC address away from the owner. An uplink's macvlan is up while this member owns the group.
+Every member has the macvlans, so that its firewall and daemons can name them, and a takeover need not create them. A
+macvlan is up only while it has shared addresses. Otherwise, it would still forward, and its frames would make the
+switches send the owner's traffic to this node. An uplink's macvlan is up while this member owns the group.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ logger = logging.getLogger(__name__)
 ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
 """Sysctls that keep the parent interface from using shared addresses in ARP, which would reveal its MAC address."""
 ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "arpfilter": 0, "promote_secondaries": 1}
-"""Sysctls of a macvlan. They are loose, because the route back to a client may use the parent interface."""
+"""The sysctls of a macvlan. Reverse-path filtering is loose, because the route to a client may use the parent."""
 STRICT, LOOSE = 1, 2
-"""Values of rp_filter. The higher one of an interface's and that of `all` counts."""
+"""Values of rp_filter. The kernel uses the maximum of the interface's value and net.ipv4.conf.all.rp_filter."""
 OURS = ON_PARENT | {"rp_filter": LOOSE}
-"""The only values that this daemon gives a parent interface. Any other is the administrator's."""
+"""The only sysctl values that this daemon sets on a parent interface. Any other value comes from the administrator."""
 ALL = "/proc/sys/net/ipv4/conf/all/{}"
 TOLERATED = {"arp_filter": 0, "arp_ignore": 1}
 """The highest values of net.ipv4.conf.all.* with which a macvlan still replies to the clients' ARP requests."""
@@ -81,8 +81,8 @@ class Macvlans:
     def prepare(self, kernel: Kernel, wanted: Collection[Macvlan]) -> dict[str, Link | None]:
         """Create or correct these macvlans. Raises OSError.
 
-        Returns, by the macvlan's name, the interface that gets its addresses: the macvlan itself, its parent if
-        the macvlan is rejected, or None if that is missing.
+        Returns the interface that gets the addresses of each macvlan, by the macvlan's name. That is the macvlan
+        itself, its parent if the macvlan is rejected, or None if the parent is missing.
         """
         self._wanted, self.errors = {macvlan.name for macvlan in wanted}, {}
         if not (wanted or self._links):
@@ -119,7 +119,7 @@ class Macvlans:
         return frozenset(link.index for link in self._links.values())
 
     def is_down(self, index: int) -> bool:
-        """Return whether an interface is one of the macvlans, and down."""
+        """Return whether an interface is a macvlan of this cluster that is down."""
         return index not in self._up and index in self.indexes
 
     def set_up(self, kernel: Kernel, indexes: Collection[int]) -> dict[int, OSError]:
@@ -140,9 +140,9 @@ class Macvlans:
             self.errors = self.errors | {existing[index]: error.strerror or str(error)}
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[KernelAddress], uplinks: Iterable[Macvlan]) -> None:
-        """Set the macvlans down that have none of these addresses, and are none of `uplinks`.
+        """Set each macvlan down unless it has one of `addresses` or is in `uplinks`.
 
-        More than DOWN_MAX are deleted instead, which is faster. `prepare` creates them again.
+        If that affects more than DOWN_MAX macvlans, they are deleted, which is faster. `prepare` creates them again.
         """
         of_uplinks = (self._links[macvlan.name].index for macvlan in uplinks if macvlan.name in self._links)
         unused = self._up and self._up.difference((entry.index for entry in addresses), of_uplinks)
@@ -150,7 +150,7 @@ class Macvlans:
         if len(unused) > link_requests.DOWN_MAX and self._remove(kernel, unused):
             return
         for index in unused:
-            with contextlib.suppress(OSError):  # it fails only if it has been deleted
+            with contextlib.suppress(OSError):  # the request fails only if the macvlan has been deleted
                 kernel.change([link_requests.up_or_down(index, up=False)])
 
     def remove_unwanted(self, kernel: Kernel) -> None:
@@ -158,10 +158,10 @@ class Macvlans:
         self._remove(kernel, {link.index for name, link in self._links.items() if name not in self._wanted} - self._up)
 
     def link_locals(self, puts: Mapping[Address, Put], wanted: Collection[Address]) -> list[Put]:
-        """Return the link-local addresses to add or renew with these: IPv6 cannot find neighbors without one.
+        """Return the link-local addresses to add or renew along with `puts`. IPv6 neighbor discovery needs them.
 
-        Each is derived from the MAC address (RFC 4291 appendix A), so it is the same on every owner. The kernel's own
-        would be unusable for a second, and permanently if the previous owner replied to its check for duplicates.
+        Each address is derived from the MAC address (RFC 4291 appendix A), so all owners use the same. An address from
+        the kernel would be unusable during duplicate address detection, and forever if the previous owner replied.
         """
         if not self._links:
             return []
@@ -207,13 +207,13 @@ class Macvlans:
             link = self._links[wanted.name] = _create(kernel, wanted, parent, existing)
             existing.append(link)
             self._log.info("created the %s", wanted.text)
-        # Each time, because udev applies the node's sysctl files to a new interface a moment after its creation.
+        # Check the sysctls on every call, because udev overwrites them shortly after an interface is created.
         forwarding = {"forwarding": parent.details.ipv4.get("forwarding", 0)}
         on_parent = ON_PARENT | ({"arp_ignore": 2} if parent.details.ipv4.get("arp_ignore") == 2 else {})  # stricter
         if max(of_all("rp_filter"), parent.details.ipv4.get("rp_filter", 0)) == STRICT:
-            on_parent["rp_filter"] = LOOSE  # the route back may use the macvlan, if that has the subnet
+            on_parent["rp_filter"] = LOOSE  # the route back uses the macvlan if the macvlan has the subnet
         changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
-        if link.details.mtu != (mtu := parent.details.mtu):  # the kernel only lowers it
+        if link.details.mtu != (mtu := parent.details.mtu):  # the kernel propagates only a lower MTU
             changes.append(encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_MTU", mtu)]))
         kernel.change(changes)
         return link
@@ -228,7 +228,7 @@ def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
 
 
 def _mark_updates(parent: Link, existing: Iterable[Link]) -> list[bytes]:
-    """Return the requests that save the administrator's new sysctls of a parent in its macvlans' aliases."""
+    """Return the requests that record in the macvlans' aliases which parent sysctls the administrator has changed."""
     later = {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
     return [
         encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_IFALIAS", updated.alias)])
@@ -242,7 +242,7 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
         raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
     first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
     mark = next((other for link in existing if (other := _mark(link)) and other.parent == parent.index), first)
-    # In the mode private, the kernel would hide the frames of a second owner from the parent interface.
+    # Use bridge mode, because private mode would hide the frames of a second owner from the parent interface.
     kind = [("IFLA_INFO_KIND", "macvlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_MACVLAN_MODE", "bridge")]})]
     name = ("IFLA_IFNAME", wanted.name)
     attributes: list[tuple[str, object]] = [name, ("IFLA_LINK", parent.index), ("IFLA_ADDRESS", wanted.mac)]
@@ -260,13 +260,13 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
 
 
 def _delete(kernel: Kernel, links: Collection[Link]) -> None:
-    """Delete macvlans of ours, and restore the settings of each parent interface that has no other."""
+    """Delete these macvlans, and restore the sysctls of each parent interface that has none of our macvlans left."""
     if not links:
         return
     try:
         kernel.change(link_requests.deletion(frozenset(link.index for link in links)))
     except OSError as error:
-        if error.errno != errno.ENODEV:  # the guardian or another program has deleted one, and the others are gone now
+        if error.errno != errno.ENODEV:  # ENODEV means that one macvlan was already gone; the rest are deleted
             raise
     in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
     for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
@@ -283,6 +283,6 @@ def _of_all(name: str) -> int:
 
 
 def _changes(link: Link, wanted: Mapping[str, int]) -> list[bytes]:
-    """Return a request for the sysctls that differ, if any. A needless one would trigger `prepare` again."""
+    """Return a request only if sysctls differ, because every request causes an event that triggers `prepare` again."""
     differing = {name: value for name, value in wanted.items() if link.details.ipv4.get(name, value) != value}
     return [link_requests.ipv4_change(link.index, differing)] if differing else []

@@ -12,7 +12,7 @@ from vyos_api.agent.node_config import Address, is_link_local
 
 MARK = 0x7679
 PROTOCOL = 253
-"""Reserved for experiments (RFC 3692). Together with the mark and the destination, it identifies our renewals."""
+"""An experimental IP protocol number (RFC 3692). With the mark and the destination, it identifies renewal packets."""
 UNQUOTABLE = frozenset('"*\\')
 """Characters that the kernel allows in interface names, but that nft's quoted strings cannot contain."""
 KEYS = {"4": "typeof ip daddr", "6": "typeof @nh,192,128", "mac": "typeof ether saddr"}
@@ -41,7 +41,7 @@ def replacement(
     table: str, wanted: FenceTable, left_ms: Mapping[Address, int], find_link: Callable[[str | None], Link | None]
 ) -> str:
     """Return the transaction that replaces a table. Without a renewal, addresses stay reachable for `left_ms`."""
-    # Each zone has a pair of sets: an IP version, and the link-local or the MAC addresses of one interface.
+    # Each zone has two sets. A zone is an IP version, an interface's link-local addresses, or its virtual MACs.
     zones: dict[str, list[Address]] = {"4": [], "6": []}
     for address in sorted(wanted.addresses, key=lambda address: address.scoped):
         link = find_link(address.interface)
@@ -71,7 +71,7 @@ def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int]
         elements = {address: str(address.mac) if kind == "mac" else _element(address) for address in addresses}
         fenced = ", ".join(dict.fromkeys(elements.values()))
         ends_ms = {element: left_ms[address] for address, element in elements.items() if address in left_ms}
-        # A renewal keeps an element's own timeout, and nft could not load a listing in which that is the shorter time.
+        # Each element gets the full timeout, because nft cannot load a listing in which `expires` exceeds `timeout`.
         alive = ", ".join(f"{element} timeout {life}ms expires {ms}ms" for element, ms in ends_ms.items())
         sets.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
         flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"

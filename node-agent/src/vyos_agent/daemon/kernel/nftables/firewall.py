@@ -33,9 +33,9 @@ _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTE
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 _DORMANT = 1
 _ANONYMOUS, _DYNAMIC = 1, 0x30
-"""Flags of a set. The second is NFT_SET_TIMEOUT and NFT_SET_EVAL."""
+"""Flags of a set. `_DYNAMIC` combines NFT_SET_TIMEOUT and NFT_SET_EVAL."""
 _INTERFACE_INDEX, _INTERFACE_NAME, _TYPE_BITS = 20, 41, 6
-"""The types of keys in nft's datatype.h. That of a concatenation has `_TYPE_BITS` for each part."""
+"""Key types from nft's datatype.h. The type of a concatenated key has `_TYPE_BITS` bits for each part."""
 _ACCEPT = (1).to_bytes(4)
 
 Attributes = dict[int, bytes]
@@ -56,9 +56,9 @@ def open_socket() -> NetlinkSocket:
 
 
 def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
-    """Return the ruleset without IGNORED and these patterns (`spec.ignoredChains`).
+    """Return the ruleset without the tables, chains and sets that match IGNORED or `ignored` (`spec.ignoredChains`).
 
-    Raises OSError, also if a table is replaced meanwhile.
+    Raises OSError, for example if a table is replaced while it is being read.
     """
     pattern = re.compile("|".join(map(fnmatch.translate, (*IGNORED, *ignored))))
     firewall = Firewall()
@@ -78,7 +78,7 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
 
 
 def digest(value: object) -> bytes:
-    """Return eight bytes that identify lists, tuples and dictionaries of strings, bytes and numbers."""
+    """Return an 8-byte hash of a value made of lists, tuples, dictionaries, strings, bytes and numbers."""
     return hashlib.blake2b(ascii(value).encode(), digest_size=8).digest()
 
 
@@ -88,7 +88,7 @@ class _Table:
         self._title = f"{_FAMILIES.get(family, family)} {name}"
         self._sets: dict[str, Elements] = {}
         self._compared_sets: dict[str, str] = {}
-        """"set" or "map", by name."""
+        """The kind ("set" or "map") of each set that is compared between members, by name."""
         for attributes in self._dump(nft.GET_SET):
             set_name, flags = text(attributes[2]), int.from_bytes(attributes.get(3, b""))
             if not flags & _DYNAMIC and not self._ignores(set_name):

@@ -1,4 +1,4 @@
-"""Reduce a rule of nftables to what is equal on all routers that have loaded the same file.
+"""Normalize an nftables rule, so that it is equal on all routers that have loaded the same file.
 
 That excludes counters, comments, the port ranges of source NAT, and the numbers of interfaces and anonymous sets. The
 numbers of attributes are those of linux/netfilter/nf_tables.h.
@@ -16,13 +16,13 @@ from typing import NamedTuple
 from vyos_agent.netlink.nft_messages import nested, text
 
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
-"""What iif, oif, iifname, oifname, iifgroup and oifgroup load of an interface."""
+"""The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""
 _FIB_OIF = (1).to_bytes(4)
 _SNAT = bytes(4)
 _PORTS_SPECIFIED = 2
 """NF_NAT_RANGE_PROTO_SPECIFIED."""
 _PORT_ATTRIBUTES = {"nat": (5, 6, 7), "masq": (2, 3, 1)}
-"""The registers of the lowest and the highest port, and the flags."""
+"""The numbers of the attributes that hold the lowest port's register, the highest port's register, and the flags."""
 _SET_NAME = {"lookup": 1, "dynset": 1, "objref": 4}
 
 
@@ -85,7 +85,7 @@ def interface_name(index: bytes) -> str:
 
 
 def chain_name(value: bytes) -> str:
-    """Decode the name of a chain, without the number of an anonymous one."""
+    """Decode the name of a chain. The number in the name of an anonymous chain is removed."""
     return re.sub(r"^__chain\d+$", "__chain", text(value))
 
 
@@ -110,14 +110,14 @@ def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
         lowest, highest, flags = _PORT_ATTRIBUTES[name]
         _drop_assignments(rule, operands.pop(lowest, None), operands.pop(highest, None))
         operands[flags] = (int.from_bytes(operands.pop(flags, b"")) & ~_PORTS_SPECIFIED).to_bytes(4)
-    elif name in ("fwd", "dup"):  # the index of an interface
+    elif name in ("fwd", "dup"):  # omit the interface index
         _drop_assignments(rule, operands.get(1 if name == "fwd" else 2))
-    elif name == "quota":  # whether it is depleted, and the bytes consumed
+    elif name == "quota":  # omit the depleted flag and the bytes consumed
         operands[2], operands[4] = bytes([operands[2][-1] & 1]), b""
-    elif name == "match" and text(operands[1]) == "set":  # it begins with the index of an ipset
+    elif name == "match" and text(operands[1]) == "set":  # omit the leading index of the ipset
         operands[3] = operands[3][2:]
     elif name == "target" and text(operands[1]) in ("SNAT", "MASQUERADE"):
-        # Only the addresses of struct nf_nat_range, or of the shorter nf_nat_ipv4_multi_range_compat.
+        # Keep only the addresses of struct nf_nat_range, or of the shorter nf_nat_ipv4_multi_range_compat.
         addresses = operands[3] = operands[3][4:36] if len(operands[3]) >= 40 else operands[3][8:16]
         rule.source_nat = True
         rule.constants |= {addresses[:4], addresses[:16]}

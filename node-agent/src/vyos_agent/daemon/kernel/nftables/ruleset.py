@@ -14,7 +14,7 @@ kube-proxy (docs/decisions/0017-untracked-heartbeats.md). For each UDP port in u
         }
     }
 
-It is loaded by netlink, because a node need not have nft. The numbers are those of linux/netfilter/nf_tables.h.
+The table is loaded by netlink, because a node may lack nft. The constants are from linux/netfilter/nf_tables.h.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from vyos_agent.netlink.nft_messages import message, unpack
 logger = logging.getLogger(__name__)
 
 PREFIX = "vyos-"
-"""How the names of our tables begin: those for heartbeats, and those of the fences."""
+"""The name prefix of this daemon's heartbeat tables and fence tables."""
 PAUSE_S = 0.05
 """The shortest time between two checks of the tables. kube-proxy may change the ruleset all the time."""
 READS_MAX = 64
@@ -53,7 +53,7 @@ _NAME, _HANDLE = 1, 4
 
 
 class TableState(NamedTuple):
-    """Enough of a table to notice that it was replaced, flushed, or loaded twice."""
+    """The properties of a table that reveal whether it was replaced, flushed, or loaded twice."""
 
     handle: int
     """A table that is created again has another handle."""
@@ -68,7 +68,7 @@ class Ruleset:
     """The daemon's view of nftables. There is one per daemon, in the event loop's thread."""
 
     def __init__(self, run: Callable[[Callable[[], Any]], Awaitable[Any]]) -> None:
-        """`run(work)` calls a function in one worker thread: a firewall that loads its rules holds a lock meanwhile."""
+        """`run(work)` must call `work` in a worker thread, because nftables blocks while a firewall is loading."""
         self.listeners: set[Callable[[Tables], None]] = set()
         """Called after each change of the ruleset."""
         self.latest: Tables = {}
@@ -80,7 +80,7 @@ class Ruleset:
         self._problem = ""
 
     def start(self) -> None:
-        """Watch the ruleset. A kernel without nftables is only logged, because heartbeats usually pass anyway."""
+        """Watch the ruleset. If the kernel lacks nftables, only log a warning, as heartbeats usually pass anyway."""
         try:
             events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
         except OSError as error:
@@ -132,7 +132,7 @@ class Ruleset:
             for listener in tuple(self.listeners):
                 listener(tables)
             changes = [_removal(port) for port in unused if _table(port) in tables]
-            # A table of `_creation` has two rules. More or fewer mean that a firewall has loaded a copy, or flushed it.
+            # An intact table has two rules. Any other count means that a firewall has loaded a copy or flushed it.
             intact = {name for name, table in tables.items() if table.rules == 2}
             changes += [[*_removal(port), *_creation(port)] for port in self._ports if _table(port) not in intact]
             for requests in changes:

@@ -24,10 +24,10 @@ from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode
 
 
 def is_unresolved(address: IpAddress, index: int | None, *, in_doubt: bool) -> bool:
-    """Return whether the kernel's last attempt got no reply, and let it try again, as a packet to the address would.
+    """Return whether the kernel's last attempt to resolve an address got no reply, and trigger another attempt.
 
-    `index` is the interface, or None for that of the route to the address. With `in_doubt`, do not trust a reachable
-    entry, as the kernel does for up to 45 s. Waits for the RTNL lock. Raises OSError.
+    `index` is the interface; if it is None, the route to the address decides. With `in_doubt`, even a reachable entry
+    is probed, which the kernel would trust for up to 45 s. Waits for the RTNL lock. Raises OSError.
     """
     with contextlib.closing(NetlinkSocket()) as netlink:
         if index is None and (route := routes.lookup(netlink, str(address))):

@@ -24,7 +24,7 @@ class ObjectKind(Protocol):
     """Socket filter conditions for the events that need no reaction."""
 
     def addition(self, obj: Any, index: int | None, *, replace: bool) -> bytes:
-        """Encode the request that adds an object on the interface `index`. `replace` overwrites our old one."""
+        """Encode the request that adds an object on the interface `index`. `replace` overwrites our old object."""
 
     def removal(self, obj: Any) -> bytes:
         """Encode the request that removes the object with this key, if it is ours. See `guardian.process.GONE`."""
@@ -37,5 +37,5 @@ class ObjectKind(Protocol):
 
 
 def network_text(family: int, address: str | None, prefix: int) -> str:
-    """Return a network of a netlink message, which has no address if the prefix is 0."""
+    """Format a network from a netlink message. The message has no address if the prefix length is 0."""
     return str(ipaddress.ip_network(f"{address or ('::' if family == socket.AF_INET6 else '0.0.0.0')}/{prefix}"))

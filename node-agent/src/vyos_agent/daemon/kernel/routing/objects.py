@@ -1,8 +1,8 @@
 """Make the kernel's routes and rules match those that one cluster wants. All calls block.
 
-A takeover does not read the routing tables, which takes long on a router with a full BGP table. It adds each object,
-and the kernel rejects one that exists. The same requests restore objects that another program has removed.
-A route that exists is compared with the wanted one. Ours is corrected, and that of another program is only reported.
+A takeover does not read the routing tables, which is slow with a full BGP table. It adds each object, and the kernel
+rejects duplicates. The same requests restore objects that another program has removed. An existing route that differs
+from the wanted route is corrected if this daemon added it, and only reported if another program did.
 """
 
 from __future__ import annotations
@@ -58,24 +58,24 @@ class GroupObjects:
                 self._present = {obj.key: obj for obj in kernel.objects() if obj.key in ours}
             self._first = False
             self._remove(kernel, [obj for key, obj in self._present.items() if key not in keys])
-        except OSError as error:  # the addresses must not wait for that
+        except OSError as error:  # this failure must not delay the addresses
             self._log.error("cannot remove routes and rules: %s", error.strerror)
         self._release.cover_objects({group: (*objects, *self._previous(objects)) for group, objects in wanted.items()})
 
     def _previous(self, objects: Iterable[KernelObject]) -> list[Route]:
-        """Return the installed routes whose next hop was edited. They stay until the kernel accepts the new one."""
+        """Return the installed routes whose next hop was edited. Each stays until the kernel accepts the new route."""
         pairs = ((route, self._present.get(route.key)) for route in objects if isinstance(route, Route))
         return [previous for route, previous in pairs if isinstance(previous, Route) and previous.via != route.via]
 
     def add(
         self, kernel: Kernel, wanted: Objects, protected: frozenset[MemberPath], shared: Collection[KernelAddress]
     ) -> ObjectErrors:
-        """Add the objects that are missing or differ, unless they change one of these paths. Raises OSError.
+        """Add the objects that are missing or differ, unless they divert a path in `protected`. Raises OSError.
 
         `shared` are the cluster's addresses on this node.
         """
         new, self._protected = protected - self._protected, protected
-        # An object that was added before a member was known must be tried again, if it may be the cause of a detour.
+        # Objects that may divert the traffic to a newly known member are removed, so that `_add` checks them again.
         detours = [peer for peer in new if self._present and not _is_direct(kernel, peer)]
         self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
         return {
@@ -84,7 +84,7 @@ class GroupObjects:
         }
 
     def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
-        """Return the objects that the kernel would reject because of another program's, and the fix."""
+        """Return the objects that conflict with an object of another program, each with a message naming the fix."""
         try:
             return {obj: _conflict(obj) for obj in named if obj.key not in self._present and kernel.is_taken(obj)}
         except OSError:  # a takeover tries them anyway
@@ -112,7 +112,7 @@ class GroupObjects:
                 error = kernel.add_object(obj, shared, replace=False)
             else:
                 error = kernel.add_object(obj, shared, replace=True)
-        if error is not None:  # a previous form stays, because it may still forward
+        if error is not None:  # the previous version of the object stays, because it may still work
             return _conflict(obj) if error.errno == errno.EEXIST else error.strerror or str(error)
         self._present[obj.key] = obj
         for peer, path in before.items():
@@ -137,7 +137,7 @@ class GroupObjects:
 
 
 def sweep(open_kernel: type[Kernel], is_used: Callable[[KernelObject | str], bool]) -> None:
-    """Remove what a previous run has left. `is_used` says if a cluster has an object, or a macvlan of this name."""
+    """Remove the routes, rules and macvlans of a previous run, except those for which `is_used` returns True."""
     try:
         with contextlib.closing(open_kernel()) as kernel:
             leftovers = [obj for obj in kernel.objects() if not is_used(obj)]

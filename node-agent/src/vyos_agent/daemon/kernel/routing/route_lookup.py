@@ -38,11 +38,11 @@ def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
     """Look up the route to a packed address. Unlike `routes.lookup`, this avoids pyroute2, which takes 0.1 ms."""
     try:
         reply = netlink.get(lookup_request(address))
-    except OSError:  # it is unreachable
+    except OSError:  # the address is unreachable
         return RouteMatch()
     _, prefix, protocol, kind, _ = RTMSG.unpack_from(reply, HEADER.size)
     attributes, interface = dict(unpack(reply, RTMSG.size)), ""
-    with contextlib.suppress(KeyError, OSError):  # it has several next hops, or the interface is gone
+    with contextlib.suppress(KeyError, OSError):  # the route has several next hops, or the interface is gone
         interface = socket.if_indextoname(int.from_bytes(attributes[_INTERFACE], sys.byteorder))
     return RouteMatch(interface, attributes.get(_NEXT_HOP, b""), prefix > 0, kind == _LOCAL, protocol == PROTOCOL)
 

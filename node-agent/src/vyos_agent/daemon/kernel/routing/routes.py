@@ -45,7 +45,7 @@ IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...] = (
 
 
 class RouteState(enum.Enum):
-    """What the kernel has under the key of a route that this daemon has added."""
+    """How the kernel's current route compares with the route that this daemon added under the same key."""
 
     CURRENT = enum.auto()
     OUTDATED = enum.auto()
@@ -69,7 +69,7 @@ class InstalledRoute(NamedTuple):
 
 @functools.lru_cache(maxsize=1024)
 def addition(route: Route, index: int | None, *, replace: bool) -> bytes:
-    """Encode the request that adds a route. The kernel rejects it if another program has one with its key."""
+    """Encode the request that adds a route. Without `replace`, it fails if a route with the same key exists."""
     return _new_route(route, index, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL))
 
 
@@ -77,7 +77,7 @@ def addition(route: Route, index: int | None, *, replace: bool) -> bytes:
 def removal(route: Route) -> bytes:
     """Encode the request that removes our route with this key and next hop, of any type and scope.
 
-    Without the next hop, it would also remove those that other programs have added to an IPv6 route.
+    Without the next hop, the request would also remove next hops that other programs have added to an IPv6 route.
     """
     return _request(rtnl.RTM_DELROUTE, 0, route, {"scope": RT_SCOPE_NOWHERE}, {"RTA_GATEWAY": route.via})
 
@@ -94,7 +94,7 @@ def subnet_interface(event: bytes) -> int | None:
 
 
 def state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
-    """Compare a route with the kernel's of the same key. `index` is its interface, if given. Raises OSError."""
+    """Compare a route on interface `index` (if given) with the kernel's route of the same key. Raises OSError."""
     return (_ipv6_state if ":" in route.to else _ipv4_state)(netlink, route, index)
 
 
@@ -160,8 +160,8 @@ def lookup_request(address: bytes) -> bytes:
 def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
     """Return whether the kernel has a route with this key, without reading its tables. Raises OSError.
 
-    A request without NLM_F_CREATE adds nothing, but the kernel still checks NLM_F_EXCL (fib_table_insert). For IPv6,
-    it would add the route, so only a route that is in use is found.
+    An IPv4 request without NLM_F_CREATE adds nothing, but the kernel still checks NLM_F_EXCL (fib_table_insert). The
+    same request would add an IPv6 route, so IPv6 uses a lookup, which finds only a route that is in use.
     """
     if ":" in route.to:
         other = _foreign_ipv6(netlink, route)
@@ -175,7 +175,7 @@ def listed(netlink: NetlinkSocket) -> Iterator[Route]:
 
 
 def _ours(netlink: NetlinkSocket, family: int, like: Route | None = None) -> Iterator[InstalledRoute]:
-    """Yield our routes, or those with the key of `like`. The kernel has to visit all other routes for that."""
+    """Yield our routes, limited to the key of `like` if it is given. The kernel scans all routes to find them."""
     # Decoding takes 0.1 ms for each message, so those that lack the destination's bytes are skipped.
     to = ipaddress.ip_network(like.to).network_address.packed.rstrip(b"\0") if like else b""
     for reply in netlink.dump(encode(rtmsg(), rtnl.RTM_GETROUTE, NLM_F_DUMP, {"family": family, "proto": PROTOCOL})):
