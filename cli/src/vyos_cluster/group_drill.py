@@ -71,7 +71,7 @@ class GroupDrill:
     def __init__(
         self, daemon: Path | AgentPod, cluster: str, group: str, wait_s: float, interrupted: Callable[[], bool]
     ) -> None:
-        """Read the group's state from any member's `daemon`. Raises one of ERRORS, also if the group has no owner."""
+        """Read the group's state from any member's `daemon`. Raises one of ERRORS on failure or without an owner."""
         self._daemon, self._names, self._wait_s, self._interrupted = daemon, (cluster, group), wait_s, interrupted
         self._node = ask(daemon, StatusRequest(), StatusAnswer).node
         self._daemons = {self._node: daemon}
@@ -126,7 +126,7 @@ class GroupDrill:
     # -- the steps
 
     def _await_ready(self, member: str) -> int:
-        """Wait until a move to a member would lose nothing, and return the group's epoch. Raises one of ERRORS."""
+        """Wait until a member is ready and in sync, and return the group's epoch. Raises one of ERRORS."""
         for _ in _polls(READY_S):
             group = self._status(self._node)
             self._end_if_interrupted()
@@ -147,7 +147,7 @@ class GroupDrill:
                 if (group.epoch or 0) > epoch and group.state in (State.OWNER, State.STANDBY):
                     return
                 if not requested:
-                    requested = True  # it may arrive although kubectl fails
+                    requested = True  # the request may arrive even if kubectl fails
                     requested = self._request(member, group, insist=False)
             except ERRORS as error:
                 if not requested:
@@ -193,7 +193,7 @@ class GroupDrill:
                 if group.owner == self._owner and group.state in (State.OWNER, State.STANDBY):
                     trial.return_ms = None if trial.move_ms is None else _since_ms(began_s)
                     return
-                # Clients of a broken member must not wait for a copy. The owner still has its previous connections.
+                # After a failed test, do not wait for connection sync. The original owner still has its entries.
                 if elapsed_s >= repeat_s and self._request(
                     self._owner, group, insist=trial.result is DrillOutcome.FAILED
                 ):
@@ -223,7 +223,7 @@ class GroupDrill:
         return groups[self._names]
 
     def _request(self, member: str, group: GroupStatus, *, insist: bool) -> bool:
-        """Request a move to a member. Returns False if the group would now go to another one."""
+        """Request a move to a member. Returns False if the group would now go to a different member."""
         daemon, to = self._nearest(member), Force.ACTIVE if member in self._daemons else Force.STANDBY
         best = next((c.name for c in group.candidates if c.ready and c.name != self._node), None)
         if to is Force.STANDBY and best != member:
@@ -259,7 +259,7 @@ def _candidate(group: GroupStatus, member: str) -> CandidateReport:
 
 
 def _remote(group: GroupStatus, member: str) -> dict[str, bool | None]:
-    """Return the checks of another member that owns the group. Its heartbeats say only how many have not failed."""
+    """Return the check results of a remote owner. Its heartbeats carry only the number of checks that do not fail."""
     failures = sum(passes is False for passes in group.owner_forwarding.values())
     others_pass = _candidate(group, member).checks == len(group.checks) - failures
     return dict.fromkeys(group.checks, others_pass or None) | group.owner_forwarding

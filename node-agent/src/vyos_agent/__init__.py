@@ -1,1 +1,1 @@
-"""The agent: the heartbeat daemon (core and edge) and kube-sync."""
+"""The agent: the heartbeat daemon, its sync process, and kube-sync."""

@@ -12,7 +12,7 @@ import msgspec
 from vyos_api.agent.control_protocol import ConnectionCounts
 
 REPORT_S = 0.5
-"""The longest time between two reports. The daemon concludes from their absence that the process hangs."""
+"""The maximum time between two reports. If reports stop, the daemon assumes that the sync process hangs."""
 LINE_MAX = 1 << 24
 MERGE_S = 30.0
 """How long a member that has lost a group may take to pass its entries to the owner (docs/protocol.md [SYNC-11])."""
@@ -22,12 +22,12 @@ GroupKey = tuple[str, str]
 
 
 class PeerPath(msgspec.Struct, frozen=True):
-    """A way to another member."""
+    """A network path to another member."""
 
     address: str
     source: str
     index: int
-    """The interface of link-local addresses."""
+    """The interface index, which is the scope ID for link-local addresses."""
 
 
 class GroupSyncConfig(msgspec.Struct, frozen=True):
@@ -38,7 +38,7 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     """The group's shared addresses, and the addresses of its uplinks."""
     networks: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
-    """Empty unless the group has connection sync, and this node is a member of it."""
+    """The group's members. The tuple is empty unless the group has connection sync and this node is a member."""
     owner: str | None = None
     epoch: int = 0
     paths: tuple[PeerPath, ...] = ()
@@ -52,7 +52,7 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     has_routes: bool = False
     """Whether a move changes this node's routes. NAT then goes stale, even if no connection is copied."""
     uplinks: tuple[str, ...] = ()
-    """The names of its uplinks, and of their macvlans."""
+    """The names of the group's uplinks, and of their macvlans."""
     replaced: tuple[str, ...] = ()
     """The previous addresses of the group's uplinks."""
     merge: int = 0
@@ -100,7 +100,7 @@ class MergeResult(msgspec.Struct, frozen=True):
 
     merge: int = 0
     problem: str = ""
-    """Why connections may be lost, and the fix; "" if none is."""
+    """A message that says why connections may be lost and how to fix it; "" if the merge was complete."""
 
 
 class GroupState(msgspec.Struct, frozen=True):
@@ -125,6 +125,6 @@ class SyncReport(msgspec.Struct, frozen=True):
     errors: dict[str, int]
     """The number of errors, by SyncError."""
     listing: int = 0
-    """Identifies a listing of the conntrack table that waits or is in progress; 0 if there is none."""
+    """The ID of a pending or running dump of the conntrack table; 0 if there is none."""
     has_copies: bool = False
     """Whether the process must shorten the timeouts of copied entries before it exits."""

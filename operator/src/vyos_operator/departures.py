@@ -1,4 +1,4 @@
-"""Departing nodes: removed from the spec, but still owners of a group. They keep a ConfigMap until the handover. Pure.
+"""Finds nodes that were removed from the spec but still own a group. They keep a ConfigMap until the handover. Pure.
 
 An agent whose ConfigMap is deleted leaves the cluster without knowing the new members. It therefore first gets the new
 configuration, hands over to the best member in it (docs/protocol.md [MOVE-10]), and reports that it owns nothing.
@@ -34,7 +34,7 @@ def _holds(entry: NodeStatus) -> bool:
 
 
 def _node_of(meta: Mapping[str, Any], world: World) -> str | None:
-    """Return the node of a ConfigMap, if it belongs to this cluster and not to a deleted one of the same name."""
+    """Return the node of a ConfigMap, or None if the ConfigMap's owner does not have this cluster's UID."""
     uid = world.cluster["metadata"].get("uid")
     is_ours = any(o.get("kind") == names.KIND and o.get("uid") == uid for o in meta.get("ownerReferences") or ())
     return (meta.get("annotations") or {}).get(names.ANNOTATION_NODE) if is_ours else None

@@ -1,6 +1,6 @@
 """A cluster's Events: an accepted or rejected spec, a pause, the witness, new owners, and deviations. Pure.
 
-Each plan has all recent Events. The name of an Event follows from what happened, so the API server creates it once.
+Each plan has all recent Events. An Event's name is derived from what happened, so no Event is created twice.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ def _pause_events(world: World, fields: Body, status: Status) -> Iterator[Body]:
 
 
 def _witness_events(world: World) -> Iterator[Body]:
-    """Yield an Event for each recent change of the vote of the Kubernetes API."""
+    """Yield an Event for each recent change of the witness's vote."""
     for member, reason, note, warning, version, seen in world.witness_changes:
         if (world.now - seen).total_seconds() < EVENT_AGE_MAX_S:
             identity = ("witness", member, version)
@@ -172,7 +172,8 @@ def _describe_move(world: World, group: GroupRecord, status: Status) -> str:
     if other and not failed_object and other not in world.favored.get(group.name, (other,)):
         failure = f"the Node {other} is not Ready"
     causes = {
-        # If it owned the group before another member was recorded, the reason of its claim stays ([EPOCH-5]).
+        # If the owner had the group before another member was recorded, its claim keeps the original reason
+        # ([EPOCH-5]).
         Reason.FIRST_CLAIM: f"{owner} owned {name} before {other} was recorded as its owner, and keeps it"
         if other
         else f"{name} had no owner, so {owner} claimed it",

@@ -1,7 +1,7 @@
 """Services whose `externalIPs` divert traffic that a gateway should forward (CVE-2020-8554). Pure.
 
-kube-proxy sends all packets for an external IP to the Service, also those of a LAN's clients to the internet. The
-operator reports such Services. The chart's admission policy rejects new ones, and needs the shared addresses for that.
+kube-proxy sends all packets for an external IP to the Service, even packets from LAN clients to the internet. The
+operator reports such Services. The chart's admission policy rejects new ones, based on the list of shared addresses.
 """
 
 from __future__ import annotations

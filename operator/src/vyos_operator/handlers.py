@@ -28,9 +28,9 @@ def register(store: Store, watches: Iterable[ResourceWatch], on_listed: Callable
     @kopf.on.startup(id="configure", registry=registry)
     async def configure(settings: kopf.OperatorSettings, **_: Any) -> None:
         settings.posting.enabled = False
-        settings.scanning.disabled = True  # it needs more permissions; `__main__` waits for the CRD instead
+        settings.scanning.disabled = True  # scanning needs more permissions; `__main__` waits for the CRD
         settings.persistence.diffbase_storage = kopf_support.NoDiffs()
-        settings.queueing.idle_timeout = 1.0  # the idle worker of each object delays the shutdown by this
+        settings.queueing.idle_timeout = 1.0  # idle workers delay the shutdown by this many seconds
         settings.networking.error_backoffs = kopf_support.EndlessBackoff()
         settings.networking.request_timeout = 30.0
         settings.watching.server_timeout = 300  # the API server then closes the watch, and kopf starts another

@@ -1,8 +1,8 @@
 """The pre-shared secret, and the change from one heartbeat key to the next without losing a heartbeat. Pure.
 
-A key is changed in three steps: all members accept the new key, then send with it, then drop the old one. The next
-step follows from the keys in use, the keys that members report, and the secret in the spec. A restarted operator
-therefore continues with the same step, and another change of the secret waits until the current one is complete.
+A key is changed in three steps: all members accept the new key, then send with it, then drop the old one. The next step
+follows from the keys in use, the keys that members report, and the secret in the spec. A restarted operator therefore
+continues with the same step, and another change of the secret waits until the current rotation is complete.
 
 No message contains the secret, a part of it or its digest.
 """

@@ -63,14 +63,14 @@ class Service:
     needs_all_families: bool
     ports: frozenset[Port]
     health_port: int
-    """Where kube-proxy reports whether a node has a ready pod; 0 unless externalTrafficPolicy is Local."""
+    """The port on which kube-proxy reports whether a node has a ready pod; 0 unless externalTrafficPolicy is Local."""
     ingress: tuple[Mapping[str, Any], ...]
     """The Service's current `status.loadBalancer.ingress`."""
     namespace_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def granted(self) -> set[tuple[str, Port]]:
-        """The pairs of address and port in the Service's status whose port is still in its spec."""
+        """The pairs of address and port in the Service's status, except for ports that were removed from its spec."""
         ingress_ports = ((entry.get("ip", ""), port) for entry in self.ingress for port in entry.get("ports") or ())
         pairs = ((ip, Port(port["port"], port["protocol"])) for ip, port in ingress_ports)
         return {(ip, port) for ip, port in pairs if port in self.ports}
@@ -132,7 +132,7 @@ def plan(
 
 
 def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -> tuple[Assignment, ...]:
-    """Return the addresses of each Service, oldest first. A contested port goes to its holder, else the oldest.
+    """Assign addresses to Services, oldest first. In a port conflict, the current holder or the oldest Service wins.
 
     `clusters` has the groups of each VyosCluster, or None while its members have no configuration. The conditions and
     Events of the VyosCluster give the reason for that, so it is not a rejection.
@@ -179,7 +179,7 @@ def of_body(body: Body) -> Service | None:
         name=meta["name"],
         uid=meta.get("uid", ""),
         created=meta.get("creationTimestamp", ""),
-        # One character more than the limit, so that a longer text stays invalid
+        # Keep one character more than the limit, so that a text that is too long is still rejected.
         group=annotations.get(names.ANNOTATION_GROUP, "")[: GROUP_TEXT + 1],
         addresses=annotations.get(names.ANNOTATION_ADDRESS, "")[: ADDRESSES_TEXT + 1],
         families=tuple(spec.get("ipFamilies") or ()),
@@ -191,7 +191,7 @@ def of_body(body: Body) -> Service | None:
 
 
 def groups(config: NodeConfig) -> Groups:
-    """Return what each group offers. Link-local addresses are left out: clients outside the link cannot use them."""
+    """Return each group's address pool. Link-local addresses are omitted, because remote clients cannot use them."""
     return {
         group.name: AddressPool(
             tuple(
@@ -266,7 +266,7 @@ def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | S
 
 
 def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceRejection:
-    """Return the addresses of the Service's IP families, in the order of these families."""
+    """Return the addresses that match the Service's `ipFamilies`, in the order of that list."""
     by_family = {
         family: tuple(a for a in addresses if f"IPv{ipaddress.ip_address(a).version}" == family)
         for family in service.families

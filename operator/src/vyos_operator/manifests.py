@@ -46,8 +46,8 @@ def config_of(config_map: Body) -> NodeConfig | None:
 def inherit(body: Body, cluster: Body) -> Body:
     """Return an object with the labels and annotations of its cluster.
 
-    Those with a prefix are left out: tools such as Argo CD, Flux and Helm mark what they manage with them, and delete
-    marked objects that are not in Git.
+    Keys with a prefix are omitted, because tools such as Argo CD, Flux and Helm use them to mark the objects that they
+    manage, and delete marked objects that are not in Git.
     """
     meta = dict(body["metadata"])
     for kind in ("labels", "annotations"):
@@ -73,7 +73,7 @@ def key_secret(cluster: str, keys: KeySet, namespace: str) -> Body:
 
 
 def witness_lease(config: NodeConfig, namespace: str) -> Body:
-    """Build the Lease with the vote of the Kubernetes API. The agents write its spec, and must not change the rest."""
+    """Build the witness Lease. The agents write its spec, and must not change its metadata."""
     name = names.witness_lease(config.cluster)
     meta = _child(name, namespace, config.cluster, config.uid, {names.LABEL_CLUSTER: config.cluster})
     meta["annotations"] = {
@@ -154,7 +154,7 @@ def status(name: str, fields: Mapping[str, Any] | None) -> Body:
 def with_resource_version(wanted: Body, existing: Body | None) -> Body:
     """Add the version of the existing object, so that the API server does not overwrite a newer one.
 
-    Another operator may have written a newer one, if it became the leader and this process does not know that yet.
+    Another operator may have become the leader and changed the object before this process noticed.
     """
     version = existing["metadata"].get("resourceVersion") if existing is not None else None
     return wanted if version is None else {**wanted, "metadata": {**wanted["metadata"], "resourceVersion": version}}

@@ -1,6 +1,6 @@
 """The operator's Prometheus metrics: leadership, duration and errors of reconciliations, clusters, and Services.
 
-There are no labels for clusters or errors, because their number is unlimited. The status of each cluster has them.
+No metric has a label for the cluster or the error, to limit cardinality. Each cluster's status has these details.
 """
 
 from __future__ import annotations

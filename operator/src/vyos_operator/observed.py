@@ -108,7 +108,7 @@ class World:
     pods: Mapping[str, ObservedAgent] = dataclasses.field(default_factory=dict)
     """The agent pod of each member, unless it is terminating. Empty if rollouts are not restricted."""
     witness: Body | None = None
-    """The Lease with the vote of the Kubernetes API, without its spec."""
+    """The witness Lease, without its spec."""
     witness_changes: tuple[WitnessChange, ...] = ()
     previous_owners: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The previous owner of each group whose owner has changed."""
@@ -118,7 +118,7 @@ class World:
     favored: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
     """The members with a Ready Node, for each group that serves a Service and has a member that is not Ready."""
     foreign_external_ips: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """For a gateway, the Services (NAMESPACE/NAME) that can intercept its traffic, each with one such address."""
+    """For a gateway, the Services (NAMESPACE/NAME) that can intercept its traffic, each with one external IP."""
     may_label_nodes: bool = False
     owner_labels: Collection[str] = ()
     """The keys of the owner labels that any Node has."""
@@ -156,11 +156,11 @@ class Plan:
     status: Body | None = None
     """The operator's complete part of the status; None if it is up to date."""
     unreadable_status: bool = False
-    """The status cannot be read. Until it can, keys, status and Events stay unchanged."""
+    """Whether the status is unreadable. If so, the keys, the status and the Events stay unchanged."""
     holds: frozenset[AddressOnNode] | None = None
     """Addresses that agents may hold after these changes; None if the configuration stays unchanged."""
     contradicted: bool = False
-    """Whether the status says Available, and the members' reports show no owner, or several."""
+    """Whether the status says Available although the members report no owner, or disagree about the owner."""
     protected: Mapping[str, Protection] = dataclasses.field(default_factory=dict)
     """The pods that a rollout must not replace now, by name."""
     owner_labels: Mapping[str, str] | None = dataclasses.field(default_factory=dict)

@@ -1,6 +1,6 @@
 """The label on the Node of a group's owner (`labelOwner`). Pure.
 
-The operator writes it, because a dead owner could not remove its own. Agents do not know about it.
+The operator writes the label, because a dead owner could not remove it from its own Node. Agents do not use the label.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ CONTRADICTIONS = (AvailableReason.NO_OWNER, AvailableReason.SPLIT_BRAIN, Availab
 
 
 def plan_for(world: World) -> Plan:
-    """Return the necessary changes for a cluster. The garbage collector deletes the objects of a deleted one."""
+    """Return the necessary changes for a cluster. A deleted cluster's objects are left to the garbage collector."""
     meta = world.cluster["metadata"]
     if "deletionTimestamp" in meta:
         return Plan()
@@ -96,7 +96,7 @@ def _is_contradicted(status: Status, fields: Body) -> bool:
 def _owner_labels(
     labeled: Collection[str], running: NodeConfig, state: health.Health, status: Status
 ) -> dict[str, str]:
-    """Return the Node for each owner label. An owner that cannot report keeps its label: it probably still serves."""
+    """Return the Node for each owner label. An owner that cannot report keeps its label, as it probably still works."""
     recorded = {group.name: group.owner for group in status.groups}
     return {
         names.owner_label(running.cluster, group): recorded[group] if owner == conditions.UNKNOWN_OWNER else owner
@@ -114,7 +114,7 @@ def _missing_leases(world: World, status: Status) -> list[Body]:
 
 
 def _expired(world: World, status: Status) -> set[str]:
-    """Return the members that should renew their Lease, and do not."""
+    """Return the members that have stopped renewing their Lease."""
     states = {entry.name: world.leases.get(entry.name) for entry in status.nodes if entry.renews_lease}
     return {
         member
@@ -131,7 +131,7 @@ def _just_moved(world: World, status: Status) -> frozenset[str]:
 
 def _health(world: World, running: NodeConfig, status: Status, moved: Collection[str]) -> health.Health:
     absent = agent_pods.absences(running.members, world)
-    # The spec is better for the names of fields, because `running` may have the members in another order
+    # Take the field paths from the spec, because `running` may list the members in a different order.
     groups = [group.members for group in (world.rendered().spec or running).groups]
     for member, absence in absent.items():
         if absence in (agent_pods.NO_NODE, agent_pods.NO_POD):
@@ -153,7 +153,7 @@ def _rotation(world: World, verdict: ValidationResult, status: Status, state: he
 def _children(
     world: World, verdict: ValidationResult, rotation: Rotation | None, sealing: Sealing, labeled: Collection[str]
 ) -> tuple[tuple[Body, Body | None], ...]:
-    """Return the wanted objects, each with the existing one, in the order in which they are needed.
+    """Return pairs of desired and existing object, in the order in which the objects must be written.
 
     The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it. If the spec
     is not applied, the existing ConfigMaps are kept, except for `maintenance`, and for the keys of a restarted agent.

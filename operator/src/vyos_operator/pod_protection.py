@@ -17,9 +17,9 @@ REVISION = "controller-revision-hash"
 """The label that a pod shares with the ControllerRevision of its template."""
 WAKE_S = 1
 WAKE_BUSY_S = 15
-"""Intervals at which the DaemonSet controller is woken: while all pods are ready, and while it probably waits for one.
+"""How often the DaemonSet controller is woken: WAKE_S while all pods are ready, and WAKE_BUSY_S otherwise.
 
-It picks a pod at random, and backs off for up to 16 minutes if that one is protected. A change of a pod wakes it.
+The controller picks a random pod, and backs off for up to 16 minutes if that pod is protected. Any pod change wakes it.
 """
 
 
@@ -39,7 +39,7 @@ def conditions(pod: Body) -> dict[str, Body]:
 
 
 def of_node(node: Body, pods: Iterable[Body], revisions: Collection[Body]) -> ObservedAgent | None:
-    """Return the agent on a Node, from cached objects; None if it has no pod that is not terminating."""
+    """Return the agent on a Node, from cached objects; None if all its pods are terminating or gone."""
     remaining = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
     if not remaining:
         return None
@@ -57,7 +57,7 @@ def plan(
     agents: Collection[ObservedAgent],
     now: datetime.datetime,
 ) -> ProtectionPlan:
-    """Protect pods first, and then release the others.
+    """Plan the patches of the pods' conditions. Protections are added before any protection is removed.
 
     `decisions` has the protected pods of each cluster; None if they are not known yet. `pods` are cached pods by name.
     """
@@ -66,7 +66,7 @@ def plan(
         wanted |= {name: protection.stricter(wanted.get(name)) for name, protection in decision.items()}
     present = {agent.name: agent for agent in agents if agent.name}
     if None in decisions or not wanted.keys() <= present.keys():
-        # Release nothing before each cluster has a current decision
+        # Remove no protection until each cluster has a current decision.
         unprotected = (name for name in wanted if name in present and not present[name].protection)
         return ProtectionPlan(tuple(_patch(pods[name], wanted[name], now) for name in unprotected))
     changed = [name for name, agent in present.items() if agent.protection != wanted.get(name)]

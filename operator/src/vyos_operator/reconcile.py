@@ -66,8 +66,8 @@ async def apply_plan(name: str, plan: Plan, store: Store, api: KubeClient) -> No
     errors: list[ApiError] = []
     try:
         for body in plan.apply:
-            # No ConfigMap may be written unless the witness Lease is, or a member with an outdated list of voters
-            # could get the vote (docs/protocol.md [QUORUM-12]).
+            # If the write of the witness Lease fails, write no ConfigMap. Otherwise, a member with an outdated list of
+            # voters could get the vote (docs/protocol.md [QUORUM-12]).
             is_witness = body["kind"] == resources.LEASES.name and manifests.node_of_lease(body) is None
             with contextlib.nullcontext() if is_witness else _collect(errors):
                 await api.apply(body, store)

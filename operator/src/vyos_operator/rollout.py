@@ -1,7 +1,7 @@
 """Chooses the members of a cluster whose pods a rollout must not replace now (docs/decisions/0019). Pure.
 
-Each group always has a protected member, also at rest: the DaemonSet controller can delete all pods before the
-operator could react. The protection moves to a member that works with the new template as soon as there is one.
+Each group has a protected member even between rollouts, because the DaemonSet controller can delete all pods before the
+operator reacts. The protection moves to the first member that works with the new pod template.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ OWNER_STATES = (
     FailoverReason.FORWARDING_FAILED,
     FailoverReason.NEXT_HOP_UNREACHABLE,
 )
-"""States of deviations that only the owner reports, even if all members have the cause."""
+"""States of deviations that only the owner reports, even if all members have the same underlying fault."""
 Faults = dict[tuple[str, str, str], MemberDeviation]
 """The deviations that keep a member from serving a group, by kind, name and state."""
 
@@ -74,7 +74,7 @@ def decide(world: World, running: NodeConfig, health: Health, status: Status) ->
     waiting: list[str] = []
     for budget in _budgets(world, running, health, status):
         working = [member for member in budget.members if member not in budget.obstacles]
-        # All groups and clusters use the same order. Otherwise two of them could protect both routers of a pair.
+        # All groups and clusters use the same order. Otherwise two groups could protect both routers of a pair.
         working.sort(key=lambda member: (pods[member].outdated, member not in protected, member))
         kept = working[: budget.count] if len(working) >= budget.count else budget.fallback
         for member in kept:
@@ -117,7 +117,8 @@ def _down(member: str, pod: ObservedAgent | None, health: Health) -> str | None:
 def _of_group(group: Group, down: Mapping[str, list[str]], world: World, health: Health, status: Status) -> _Budget:
     pods = {member: world.pods[member] for member in group.members if member in world.pods}
     protected = [member for member, pod in pods.items() if pod.protection]
-    # The last report of a protected member counts while it restarts, or the faults of the others would seem common
+    # Use a protected member's last report while it restarts. Otherwise, its peers' faults would seem to affect
+    # everyone.
     counted = health.living.union(protected).intersection(pods).difference(group.maintenance)
     entries = {entry.name: entry for entry in status.nodes if entry.name in counted}
     owners = [name for name, entry in entries.items() if name in health.living and entry.state(group.name) in OWNING]
@@ -149,7 +150,7 @@ def _of_group(group: Group, down: Mapping[str, list[str]], world: World, health:
 
 
 def _untested(group: Group, world: World, health: Health, status: Status) -> set[str]:
-    """Return the members that may have forgotten a failed forwarding check in this rollout. A move tests them again."""
+    """Return the members whose restart in this rollout may hide a failed forwarding check. A move tests them again."""
     pods = {member: pod for member, pod in world.pods.items() if member in group.members}
     waiting = {member for member, pod in pods.items() if pod.outdated and pod.protection is Protection.PEER_UNTESTED}
     failing = {d.member for d in health.deviations if d.state == FailoverReason.FORWARDING_FAILED}
@@ -163,14 +164,13 @@ def _untested(group: Group, world: World, health: Health, status: Status) -> set
 
 
 def _moves(status: Status) -> dict[str, datetime.datetime]:
-    """Return when each group last moved."""
     return {record.name: datetime.datetime.fromisoformat(record.since) for record in status.groups if record.since}
 
 
 def _own_faults(
     group: Group, entries: Mapping[str, NodeStatus], owners: Sequence[str], status: Status
 ) -> dict[str, list[MemberDeviation]]:
-    """Return the faults of each member, except those that all members have, or might have as the owner."""
+    """Return each member's faults, except faults that all members have, or that only the owner can detect."""
     faults = {member: _faults(group, entry, status) for member, entry in entries.items()}
     common = {key for owner in owners for key, fault in faults[owner].items() if _needs_ownership(fault, group)}
     common.update(key for own in faults.values() for key in own if all(key in other for other in faults.values()))

@@ -52,9 +52,9 @@ def from_environment(environ: Mapping[str, str]) -> Settings:
         log_format=env_settings.choice(environ, "LOG_FORMAT", Settings.log_format, env_settings.LOG_FORMATS),
         resync_s=env_settings.number(environ, "RESYNC_SECONDS", Settings.resync_s, 1, 86_400),
         audit_s=env_settings.number(environ, "AUDIT_SECONDS", Settings.audit_s, 1, 3_600),
-        # operator.apiServer replaces the second variable, and may be a shared address.
+        # The chart's operator.apiServer overrides KUBERNETES_SERVICE_HOST, possibly with a shared address.
         api_address=_address(environ.get("KUBERNETES_PORT_443_TCP_ADDR") or environ.get("KUBERNETES_SERVICE_HOST", "")),
-        instance=(environ.get("POD_NAME") or socket.gethostname())[:128],  # Event.reportingInstance takes 128
+        instance=(environ.get("POD_NAME") or socket.gethostname())[:128],  # the limit of Event.reportingInstance
         services=_flag(environ, "SERVICES_ENABLED"),
         report_external_ips=_flag(environ, "REPORT_EXTERNAL_IPS"),
         allowed_external_ips=_addresses(environ, "ALLOWED_EXTERNAL_IPS"),
@@ -75,6 +75,6 @@ def _addresses(environ: Mapping[str, str], name: str) -> frozenset[str]:
 
 
 def _address(text: str) -> str:
-    """Return an address in canonical form; empty for a name, which Kubernetes may set."""
+    """Return an IP address in canonical form, or "" for any other text, such as a host name."""
     ip = cel_rules.parse_ip(text)
     return "" if ip is None else str(ip)

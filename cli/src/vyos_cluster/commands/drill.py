@@ -86,7 +86,7 @@ def _selected(where: Path | Kubectl, target: str | None) -> list[tuple[str, str]
 
 @contextlib.contextmanager
 def _deferred_signals() -> Iterator[set[int]]:
-    """Collect the signals that would end the process, so that the group moves back first. SIGHUP: ssh was cut off."""
+    """Defer the signals that would end the process until the group is back. A lost SSH session sends SIGHUP."""
     received: set[int] = set()
     numbers = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
     previous = {number: signal.signal(number, lambda got, _: received.add(got)) for number in numbers}

@@ -134,7 +134,7 @@ def _force(
 
 
 def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Groups, wait_s: float) -> list[str]:
-    """Wait until each group has moved or cannot, and print where it is. Returns why some have not moved."""
+    """Wait until each group has moved or cannot move, and print its owner. Returns the reasons for failed moves."""
     end_s = time.monotonic() + wait_s
     revision: int | None = None
     while True:

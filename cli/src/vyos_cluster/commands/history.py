@@ -34,7 +34,7 @@ STEPS = {
 """Texts for the steps in docs/control-socket.md."""
 WITH = {"Taken": "taken from {}", "Given": "given to {}", "Kept": "not given to {}", "Released": "released, {} has it"}
 ALONE = {"Taken": "taken", "Adopted": "adopted", "Released": "released"}
-"""Texts for the kinds of moves in docs/control-socket.md: WITH if the move names another member, ALONE if not."""
+"""The texts for the kinds of moves in docs/control-socket.md. WITH is for moves that name a peer, ALONE for others."""
 
 
 @selects_target
@@ -107,7 +107,7 @@ def _move(node: str, move: Move) -> str:
 
 
 def _reasons(move: Move) -> list[str]:
-    """Return the reason of a move, and the outcome of its handover unless that succeeded."""
+    """Return the reason of a move, and the outcome of its handover if the handover did not succeed."""
     return [move.reason, *([move.outcome] if move.outcome not in (None, "HandedOver") else [])]
 
 

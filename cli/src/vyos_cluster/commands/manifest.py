@@ -94,7 +94,7 @@ def static_pod(
         "spec": {
             "hostNetwork": True,
             "priorityClassName": "system-node-critical",
-            "priority": 2_000_001_000,  # that of the class, which a kubelet cannot look up
+            "priority": 2_000_001_000,  # the value of the PriorityClass, which a kubelet cannot look up
             "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}, "supplementalGroups": [KUBE_SYNC_GID]},
             "containers": [_container(image, mounts, more or [])],
             "volumes": [{"name": n, "hostPath": {"path": p, "type": "DirectoryOrCreate"}} for n, p in mounts.items()],

@@ -34,7 +34,7 @@ PART_OF = "--selector=app.kubernetes.io/part-of=vyos-cluster"
 HIDDEN = frozenset({"managedFields", "kubectl.kubernetes.io/last-applied-configuration", names.SEALED_KEYS_KEY})
 
 Part = tuple[str, Callable[[], str]]
-"""The name of a file, and how to get its text."""
+"""The name of a file in the archive, and a function that returns its content."""
 
 
 @selects_target
@@ -82,7 +82,7 @@ def _of_kubernetes(kubectl: Kubectl) -> Iterator[Part]:
     """Yield the parts of the archive that are read through kubectl. Raises KubectlError if pods cannot be listed."""
     pods, agents = kubectl.get("pods", "--all-namespaces", PART_OF), f"--namespace={kubectl.namespace}"
     members: set[str] = set()
-    with contextlib.suppress(KubectlError):  # the part vyosclusters.json reports it
+    with contextlib.suppress(KubectlError):  # the same error is reported for vyosclusters.json
         groups = (group for cluster in kubectl.get(RESOURCE)["items"] for group in cluster["spec"]["groups"])
         members = {member for group in groups for member in (group["primary"], *group.get("secondaries", ()))}
     lists = {
@@ -149,7 +149,7 @@ def _listed(kubectl: Kubectl, words: tuple[str, ...]) -> str:
 
 
 def _without_secrets(objects: dict[str, Any]) -> str:
-    """Return objects as JSON. A pre-shared secret may be in a spec, and in the copies of it that tools annotate."""
+    """Return objects as JSON, without the pre-shared secret and without annotations that contain a copy of it."""
 
     def cleaned(fields: dict[str, Any]) -> dict[str, Any]:
         if "value" in fields.get("preSharedSecret", ()):

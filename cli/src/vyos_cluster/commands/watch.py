@@ -27,7 +27,7 @@ from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.views import daemon_table, resource_table
 
 INTERVAL_S, API_INTERVAL_S = 0.2, 1.0
-"""Minimum intervals between two queries, of a daemon and of Kubernetes. The latter lists all VyosClusters each time."""
+"""The minimum intervals between queries to a daemon and to Kubernetes. A Kubernetes query lists all VyosClusters."""
 POLL_MS = 1000
 """How long the daemon may delay its reply while nothing changes. This is the interval between queries of an idle
 cluster."""
@@ -99,7 +99,7 @@ def _query_or_wait(query: Callable[[], RenderableType]) -> RenderableType:
 
 
 class _Router:
-    """The daemon of this router, queried over one connection, and only once per POLL_MS while nothing changes."""
+    """Queries this router's daemon over one connection. While nothing changes, it sends one query per POLL_MS."""
 
     def __init__(self, session: control_client.Session, target: str | None) -> None:
         self._target = target

@@ -29,7 +29,7 @@ PROGRAM = ("python3", "-I", "-m", "vyos_agent.control_client")
 SOCKET = "--control="
 """Option of the heartbeat daemon with the path of its control socket."""
 UNREACHABLE = ("error dialing backend", "error sending request")
-"""What the API server says if a kubelet is unreachable. A long URL follows."""
+"""The API server's error messages for an unreachable kubelet, without the long URL that follows them."""
 SETTLE_S = 5.0
 """How long to wait for the new owner's report after a handover; it usually takes less than a second."""
 POLL_S = 0.2
@@ -82,7 +82,7 @@ def select_daemon(
 ) -> tuple[Path | AgentPod, Selection]:
     """Return the daemon to query, and the selected groups. Raises CommandError and ControlError.
 
-    The daemon is the one of this router, of `node`, or of the owner of the groups.
+    With a socket, the local daemon is used. Otherwise, it is the daemon on `node`, or by default on the groups' owner.
     """
     if isinstance(where, Kubectl) and node is None:
         return of_owner(where, target)
@@ -147,7 +147,7 @@ def of_owner(kubectl: Kubectl, target: str | None) -> tuple[AgentPod, Selection]
 
 
 def _views(kubectl: Kubectl, target: str | None) -> tuple[Selection, list[from_resource.ReportedGroup]]:
-    """Return what the status says about the groups of one cluster. Raises CommandError if several could be meant."""
+    """Return the selected groups as the status reports them. Raises CommandError if several clusters match."""
     clusters, errors = kubectl.clusters()
     views = {(view.cluster.metadata.name, view.spec.name): view for view in from_resource.views(clusters, None)}
     selection = select_in_resources(target, clusters, errors)

@@ -101,7 +101,7 @@ class Kubectl:
         return parsed
 
     def clusters(self) -> tuple[list[VyosCluster], list[str]]:
-        """Return all VyosClusters, and an error for each that is invalid, or whose state nobody reports.
+        """Return the usable VyosClusters, and an error for each cluster that is invalid or has no chart installed.
 
         The API server accepts some errors that only the operator finds. Raises KubectlError, also if all are invalid.
         """
@@ -129,7 +129,7 @@ class Kubectl:
     def _expired_leases(self) -> set[str]:
         """Return the names of the agents' expired Leases; none if the user may not list them.
 
-        The operator reports these, too, unless it has lost the API server together with the agents.
+        The operator also reports expired Leases, but not while it cannot reach the API server either.
         """
         where = (f"--namespace={self.namespace}", f"--selector={names.LABEL_NODE}")
         try:
@@ -140,7 +140,7 @@ class Kubectl:
         return {
             meta["name"]
             for meta in (lease["metadata"] for lease in leases)
-            # These times are the API server's, whereas renewTime is a router's.
+            # These times come from the API server's clock, whereas renewTime comes from a router's clock.
             if all(milliseconds(write.get("time")) < oldest_ms for write in meta.get("managedFields", ()))
         }
 

@@ -21,7 +21,7 @@ PLUGIN = "kubectl-"
 
 
 def selects_target(command: Callable[..., None]) -> Callable[..., None]:
-    """Replace the parameter `where` of a command by the options of `_where`, which returns its value."""
+    """Replace a command's parameter `where` with the options of `_where`, and pass it the result of `_where`."""
     options = inspect.signature(_where, eval_str=True).parameters
 
     @functools.wraps(command)

@@ -45,7 +45,7 @@ def select(
 ) -> Selection:
     """Resolve the argument CLUSTER[/GROUP] against the `known` clusters and groups. Raises CommandError.
 
-    `node` is the router that knows them, or None for Kubernetes. `errors` says why some clusters are not known.
+    `node` is the queried router, or None for Kubernetes. `errors` says why some clusters are missing from `known`.
     """
     if target is None:
         return ALL

@@ -154,5 +154,5 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
 
 
 def _program() -> str:
-    """Return the command that starts this program: its path if it is not in PATH."""
+    """Return the name of this program, or its path if the program is not in PATH."""
     return PROGRAM if shutil.which(PROGRAM) or Path(sys.argv[0]).name != PROGRAM else sys.argv[0]

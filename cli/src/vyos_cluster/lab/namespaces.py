@@ -41,7 +41,7 @@ FIREWALL = """table inet lab {{
     ip saddr {inside.host.ip} snat ip to {outside.shared} fully-random
   }}
 }}"""
-"""The rules of a gateway's routers. With random ports, no connection survives by chance."""
+"""The firewall rules of the routers. SNAT uses random ports, so that no connection survives by chance."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -198,7 +198,7 @@ class Lab:
                 f"the daemon of {router} is not running; start it with `vyos-cluster lab start {router}`"
             )
         victims = pids if guardian else [pid for pid in pids if not _is_guardian(pid)]
-        for number in (signal.SIGSTOP, signal.SIGKILL):  # first SIGSTOP, so that no process sees the other one end
+        for number in (signal.SIGSTOP, signal.SIGKILL):  # stop all first, so that none reacts to another's exit
             _signal(victims, number)
         end = time.monotonic() + END_S
         while self.pids(router) and time.monotonic() < end:
@@ -241,7 +241,7 @@ class Lab:
     # -- removal
 
     def sweep(self) -> bool:
-        """Remove everything of this lab. Return whether there was anything."""
+        """Remove the lab's processes, namespaces and files. Return whether any of them existed."""
         namespaces = self.namespaces()
         for number, timeout_s in ((signal.SIGTERM, END_S), (signal.SIGKILL, END_S)):
             end = time.monotonic() + timeout_s
@@ -269,7 +269,7 @@ class Lab:
                     return asked
                 except BlockingIOError:
                     file.seek(0)
-                    if not asked and (pid := file.read()):  # empty for a moment after the lock was taken
+                    if not asked and (pid := file.read()):  # the PID is written just after the lock is taken
                         os.kill(int(pid), signal.SIGTERM)
                         asked = True
                 if time.monotonic() > end:

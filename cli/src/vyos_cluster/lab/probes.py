@@ -121,7 +121,7 @@ class GatewayProbe:
         self._thread.start()
 
     def moved(self) -> None:
-        """Open the connections after the first claim, and check them after each later one."""
+        """Signal a new owner. The first call opens the connections, and each later call checks them."""
         self._moved.set()
 
     def stop(self) -> None:

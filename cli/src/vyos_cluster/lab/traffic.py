@@ -1,7 +1,7 @@
 """TCP connections through a gateway, and which of them survive. A client and a server run in two network namespaces.
 
-Some connections are busy, and show how long a failover stalls them. The others are idle. On half of those, the server
-sends first after the failover: only then does a lost NAT mapping show even if NAT keeps the port.
+Some connections are busy, and show how long a failover stalls them. The others are idle. On half of the idle
+connections, the server sends first after the failover. This reveals a lost NAT mapping even if NAT keeps the port.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Survival:
     lost_s: list[float]
     """When each lost connection was opened, by `time.monotonic`."""
     stalls_s: list[float]
-    """The longest silence of each busy connection that has survived, since the last check."""
+    """For each surviving busy connection, the longest gap between replies since the last check."""
 
     @property
     def survived(self) -> int:
@@ -99,7 +99,7 @@ def _ask(process: subprocess.Popen[str], *command: object) -> Any:
 
 
 class _Peer:
-    """What client and server have in common: sockets by descriptor, and commands on the standard input."""
+    """The base class of the client and the server. It polls their sockets, and reads commands from stdin."""
 
     def __init__(self, address: str, port: int) -> None:
         self.family, self.address = socket.AF_INET6 if ":" in address else socket.AF_INET, (address, port)
@@ -135,7 +135,7 @@ class _Peer:
         self.poller.register(sock, events)
 
     def receive(self, descriptor: int) -> bytes:
-        """Return what has arrived. A connection that has ended keeps its descriptor, which identifies it."""
+        """Return the received data. A dead connection's socket stays open, because its descriptor is used as an ID."""
         try:
             data = self.sockets[descriptor].recv(64)
         except OSError:

@@ -195,7 +195,7 @@ def _group(at: str, group: Group) -> Iterator[Advice]:
 
 
 def _uplinks(at: str, group: Group) -> Iterator[Advice]:
-    """Advise on an uplink that would get no address, or another one after a move."""
+    """Advise on an uplink that would get no address, or a different address after a move."""
     if group.uplinks and not group.units:
         text = "no host service gets an address from the provider; add the unit of a DHCP or PPP client to services"
         yield Advice(f"{at}.uplinks", AdviceRule.UPLINK_CLIENT, text)
@@ -220,7 +220,7 @@ def _uplinks(at: str, group: Group) -> Iterator[Advice]:
 
 
 def _owner_only(at: str, group: Group) -> Iterator[Advice]:
-    """Advise against monitors and checks that a standby cannot pass, so that it never ranks above the owner."""
+    """Advise against monitors and checks that only the owner can pass, because no standby could then outrank it."""
     networks = [ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False) for a in group.addresses]
     for j, text in enumerate(group.monitors):
         if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in networks):
@@ -252,7 +252,7 @@ def _next_hops(spec: Spec) -> Iterator[Advice]:
 
 
 def _sync_networks(spec: Spec) -> Iterator[Advice]:
-    """Advise on networks whose connections without NAT are synced for no group, or for the wrong one."""
+    """Advise on networks whose connections without NAT are synced for no group, or for the wrong group."""
     taken: dict[str, str] = {}
     for i, group in enumerate(spec.groups):
         if (sync := connection_sync(group)) is None:
@@ -310,7 +310,7 @@ def _split_gateways(spec: Spec) -> Iterator[Advice]:
 
 
 def _on_other_networks(other: Group, group: Group) -> list[str]:
-    """Return the addresses of `other` that have an IP version of `group`, but none of its interfaces and subnets."""
+    """Return the addresses of `other` outside the interfaces and subnets of `group`, for the IP versions of both."""
     interfaces, networks = {a.interface for a in group.addresses} - {None}, set(subnets(group.addresses))
     routable = (a for a in other.addresses if any((":" in a.ip) == (":" in own.ip) for own in group.addresses))
     return [a.ip for a in routable if a.interface not in interfaces and networks.isdisjoint(subnets([a]))]

@@ -127,7 +127,7 @@ def _parsed(item: ManifestObject, findings: list[LintFinding]) -> VyosCluster | 
 
 
 def _fix(field: str, text: str) -> str:
-    """Return what to do about an error whose message does not say it."""
+    """Return a hint on how to fix an error, if its message does not include a fix."""
     if text == "is required":
         what = v1alpha1.description(field).rstrip(".")
         return f"; add it: {what[:1].lower()}{what[1:]}" if what else ""
@@ -173,7 +173,7 @@ def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[Mani
     if all(errors):
         yield _finding(item, f"{SECRET_AT}.key", f"key {ref.key} of Secret {ref.name} {errors[0]}")
     for secret in secrets[ref.name]:
-        with contextlib.suppress(manifest_file.ManifestError):  # the Secret's own error
+        with contextlib.suppress(manifest_file.ManifestError):  # `_secret` reports this error
             if (content := manifest_file.content(secret.raw, ref.key)) and (weak := secret_strength.warning(content)):
                 yield _finding(item, SECRET_AT, weak, AdviceRule.WEAK_SECRET)
         metadata = secret.raw["metadata"]
@@ -186,7 +186,7 @@ def _key_error(secret: ManifestObject, key: str) -> str:
     try:
         content = manifest_file.content(secret.raw, key)
     except manifest_file.ManifestError:
-        return ""  # the Secret's own error
+        return ""  # `_secret` reports this error
     if content is None:
         return "does not exist; add it to the Secret, or correct this field"
     if not content:

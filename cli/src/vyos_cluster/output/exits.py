@@ -11,7 +11,7 @@ from vyos_agent import control_client
 from vyos_cluster.output.diagnostics import CommandError
 
 OWNERLESS = 3
-"""Exit code: the result was printed, and in it a group has no owner."""
+"""The exit code if the command succeeded, but a listed group has no owner."""
 
 
 @contextlib.contextmanager

@@ -29,7 +29,7 @@ Form = Annotated[Output, typer.Option("-o", "--output", help="Output format.")]
 
 
 def show(form: Output, text: str, data: object) -> None:
-    """Print a result. `text` ends with a newline. Its control characters are escaped, because nodes report texts."""
+    """Print a result. `text` must end with a newline. Control characters are escaped, as nodes are untrusted."""
     match form:
         case Output.TEXT:
             typer.echo("\n".join(map(printable, text.split("\n"))), nl=False)

@@ -127,7 +127,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, candidate: Ca
 
 
 def _hindrance(group: GroupStatus, member: CandidateReport, liveness: str | None) -> str:
-    """Return the possible reasons why a member is not a candidate. Heartbeats do not carry the exact one."""
+    """Return the possible reasons why a member is not a candidate. Heartbeats do not carry the exact reason."""
     if member.name in group.maintenance:
         return IN_MAINTENANCE
     if member.state is None:

@@ -1,7 +1,7 @@
 """Conversion of a VyosCluster's status to views of its groups.
 
-An agent writes its entry when something changes, so a dead agent leaves an old one (`member_liveness`). What the status
-does not contain stays unknown, for example a monitor that may still be undecided.
+An agent writes its entry when something changes, so a dead agent leaves a stale entry (`member_liveness`). What the
+status does not contain stays unknown, for example a monitor that may still be undecided.
 """
 
 from __future__ import annotations
@@ -118,7 +118,7 @@ class ReportedGroup:
 
     @property
     def owner(self) -> str | None:
-        """The owner of the group. The record alone does not count, because its owner may be dead."""
+        """The owner of the group. status.groups alone is not enough, because the owner that it names may be dead."""
         if self.node is not None:
             return self.owner_for(self.node)
         first = [self.record.owner] if self.record else []
@@ -173,7 +173,7 @@ class ReportedGroup:
         return object_texts(self.spec.rendered_addresses(self.cluster.metadata.name), objects)
 
     def hindrances(self, member: str) -> list[str]:
-        """Return why a member cannot take the group, as far as its entry shows. Cordons, for example, are not in it."""
+        """Return why a member cannot take the group, according to its status entry. The entry does not show cordons."""
         reasons = [IN_MAINTENANCE] if member in self.spec.maintenance else []
         failed = self.failed_checks(member)
         required = [c.name for c in self.spec.checks if c.on_failure == "Release" and c.name in failed]

@@ -92,7 +92,7 @@ class GroupSummary:
     owner: str | None
     epoch: int | None
     reason: str | None
-    """Why the state of `node` last changed. Without `node`: why the owner took the group."""
+    """Why the state of `node` last changed, or, if `node` is None, why the owner took the group."""
     members: tuple[MemberSummary, ...]
     """The members in order of preference, beginning with the primary."""
     ranking: tuple[MemberSummary, ...]

@@ -9,7 +9,7 @@ from vyos_cluster.output.diagnostics import printable
 
 
 def of_daemon(node: str, cluster: ClusterStatus) -> dict[str, Votes]:
-    """Return the votes by member. A daemon knows only its own."""
+    """Return the votes by member. A daemon knows only its own votes."""
     return {} if cluster.votes is None else {node: cluster.votes}
 
 

@@ -1,6 +1,6 @@
 """The tables of `watch` for the status of VyosClusters: groups, members and conditions.
 
-The counts of a member are from its own last report. Whether it is alive depends on the others, as in `from_resource`.
+A member's counts come from its own last report. Its peers' reports decide whether it is alive (see `from_resource`).
 """
 
 from __future__ import annotations

@@ -110,7 +110,7 @@ def _phase(group: GroupSummary) -> Phase:
         return Phase.MOVING
     unclaimed = group.owner is None and not group.waits
     if unclaimed and any(m.state == State.STANDBY and m.candidate for m in group.members):
-        return Phase.MOVING  # one of them is about to take the group
+        return Phase.MOVING  # a standby is about to take the group
     return Phase.SETTLED
 
 

@@ -53,7 +53,7 @@ def checks(
             continue
         uses_by_check.setdefault(dataclasses.replace(check, weight=int(bool(check.weight))), []).append((node, check))
     entries: list[dict[str, Any]] = []
-    # If there are too many, those that forbid ownership are kept.
+    # If there are too many checks, prefer the unweighted checks, whose failure releases the group.
     kept = sorted(uses_by_check, key=lambda check: check.weight)[: limits.CHECKS]
     for check, uses in uses_by_check.items():
         if check not in kept:
@@ -116,7 +116,7 @@ def _tracked(group: VrrpGroup, report: ConversionReport) -> list[tuple[str, Vrrp
 
 
 def _needs_check(group: VrrpGroup, node: str, check: VrrpCheck) -> bool:
-    """Return whether the link of an address needs this check, because more than that link depends on the group.
+    """Return whether an address's link needs an explicit check, as the group also has routes, scripts or other links.
 
     An owner without any heartbeat link hears no member that could take over, and keeps the group unless a check fails.
     One check is enough for that.
@@ -143,7 +143,7 @@ def _test(name: str, check: VrrpCheck, files: HookFiles, report: ConversionRepor
         if tcp := command.tcp():
             return {"tcp": tcp, **times}
     line = command.line() if command else f"grep -qsx 1 {shlex.quote(f'/sys/class/net/{check.link}/carrier')}"
-    # No process may stay that has the file's name in its command line, where `pgrep -f` would find it.
+    # Use exec, because `pgrep -f` could match a parent shell that has this file's name in its command line.
     executable = files.add_check(name, f"exec sh <<'END'\n! {line}\nEND" if check.reverse else f"exec {line}")
     what = f"runs {command.title}" if command else f"tests the carrier of {check.link}"
     what = check.purpose or what + (", and inverts the result (reverse)" if check.reverse else "")

@@ -1,4 +1,4 @@
-"""The command lines of scripts, and those among them that a VyosCluster can replace by a field."""
+"""Parsing of the scripts' command lines, to recognize commands that a field of a VyosCluster can replace."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ _NO_EFFECT = ("-q", "--quiet", "--no-block", "--no-pager")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Command:
-    """A program with its arguments, and the user and the group that run it. Without a user, root does."""
+    """A program with its arguments, and the user and the group that run it. The default user is root."""
 
     words: tuple[str, ...]
     user: tuple[str, ...] = ()
 
     @classmethod
     def split(cls, text: str, user: tuple[str, ...] = ()) -> Command:
-        """Split a text as keepalived does: quotes group words, and no shell reads them."""
+        """Split a command line as keepalived does. Quotes group words, but there is no shell expansion."""
         try:
             words = ["/bin/bash", "-c", text] if text.startswith("</") else shlex.split(text)
         except ValueError:
@@ -48,7 +48,7 @@ class Command:
         if self.user[:1] in ((), ("root",)):
             return command
         user, *group = map(shlex.quote, self.user)
-        # Not runuser, which would stay as the parent: `pgrep -f NAME` would find its command line.
+        # runuser is unsuitable, because it stays as the parent process, and `pgrep -f NAME` would match it.
         return f"setpriv --reuid {user} --regid {group[0] if group else f'$(id -g {user})'} --init-groups -- {command}"
 
     def process(self) -> str | None:
@@ -87,7 +87,7 @@ class Command:
         return bool(_CONNTRACKD.search(program)) or set(dict(self.unit_actions())) == {"conntrackd"}
 
     def _simple(self) -> list[str]:
-        """Return the commands that this one consists of, in one spelling and without directories."""
+        """Split this command line into simple commands, and normalize them, for example by removing directories."""
         parts = [list(self.words)]
         if len(self.words) == 3 and posixpath.basename(self.words[0]) in ("sh", "bash") and self.words[1] == "-c":
             text = re.sub(r"\s*(?:[12&]?> ?/dev/null|2>&1)", "", self.words[2])

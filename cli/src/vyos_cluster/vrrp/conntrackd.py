@@ -1,4 +1,4 @@
-"""Conversion of conntrackd to connection sync. conntrackd syncs all conntrack entries, so all groups get it."""
+"""Conversion of conntrackd to connection sync. conntrackd syncs all entries, so sync is enabled for all groups."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from vyos_cluster.vyos_config import conntrack_sync
 def replace(
     routers: Sequence[Router], groups: Sequence[VrrpGroup], spec: dict[str, Any], report: ConversionReport
 ) -> None:
-    """Add `connectionSync` to all groups of the spec, and its link to the interfaces, if a router shows conntrackd."""
+    """If a router uses conntrackd, add `connectionSync` to all groups, and the sync link to `spec.interfaces`."""
     trackings = [(router.node, tracking) for router in routers for tracking in router.trackings]
     services = [(node, tracking.conntrack) for node, tracking in trackings if tracking.conntrack]
     uses = [use for _, tracking in trackings for use in _uses(tracking)]
@@ -34,7 +34,7 @@ def replace(
 
 
 def _uses(tracking: Tracking) -> list[tuple[Place, str]]:
-    """Return the positions of the commands that name conntrackd, each with what is replaced there."""
+    """Return the position of each command that mentions conntrackd, and a text for the note about it."""
     users: list[Script | VrrpCheck] = [*tracking.scripts, *tracking.checks]
     uses = []
     for user in users:

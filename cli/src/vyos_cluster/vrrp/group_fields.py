@@ -48,7 +48,7 @@ def _name(group: VrrpGroup, taken: Sequence[str], report: ConversionReport) -> s
 
 
 def _failback(group: VrrpGroup, report: ConversionReport) -> dict[str, Any]:
-    """Return the fields for preemption. The primary's settings count, as only it normally preempts others."""
+    """Return the failback fields. They follow the primary's settings, because normally only the primary preempts."""
     primary, failback = group.on(group.order[0]), group.preempts
     delay_ms = max(instance.preempt_delay_ms.value for instance in primary) if failback else 0
     last = group.on(group.order[-1])[0]

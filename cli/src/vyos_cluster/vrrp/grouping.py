@@ -15,14 +15,14 @@ Key = tuple[Ip, str | None]
 
 @dataclasses.dataclass(slots=True)
 class VirtualRouter:
-    """An instance on each router that has it, by the router's node name. The names of the instances may differ."""
+    """The matching VRRP instances of all routers, by node name. The names of the instances may differ."""
 
     instances: dict[str, Instance] = dataclasses.field(default_factory=dict)
     sync_group: str | None = None
 
     @property
     def first(self) -> Instance:
-        """The instance on the first router that has one. It gives the virtual router its name."""
+        """The first router's instance, after which the virtual router is named."""
         return next(iter(self.instances.values()))
 
 
@@ -36,7 +36,7 @@ class VrrpGroup:
     """The node names of the routers, preferred ones first."""
     virtual_routers: list[VirtualRouter] = dataclasses.field(default_factory=list)
     tracking: list[tuple[str, Tracking]] = dataclasses.field(default_factory=list)
-    """What the instances and the sync group observe, with the node name of their router."""
+    """The tracking options of the instances and the sync group, each with the node name of its router."""
 
     def on(self, node: str) -> list[Instance]:
         """Return the instances of a router."""
@@ -84,7 +84,7 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[VrrpGrou
 
 
 def _within_limit(all_groups: list[VrrpGroup], report: ConversionReport) -> list[VrrpGroup]:
-    """Join groups if there are too many. Those that track different things stay apart if that is enough."""
+    """Merge groups if there are too many. Groups with different tracking options are merged only if necessary."""
     if len(all_groups) <= limits.GROUPS:
         return all_groups
     parts = _alike(all_groups, same_tracking=True)
@@ -94,7 +94,7 @@ def _within_limit(all_groups: list[VrrpGroup], report: ConversionReport) -> list
 
 
 def _alike(all_groups: Sequence[VrrpGroup], *, same_tracking: bool) -> list[list[VrrpGroup]]:
-    """Return the groups in sets that have the same interfaces, order and preemption, and that fit into one group."""
+    """Partition the groups into sets with the same interfaces, order and preemption. Each set fits into one group."""
     parts: list[list[VrrpGroup]] = []
     latest: dict[object, list[VrrpGroup]] = {}
     for group in all_groups:
@@ -114,7 +114,7 @@ def _alike(all_groups: Sequence[VrrpGroup], *, same_tracking: bool) -> list[list
 
 
 def _joined(part: Sequence[VrrpGroup], count: int, report: ConversionReport) -> VrrpGroup:
-    """Return the first group, with the instances of the others."""
+    """Merge the other groups of `part` into the first group, and return that group."""
     first, *others = part
     for other in others:
         first.virtual_routers += other.virtual_routers
@@ -175,7 +175,7 @@ def _keys(instance: Instance) -> list[Key]:
 
 
 def _order(group: VrrpGroup, nodes: Sequence[str], report: ConversionReport) -> list[str]:
-    """Return the members of a group by priority, then by interface address, both highest first, then as in `nodes`."""
+    """Sort a group's members by descending priority and interface address. Ties keep the order of `nodes`."""
     members = [node for node in nodes if group.on(node)]
     priorities = {node: _priorities(group.on(node)) for node in members}
     sources = _sources(group, members)
@@ -195,7 +195,7 @@ def _order(group: VrrpGroup, nodes: Sequence[str], report: ConversionReport) -> 
 
 
 def _sources(group: VrrpGroup, nodes: Sequence[str]) -> dict[str, int]:
-    """Return the interface address of each router as a number, or nothing if one of them is unknown."""
+    """Return the interface address of each router as a number, or an empty dict if any address is unknown."""
     first = {node: group.on(node)[0] for node in nodes}
     sources = {
         node: int(i.source)

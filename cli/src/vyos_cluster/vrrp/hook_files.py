@@ -51,7 +51,7 @@ class HookFiles:
         backup, fault, stop = calls(ScriptEvent.BACKUP), calls(ScriptEvent.FAULT), calls(ScriptEvent.STOP)
         release = backup
         if fault or stop:
-            # VRRP enters BACKUP when a fault ends. No hook runs then, so those scripts follow at once.
+            # VRRP enters BACKUP when a fault ends. No hook runs then, so run the BACKUP scripts right after FAULT's.
             branches = {_FAULT: fault + backup, _STOP: stop or backup, "*": backup}
             release = ['case "$VYOS_CLUSTER_REASON" in', *_branches(branches), "esac"]
         key = shlex.quote(f"{self.cluster}/{group}/{node}")
@@ -61,7 +61,7 @@ class HookFiles:
                 self._cases[hook] = self._cases.get(hook, "") + "\n".join(_branches({key: lines})) + "\n"
 
     def write(self) -> None:
-        """Write the files. Raises OSError, also if one exists that was not written for this cluster."""
+        """Write the files. Raises OSError, for example if a file exists that was not generated for this cluster."""
         if self.directory is None:
             return
         head = f"#!/bin/sh\n# Written by `vyos-cluster convert` for the VyosCluster {self.cluster}.\n"
@@ -82,5 +82,4 @@ class HookFiles:
 
 
 def _branches(branches: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return the lines of these branches of a shell's `case`."""
     return [line for key, body in branches.items() for line in (f"{key})", *(f"    {b}" for b in body), "    ;;")]

@@ -117,11 +117,11 @@ class _Reader(Reader):
         self.vmac_prefix = "vrrp"
         self.definitions = {(s.option.text, s.values[0].text): s for s in statements if s.values}
         self.rule_priorities = dict.fromkeys((False, True), keepalived_routing.FIRST_PRIORITY)
-        """The priority of the next rule without one, by whether it is for IPv6."""
+        """The default priority of the next rule, for IPv4 (False) and IPv6 (True)."""
         self.weighing: set[str] = set()
         """The sync groups whose instances use weights."""
         self.files: dict[str, list[Statement]] = {}
-        """The tracked files, by the name of their instance. Their meaning depends on its sync group."""
+        """The tracked files, by instance name. Their effect depends on the instance's sync group."""
         for statement in sorted(statements, key=lambda s: s.option.text != "global_defs"):
             match statement.option.text:
                 case "global_defs":
@@ -131,7 +131,7 @@ class _Reader(Reader):
                 case "vrrp_sync_group":
                     self._sync_group(statement)
                 case "vrrp_script" | "track_file" | "vrrp_track_file" | "vrrp_track_process":
-                    pass  # read where it is tracked; otherwise, it has no effect
+                    pass  # these blocks are read when a tracking option refers to them
                 case _:
                     self.not_converted(statement.option)
         for instance in router.instances.values():
@@ -190,7 +190,7 @@ class _Reader(Reader):
             self.report.add_note(instance.advert_ms.at, f"advert_int: {text}")
 
     def _use_vmac(self, instance: Instance, statement: Statement) -> None:
-        """Read `use_vmac [NAME] [MAC]`. The ID of the virtual router completes a MAC address of five bytes."""
+        """Read `use_vmac [NAME] [MAC]`. If the MAC address has only five bytes, the VRID is appended."""
         vrid = instance.vrid.value if instance.vrid else 0
         name, address = f"{self.vmac_prefix}.{vrid}", None
         for text in texts(statement.values):
@@ -358,7 +358,7 @@ class _Reader(Reader):
         return -weight if reverse else weight, reverse
 
     def _file(self, item: Statement, *, fixed_priority: bool = False) -> list[VrrpCheck]:
-        """Return the checks for a tracked file. Its `weight` can be here or in its own block, and is 1 by default."""
+        """Return the checks for a tracked file. `weight` comes from `item` or the file's definition, or is 1."""
         name = item.option
         block = self.definitions.get(("track_file", name.text)) or self.definitions.get(("vrrp_track_file", name.text))
         options = {statement.option.text: statement.words for statement in block.inner} if block else {}
@@ -382,7 +382,7 @@ class _Reader(Reader):
         return keepalived_files.checks(name, path.text, initial, weight, reverse=reverse)
 
     def _check(self, tracking: Tracking, kind: str, item: Statement) -> None:
-        """Read a tracked script or process. Its `weight` can be here or in its own block."""
+        """Read a tracked script or process. `weight` comes from `item` or from the block that defines the check."""
         name = item.option
         block = self.definitions.get((kind, name.text))
         command, interval_ms, timeout_ms = None, 1_000, None

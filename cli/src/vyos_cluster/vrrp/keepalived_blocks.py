@@ -71,7 +71,7 @@ def parse(lines: Iterable[Line]) -> list[Statement]:
 
 
 def _words(lines: Iterable[Line]) -> Iterator[tuple[Word, bool]]:
-    """Yield all words, and whether each is the first of its line. A quoted brace is not a brace."""
+    """Yield all words, and whether each is the first of its line. A quoted brace is an ordinary word."""
     for line in lines:
         for i, token in enumerate(_TOKEN.finditer(line.text)):
             text, quoted = _PART.subn(_unquoted, token[0])

@@ -11,7 +11,7 @@ FAULT_WEIGHT = 254
 
 
 def checks(name: Word, path: str, initial: int, weight: int, *, reverse: bool) -> list[VrrpCheck]:
-    """Return checks that rank a router by the sign of the number. A missing file counts as `initial`.
+    """Return checks that rank a router by the sign of the number in the file. A missing file counts as `initial`.
 
     The sign of `weight` already includes `reverse`.
     """

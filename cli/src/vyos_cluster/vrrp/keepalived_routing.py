@@ -48,13 +48,13 @@ def rule(words: Sequence[str], priority: int) -> dict[str, Any]:
     if rest:
         raise ValueError(f"a rule has no option {rest[0]}")
     item = {field: value for field, value in item.items() if value != "all"}
-    if not item.keys() & {"from", "to"}:  # otherwise, it would apply to each IP version of the group's addresses
+    if not item.keys() & {"from", "to"}:  # avoid a rule for each IP version of the group's addresses
         item["from"] = "::/0" if "inet6" in words else "0.0.0.0/0"
     return _valid(RoutingRule, {"table": 254, "priority": priority} | item)
 
 
 def _options(words: Sequence[str], fields: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
-    """Return the options that have a value by the names of their fields, and the other words."""
+    """Return the option values by field name, and the remaining words."""
     item: dict[str, Any] = {}
     others = []
     rest = (word for word in words if word not in ("inet", "inet6", "no_track"))

@@ -17,7 +17,7 @@ from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 
 LINES_MOST = 20_000
-"""Maximum number of lines in a file, and of lines and replacements in total, so that a macro that contains itself ends.
+"""The maximum number of lines in a file, and of expansion steps in total. This limit stops a recursive macro.
 """
 LINE_SIZE = 100
 """Number of characters that count as one line, so that a longer line counts as several."""
@@ -38,7 +38,7 @@ _INCLUDE = re.compile(r"include[rmwba]?\s+(?=\S)")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Line:
-    """A text whose parts can come from different positions. Each mark is the index and the position of such a part."""
+    """A text assembled from parts of files. Each mark has a part's index in the text and its source position."""
 
     text: str
     marks: tuple[tuple[int, Place], ...]
@@ -85,7 +85,7 @@ class Expander:
     """The identities in conditions, and the first position of each."""
     _macros: dict[str, Line] = dataclasses.field(default_factory=dict)
     _pending: list[Line] = dataclasses.field(default_factory=list)
-    """The lines that remain, last one first."""
+    """The stack of unprocessed lines. The next line is at the end."""
     _files: int = 0
 
     def lines(self, text: str, file: str) -> Iterator[Line]:
@@ -192,7 +192,7 @@ def _sequence(line: Line, match: re.Match[str]) -> list[list[str]]:
 
 
 def _statements(text: str, file: str) -> Iterator[Line]:
-    """Yield the lines without comments. A macro of several lines, which end with a backslash, is yielded as one."""
+    """Yield the lines without comments. A macro that is continued with backslashes is yielded as a single `Line`."""
     macro: list[Line] = []
     if text.count("\n") >= LINES_MOST:
         raise InvalidInput(

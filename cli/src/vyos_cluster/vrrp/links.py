@@ -21,7 +21,7 @@ _OF_NODES = (
 
 
 def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Place, report: ConversionReport) -> None:
-    """Report interfaces with the same purpose but different names on two routers. Both are (node, interface)."""
+    """Add a note if two routers name the same interface differently. `first` and `other` are (node, interface)."""
     if first[1] and other[1] and first[1] != other[1]:
         text = f"{first[0]} uses {first[1]} for this, and {other[0]} {other[1]}, but a VyosCluster has one name for all"
         fix = f"by hand: give both the same alternative name (ip link property add dev {other[1]} altname NAME)"
@@ -49,7 +49,7 @@ def heartbeat_interfaces(groups: Sequence[VrrpGroup], report: ConversionReport) 
 
 
 def multicast_group(groups: Sequence[VrrpGroup]) -> dict[str, str]:
-    """Return `mcastGroup` if the links may have no IPv4. Its scope is the link, so link-local addresses are enough."""
+    """Return an IPv6 `mcastGroup` if all addresses are IPv6. It has link scope, so link-local addresses are enough."""
     versions = {network.version for group in groups for instance in group.instances for network in instance.addresses}
     return {"mcastGroup": "ff02::4:2"} if versions == {6} else {}
 
@@ -93,7 +93,7 @@ def unicast(groups: Sequence[VrrpGroup], interfaces: Sequence[str], report: Conv
 
 
 def _own_addresses(instances: Mapping[str, Instance]) -> dict[str, str]:
-    """Return the address of each router to which all others send, where it is clear which one that is."""
+    """Infer each router's own address from the other routers' unicast peers. Ambiguous routers are omitted."""
     peers = {node: {ip for peer in i.peers if (ip := _ip(peer.text))} for node, i in instances.items()}
     by_node = {}
     for node, instance in instances.items():

@@ -53,7 +53,6 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
 
 
 def _validate(cluster: dict[str, Any], report: ConversionReport) -> None:
-    """Report the validation errors of the converted cluster."""
     start = report.where["spec.groups[0]"]
     try:
         parse(cluster)

@@ -32,7 +32,7 @@ def valid_name(name: str, most: int) -> str:
 
 
 def free_name(name: str, taken: Collection[str], most: int) -> str:
-    """Return the name, with a number if it is taken."""
+    """Return the name, with a numeric suffix if the name is already taken."""
     candidate, number = name, 1
     while candidate in taken:
         number += 1
@@ -104,7 +104,7 @@ class VrrpCheck:
     fall: int = 1
     rise: int = 1
     weight: int = 0
-    """If positive, what success adds to the priority; if negative, what failure adds. With 0, failure is a fault."""
+    """A positive weight is added to the priority on success, a negative weight on failure. 0 makes failure a fault."""
     reverse: bool = False
     """Whether the check passes if the script fails or the link is down."""
     purpose: str = ""
@@ -127,7 +127,7 @@ class InstanceMac:
 
 @dataclasses.dataclass(slots=True)
 class Tracking:
-    """What an instance or a sync group observes, and which scripts it runs."""
+    """The checks, ping targets and transition scripts of an instance or a sync group."""
 
     conntrack: ConntrackSync | None = None
     pings: list[PingTarget] = dataclasses.field(default_factory=list)
@@ -168,7 +168,7 @@ class Instance:
         return max(self.priority.value, min(self.priority.value + self.bonus, OWNER_PRIORITY - 1))
 
     def interface_of(self, address: VirtualAddress) -> str | None:
-        """Return the interface of one of its virtual addresses."""
+        """Return the interface of one of this instance's virtual addresses."""
         return address.interface or (self.interface.text if self.interface else None)
 
     @classmethod
@@ -225,7 +225,7 @@ class ConversionReport:
         self.errors.append((at, text))
 
     def combined(self) -> list[Note]:
-        """Return the notes by position. Notes with the same text become one that names all positions."""
+        """Return the notes sorted by position. Notes with the same text are merged, and list all their positions."""
         places: dict[str, list[Place]] = {}
         for note in sorted(set(self.notes)):
             places.setdefault(note.text, []).append(note.at)

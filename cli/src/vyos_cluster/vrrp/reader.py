@@ -28,7 +28,7 @@ ADVERT_LEAST_MS, ADVERT_MOST_S = 10, 255
 PREEMPT_DELAY_MOST_S = 1_000
 DAY_S = 86_400
 COUNT_MOST = 1_000_000
-"""Bounds of keepalived. VyOS's are narrower."""
+"""The limits of keepalived's options. VyOS has stricter limits."""
 
 
 class Reader:
@@ -46,7 +46,7 @@ class Reader:
         self.report.add_note(option.at, f"{option.text}: {self.explanations.get(option.text, reasons.NO_OPTION)}")
 
     def instance_option(self, instance: Instance, words: Sequence[Word]) -> bool:
-        """Read an option of an instance. Returns False if the two syntaxes do not have it in common."""
+        """Read an instance option that both VyOS and keepalived have. Returns False for any other option."""
         match words[0].text:
             case "interface":
                 instance.interface = self.value(words)
@@ -73,7 +73,7 @@ class Reader:
         self.report.add_note(option.at, f"{option.text}: {reasons.PRIMARY_LINK}")
 
     def virtual_mac(self, instance: Instance, option: Word, name: str, address: str | None = None) -> None:
-        """Give a complete instance its virtual MAC address. `name` is that of the macvlan."""
+        """Set an instance's virtual MAC address, after its other options are read. `name` is the macvlan's name."""
         if instance.vrid is None:
             self.report.add_error(option.at, f"{option.text} needs the ID of the virtual router; add it")
             return
@@ -87,7 +87,7 @@ class Reader:
     def finish(self) -> None:
         """Complete the router after its last option."""
         instances = self.router.instances.values()
-        # The macvlans of VRRP will not exist, so options that name one get the interface below it.
+        # VRRP's macvlans will no longer exist, so replace each reference to a macvlan with its parent interface.
         below = {i.virtual_mac.interface: i.interface.text for i in instances if i.virtual_mac and i.interface}
         for instance in instances:
             if instance.priority.value == OWNER_PRIORITY and not instance.preempt.value:
@@ -108,12 +108,12 @@ class Reader:
             ]
 
     def permanent_address(self, at: Place, condition: str) -> None:
-        """Report a virtual address that the router may also have as its own."""
+        """Report a virtual address that may also be configured permanently on the router."""
         text = "remove it from the configuration of the interface, or no member takes the group"
         self.report.add_note(at, f"{condition}, by hand: {text}")
 
     def owner_priority(self, instance: Instance) -> None:
-        """Report the priority of an address owner. Many routers use it only because it is the highest."""
+        """Add a note for priority 255. It marks an address owner, but is often used simply as the highest priority."""
         if instance.priority.value == OWNER_PRIORITY:
             condition = f"priority {OWNER_PRIORITY}: if this router has a virtual address permanently"
             self.permanent_address(instance.priority.at, condition)

@@ -42,7 +42,7 @@ class RouterFile:
 
 
 def parse(argument: str) -> RouterFile | None:
-    """Return the source that an argument names, or None if it is only a file."""
+    """Parse a NODE=FILE argument. Returns None for a plain file name."""
     match = _ARGUMENT.fullmatch(argument)
     return RouterFile(match[1], match[2] or match[1].partition(".")[0], match[3]) if match else None
 

@@ -1,4 +1,4 @@
-"""Intervals of a VyosCluster. VRRP has them for each instance, a VyosCluster has them once for all groups."""
+"""Conversion of VRRP's per-instance intervals to the intervals of a VyosCluster, which apply to all groups."""
 
 from __future__ import annotations
 

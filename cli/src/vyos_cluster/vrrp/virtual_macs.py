@@ -1,4 +1,4 @@
-"""The virtual MAC address of each group. VRRP has one for each instance, a VyosCluster has one for each group."""
+"""Conversion of VRRP's per-instance virtual MAC addresses to one virtual MAC address for each group."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def fields(groups: Sequence[VrrpGroup], report: ConversionReport) -> list[dict[s
     for number, group in enumerate(groups):
         others = set().union(*used[:number], *used[number + 1 :])
         wanted = [instance.virtual_mac.mac for instance in group.instances if instance.virtual_mac]
-        # The group's address is used on all its interfaces, where another group may have it already.
+        # A group uses its MAC address on all its interfaces, so skip addresses that another group uses on any of them.
         free = (mac for mac in wanted if others.isdisjoint(_macvlans(group, mac)))
         chosen = next(free, VirtualMac()) if wanted else None
         used[number] |= _macvlans(group, chosen) if chosen else set()
@@ -41,7 +41,7 @@ def _macvlans(group: VrrpGroup, mac: VirtualMac) -> set[Macvlan]:
 
 
 def _vrrp_macvlan(instance: Instance, address: VirtualAddress) -> Macvlan | None:
-    """Return the macvlan that has an address in VRRP. It exists only on the instance's interface."""
+    """Return the macvlan on which VRRP puts an address, if any. Only the instance's own interface has a macvlan."""
     if not (instance.virtual_mac and instance.interface) or address.interface not in (None, instance.interface.text):
         return None
     # An address of the other IP version is on the macvlan of the first address.

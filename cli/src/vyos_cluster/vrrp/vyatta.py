@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator
 from vyos_cluster.vyos_config.tokenizer import ConfigPath, Word, texts
 
 VMAC = "rfc-compatibility"
-"""The option that stands for all spellings of a virtual MAC address. Its macvlan has another name than in VyOS 1.3."""
+"""The normalized name of the older virtual MAC options. Their macvlan is named differently than in VyOS 1.3."""
 
 
 def split_interface(path: ConfigPath) -> tuple[str, ConfigPath]:
-    """Return the kernel's name of the interface in a path of `interfaces`, and the words after it; else ("", ())."""
+    """Split an `interfaces` path into the kernel's interface name and the remaining words. Others give ("", ())."""
     if path[0].text != "interfaces" or len(path) < 3:
         return "", ()
     name, rest = path[2].text, path[3:]

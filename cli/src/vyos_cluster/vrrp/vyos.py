@@ -60,7 +60,7 @@ class _Health:
     name: str
     tracking: Tracking
     options: dict[str, ConfigPath] = dataclasses.field(default_factory=dict)
-    """The name and the value of each option, by the name."""
+    """The words of each option (its name and its value), by option name."""
 
 
 def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
@@ -98,7 +98,7 @@ class _Reader(Reader):
         self.finish()
 
     def _complete(self, instance: Instance, own: list[tuple[str, Ip]]) -> None:
-        """Add what depends on several options. `own` has the permanent addresses of the router's interfaces."""
+        """Derive the settings that depend on several options. `own` lists the router's permanent addresses."""
         interface = instance.interface.text if instance.interface else ""
         beside = [ip for name, ip in own if name == interface]
         # VRRP for IPv6 uses link-local addresses, which are not configured.
@@ -223,7 +223,6 @@ def _transition(text: str) -> Command:
 
 
 def _interface_addresses(paths: tuple[ConfigPath, ...]) -> Iterator[tuple[str, Ip]]:
-    """Yield the interfaces and their addresses."""
     for name, rest in map(vyatta.split_interface, paths):
         if len(rest) == 2 and rest[0].text == "address":
             try:

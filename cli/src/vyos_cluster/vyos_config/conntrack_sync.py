@@ -40,7 +40,7 @@ class ConntrackSync:
         return f"conntrack-sync: {what}; {link}"
 
     def field(self, interfaces: list[str]) -> dict[str, Any]:
-        """Return `connectionSync`. Its interface must carry heartbeats, so it is added to `interfaces` if it fits."""
+        """Return `connectionSync`. The sync link must carry heartbeats, so add it to `interfaces` if possible."""
         name = self.interface.text if self.interface else None
         if name and not self.unicast and name not in interfaces and len(interfaces) < limits.INTERFACES:
             interfaces.append(name)
@@ -48,7 +48,7 @@ class ConntrackSync:
 
 
 def find(paths: Iterable[ConfigPath], mechanism: str) -> ConntrackSync | None:
-    """Return the service, if there is one. Its group is "" unless it has this mechanism: `vrrp` or `cluster`."""
+    """Return the conntrack-sync settings, if any. `group` is "" unless they use `mechanism` (`vrrp` or `cluster`)."""
     ours = [path for path in paths if texts(path[:2]) in _SERVICES]
     interface = next((path[3] for path in ours if path[3:] and path[2].text == "interface"), None)
     unicast = any("peer" in texts(path[4:5]) or "remote-peer" in texts(path[2:3]) for path in ours)
@@ -61,12 +61,12 @@ def find(paths: Iterable[ConfigPath], mechanism: str) -> ConntrackSync | None:
 def copy_all(groups: Sequence[dict[str, Any]], controlling: int, field: dict[str, Any]) -> str:
     """Set `connectionSync` on all groups with an address, to cover every forwarded connection. Returns a note.
 
-    `groups` are the items of `spec.groups`. The one with the index `controlling` is preferred for the connections
+    `groups` are the items of `spec.groups`. The group with the index `controlling` is preferred for the connections
     outside all subnets. `field` is what all groups have in common.
     """
     ordered = [groups[controlling], *groups[:controlling], *groups[controlling + 1 :]]
     gateways = [(group, subnets) for group in ordered if (subnets := _subnets(group))]
-    # Only IP versions with a shared address are listed: an owner that does not forward a listed one is unhealthy.
+    # List only IP versions with a shared address, because the owner must forward every listed version to be healthy.
     catch_all: dict[int, str] = {}
     for group, subnets in gateways:
         versions = sorted({subnet.version for subnet in subnets} - catch_all.keys())

@@ -89,7 +89,7 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
 
 
 def place_of(problem: str, where: dict[str, Place], start: Place) -> Place:
-    """Return the position of the field with which a message begins, or else that of the object around it."""
+    """Return the position of the field with which a message begins, or else of its nearest known parent."""
     field = problem.partition(": ")[0]
     while field and field not in where:
         field = field[: max(field.rfind("."), field.rfind("["), 0)]

@@ -20,7 +20,7 @@ _REMARK = re.compile(r"(//|#)[^\n]*")
 PROMPT = r"[\w.-]{1,64}@[\w.-]{1,253}(?::[^\s$#]{0,256})?[$#][ \t]*"
 """The prompt of VyOS, in a text that was copied from a terminal."""
 _TERMINAL = re.compile(rf"{PROMPT}(?:(?=(?:set|delete|edit|rename|copy|load|merge)\s)|[^\n]*)|\[edit\](?!\S)")
-"""What a terminal shows besides the configuration. Commands that change the configuration are not part of it."""
+"""Matches prompts and other terminal output to skip. It does not match commands that change the configuration."""
 WRAPPER = r"""(?:sudo[ \t]+)?"?(?:[\w/${}]{0,256}vyatta-cfg-cmd-wrapper|\$\{?\w+\}?)"?[ \t]+(?=[a-z])"""
 """The program that runs a configuration command in a script, or a variable with its path."""
 _WRAPPER = re.compile(WRAPPER)
@@ -30,7 +30,7 @@ _SESSION = re.compile(
     r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*",
     re.DOTALL,
 )
-"""Commands around the `set` commands of a script that change no setting. `vyattacfg` is the group that may run them."""
+"""Matches script commands that change no setting. `vyattacfg` is the Unix group that may change the configuration."""
 _CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:set|delete|edit|rename|copy|load|merge) \w")
 """A command that changes a setting, anywhere in a line."""
 _ASSIGNMENT = re.compile(r"""(?:export |readonly )?(\w+)=(?:(["']?)([\w./:-]+)\2|.*)""")
@@ -50,7 +50,7 @@ WORDS_MOST = 100
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Word:
-    """A word and its position. A quoted brace is not a brace."""
+    """A word and its position. A quoted brace is an ordinary word."""
 
     text: str
     at: Place
@@ -108,7 +108,7 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> So
 
 
 def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line]:
-    """Yield the `set` commands. Raises InvalidInput if another command may change what they set below these nodes."""
+    """Yield the `set` commands. Raises InvalidInput if another command may change the settings below `nodes`."""
     variables: dict[str, str | None] = {}
     blocks: list[Word] = []
     prefixes: set[tuple[str, ...]] = {()}
@@ -138,13 +138,13 @@ def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line
 
 
 def _expanded(word: Word, variables: dict[str, str | None]) -> Word:
-    """Return a word with the values of a script's variables. Those whose value is unknown (None) stay."""
+    """Expand a script's variables in a word. Variables with an unknown value (None) are left unexpanded."""
     text = _VARIABLE.sub(lambda use: variables.get(use[1] or use[2]) or use[0], word.text)
     return dataclasses.replace(word, text=text)
 
 
 def _check_variables(path: ConfigPath, assigned: Collection[str]) -> None:
-    """Raise InvalidInput for a variable without a known value, where its name would pass as a valid value."""
+    """Raise InvalidInput for an unexpanded variable in an option that would accept `$NAME` as a literal value."""
     for option, word in itertools.pairwise(path):
         use = _VARIABLE.match(word.text) if option.text in ("interface", "pre-shared-secret") else None
         if use and (not word.quoted or option.text == "interface" or (use[1] or use[2]) in assigned):

@@ -31,7 +31,7 @@ from vyos_api.agent.control_protocol import ConnectionCounts
 from vyos_api.states_and_reasons import UNFIT, FailoverReason
 
 HEAP_MAX = 160 << 20
-"""The heap limit of this process. Without it, the container's OOM kill would take the daemon, too."""
+"""The heap limit of this process. It prevents an OOM kill of the container, which would also kill the daemon."""
 REVIEW_S = 5.0
 """How often the node's settings are read again."""
 FLUSH_S = 0.2
@@ -79,11 +79,11 @@ class Sync:
         await self._expiry.finish()
 
     def _notice_lost_copies(self) -> None:
-        """Request a new copy if the kernel has evicted a copied entry, or a stray packet has made it expire."""
+        """Request a complete copy if a copied entry was evicted, or has expired early because of a stray packet."""
         context, expired = self._context, self._context.table.read_expired()
         for ended in entry.usable(expired if self._receivers else ()):
             key = context.classifier.group(ended.ends)
-            # Broadcasts, and the connections of this node's pods, have entries of their own here.
+            # Ignore broadcasts and the connections of this node's pods, because their entries are created locally.
             matters = ended.is_lasting and (ended.seen_reply or context.classifier.has_shared_snat(ended.ends))
             if matters and key in self._receivers and not self._receivers[key].incomplete:
                 self._receivers[key].incomplete = not any(map(context.topology.is_hosted, ended.hosts))
@@ -156,7 +156,7 @@ async def _run() -> None:
 
 def main() -> None:
     """Run until the daemon has ended."""
-    # systemd signals all processes of a service, but the daemon needs this one until it has handed over its groups.
+    # systemd signals all processes of a service, but the daemon needs this process until its handovers are done.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_DATA, (HEAP_MAX, HEAP_MAX))

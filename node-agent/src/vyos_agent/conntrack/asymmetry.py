@@ -1,6 +1,6 @@
-"""Notice that replies arrive at this standby, while the requests pass the owner.
+"""Detect asymmetric routing, where replies arrive at this standby while the requests pass through the owner.
 
-The local entry of such a connection has seen a reply, and the owner's has not.
+The local entry of such a connection has seen a reply, and the owner's entry has not.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from vyos_agent.conntrack.entry import Entry
 
 SAMPLES_MAX = 32
 WATCH_S = 5.0
-"""How long a connection is watched. A firewall drops a reply that is faster than the copy; TCP retransmits it."""
+"""How long a connection is watched. A firewall drops a reply that precedes the copied entry, so TCP must retransmit."""
 HANDSHAKE_S = 0.8
-"""After this time, the copy of a watched SYN no longer presumes a reply, because that would hide a real one."""
+"""After this time, the copy of a watched SYN is marked as unreplied again, so that a real reply can be detected."""
 REPORT_S = 300.0
 """How long an asymmetric path stays reported, unless a group moves. The alert needs 2 minutes."""
 
@@ -30,7 +30,7 @@ class Asymmetry:
         """The watched entries and their arrival times, by `Entry.key`."""
         self._suspects: set[bytes] = set()
         self._exact: set[bytes] = set()
-        """The samples whose copy no longer presumes a reply."""
+        """The keys of the samples whose copied entry was marked as unreplied again."""
         self._message, self._seen_s = "", 0.0
 
     @property
@@ -39,7 +39,7 @@ class Asymmetry:
         return self._message if self._seen_s > max(self._context.moved_s, time.monotonic() - REPORT_S) else ""
 
     def observe(self, entries: Iterable[Entry]) -> None:
-        """Take samples of the owner's entries, and drop those that have got a reply there."""
+        """Sample the owner's new entries, and drop the samples that have ended or have seen a reply on the owner."""
         for received in entries:
             self._exact.discard(received.key)
             if received.change < 0 or received.seen_reply:
@@ -48,7 +48,7 @@ class Asymmetry:
                 self._samples[received.key] = received, time.monotonic()
 
     def check(self) -> None:
-        """Compare the samples with the local entries. Call it at each PONG, which follows the owner's events."""
+        """Compare the samples with the local entries. Call this at each PONG, when all earlier events have arrived."""
         now_s = time.monotonic()
         self._samples = {key: sample for key, sample in self._samples.items() if now_s < sample[1] + WATCH_S}
         self._exact &= self._samples.keys()

@@ -20,7 +20,7 @@ class Prefixes:
             table = tables.setdefault((network.max_prefixlen // 8, shift), {})
             table.setdefault(int(network.network_address) >> shift, key)
         self._tables = {size: [(at[1], tables[at]) for at in sorted(tables) if at[0] == size] for size in (4, 16)}
-        """For each address length: pairs of host bit count and {network: group}, longest prefix first."""
+        """Maps each address length to pairs of host bit count and {network: group}, longest prefix first."""
 
     def group(self, address: bytes, shortest: int = 0) -> GroupKey | None:
         """Return the group of the longest prefix that contains a packed address, and has `shortest` bits or more."""
@@ -50,7 +50,7 @@ class Classifier:
         self.subnets = Prefixes((text, key) for key, group in groups for text in group.subnets)
 
     def group(self, ends: Ends) -> GroupKey | None:
-        """Return the group of a connection; None if it has none, or if it could not continue on another member."""
+        """Return a connection's group; None if there is none, or if the connection cannot survive a move."""
         source, destination, reply_source, reply_destination = ends
         shared, of_network = self.shared, self.networks.group
         if not self.members.isdisjoint(ends) or source in shared or reply_source in shared:
@@ -58,7 +58,7 @@ class Classifier:
         if self.has_replaced_nat(ends):
             return None
         by_nat = shared.get(reply_destination) or shared.get(destination)
-        # 0.0.0.0/0 of one group must not take the connections from the internet to the networks of another.
+        # One group's 0.0.0.0/0 must not match connections from the internet to another group's networks.
         return by_nat or of_network(source, shortest=1) or of_network(destination)
 
     def may_extend(self, earlier: Classifier) -> bool:

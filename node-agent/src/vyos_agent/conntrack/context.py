@@ -87,11 +87,11 @@ class Context:
         return key in self.groups and self.groups[key].owner is not None and not self.owns(key)
 
     def was_settled(self, at_s: float) -> bool:
-        """Return whether the last move was over at a time of `time.monotonic`."""
+        """Return whether the last move had settled by `at_s`, which is a value of `time.monotonic`."""
         return at_s > self.moved_s + MOVE_S
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Start a task. An error in it ends the process, and the daemon starts another."""
+        """Start a task. If the task fails, this process exits, and the daemon restarts it."""
         return self._tasks.create_task(work)
 
 

@@ -17,7 +17,7 @@ NEW, GET, DELETE, GET_STATISTICS = 0x100, 0x101, 0x102, 0x105
 REQUEST, EXCLUSIVE, CREATE = 0x1, 0x200, 0x400
 
 PASS_S = 3_600
-"""The time between two complete copies at rest. Traffic extends the timeout of an entry without an event."""
+"""The normal interval between complete copies. They are needed because traffic extends timeouts without an event."""
 LIFETIME_S = 7_440
 """The minimum timeout of a copied long-lived entry. It outlasts the next complete copy, even a late one."""
 ESTABLISHED_MIN_S = PASS_S + 7_440
@@ -55,7 +55,7 @@ _ICMP = (socket.IPPROTO_ICMP, socket.IPPROTO_ICMPV6)
 _WITH_PORTS = (socket.IPPROTO_TCP, socket.IPPROTO_UDP, socket.IPPROTO_GRE, socket.IPPROTO_SCTP, socket.IPPROTO_UDPLITE)
 
 Ends = tuple[bytes, bytes, bytes, bytes]
-"""The source and the destination of a connection, and those of its replies."""
+"""The source and destination addresses of the original tuple, and then of the reply tuple."""
 Timeouts = Mapping[tuple[int, bool], int]
 """The longest timeout in seconds that a packet gives to an entry, by its protocol or OTHER_PROTOCOLS, and by whether
 it is established (TCP) or assured (other protocols)."""
@@ -71,8 +71,8 @@ def _nested(kind: int, *members: bytes) -> bytes:
 
 _WINDOWS_IGNORED = b"".join(attribute(direction, bytes((_LIBERAL, _LIBERAL | _SEEN_ACK))) for direction in (4, 5))
 _TCP_STATES = [_nested(_PROTOINFO, _nested(_TCP, attribute(1, bytes([n])), _WINDOWS_IGNORED)) for n in range(256)]
-"""The protocol information of a copy, by TCP state. A copy cannot follow the windows, so it must not check them.
-IP_CT_TCP_FLAG_MAXACK_SET is cleared, so that it shows whether a packet has passed since."""
+"""The CTA_PROTOINFO of a copied entry, by TCP state. Window checks are off, because a standby cannot track windows.
+IP_CT_TCP_FLAG_MAXACK_SET is cleared, so that this flag shows whether a packet has matched the entry since."""
 _MASTER_KIND = ATTRIBUTE.pack(0, _MASTER | _NESTED)[2:]
 _STATUS_HEAD, _TIMEOUT_HEAD = (ATTRIBUTE.pack(8, kind) for kind in (_STATUS, _TIMEOUT))
 
@@ -107,7 +107,7 @@ def change(message: bytes) -> int:
 
 
 def as_dumped(message: bytes) -> bytes:
-    """Return an event, even that of a deletion, as a dump would have listed its entry."""
+    """Convert any event, including a deletion, to the format of a dump message."""
     return HEADER.pack(len(message), NEW, 0, 0, 0) + message[HEADER.size :]
 
 
@@ -132,7 +132,7 @@ def may_have_master(message: bytes) -> bool:
 class Entry:
     """One event of a connection, or its entry in a dump. Raises Malformed.
 
-    Each request takes a `number`, which the kernel repeats if it rejects the request.
+    Each request method takes a sequence `number`, which the kernel includes in its error reply.
     """
 
     __slots__ = ("_attributes", "_family", "_status", "change", "ends", "key", "original", "reply")
@@ -180,7 +180,7 @@ class Entry:
 
     @property
     def presumes_reply(self) -> bool:
-        """Whether this is an unused copy of a handshake, whose original may have had no reply ([SYNC-16])."""
+        """Whether this is an unused copy of a TCP handshake, which is marked as replied in advance ([SYNC-16])."""
         return self._tcp_state == _SYN_RECV and self.is_unused_copy({})
 
     @property
@@ -222,21 +222,21 @@ class Entry:
         return self.has_timeout_of_copy(timeouts_s)
 
     def has_timeout_of_copy(self, timeouts_s: Timeouts) -> bool:
-        """Return whether the timeout marks this entry as a copy: above `timeouts_s`, but within a copy's lifetime."""
+        """Return whether the timeout is above `timeouts_s` but within a copy's lifetime, which identifies a copy."""
         return self._longest_s(timeouts_s) < self._timeout_s <= self._lifetime_s and not self._status & _OFFLOADED
 
     def is_reverse_of(self, other: Entry) -> bool:
-        """Return whether this entry was created by a reply of another one."""
+        """Return whether this entry was created by a reply packet of the connection `other`."""
         return self.original[4:] == other.reply[4:]
 
     def is_ahead_of(self, other: Entry) -> bool:
-        """Return whether this is a later state of the connection than another one."""
+        """Return whether this entry shows a later state of the connection than `other`."""
         return self._progress > other._progress
 
     # -- requests
 
     def lookup(self, number: int, *, by_reply: bool = False) -> bytes:
-        """Encode the request for the local entry that has the original tuple, or the reply tuple, in any direction."""
+        """Encode a lookup by the original tuple or the reply tuple. The kernel matches it in either direction."""
         return self._request(GET, 0, number, self._reply_key if by_reply else self.key)
 
     def master_lookup(self, number: int) -> bytes | None:
@@ -245,11 +245,11 @@ class Entry:
         return master and self._request(GET, 0, number, _nested(_ORIGINAL, master[4:]) + zone)
 
     def deletion(self, number: int) -> bytes:
-        """Encode the request that deletes the local entry. It names the reply, so it misses one with another NAT."""
+        """Encode a deletion by the reply tuple, so that a local entry with a different NAT mapping is not deleted."""
         return self._request(DELETE, 0, number, self._reply_key)
 
     def update(self, number: int) -> bytes:
-        """Encode the requests that update the local entry. One fails if that has another NAT or another client."""
+        """Encode two requests to update the local entry. One fails if the entry's NAT mapping or client differs."""
         exists = self._request(NEW, 0, number, self.key)
         return exists + self._request(NEW, 0, number, self._reply_key + self._state(_EXPECTED))
 
@@ -269,7 +269,7 @@ class Entry:
         return self.creation(number, related=False)
 
     def exact_replacement(self, number: int) -> bytes:
-        """Encode the requests that replace the copy of a handshake with one that presumes no reply."""
+        """Encode the requests that replace the copy of a handshake with an entry that is not marked as replied."""
         body = self.key + self._nat_attributes() + self._state(0, exact=True) + self._attributes.get(_MASTER, b"")
         return self.deletion(0) + self._request(NEW, CREATE | EXCLUSIVE, number, body)
 
@@ -319,11 +319,11 @@ class Entry:
         if tcp_state in _EXTENDED_BY_TRAFFIC:
             timeout_s = max(timeout_s, self._lifetime_s)
         status = self._status & (_SEEN_REPLY | _ASSURED | more_status) | _CONFIRMED
-        # The handshake may have ended by now ([SYNC-16]). SYNPROXY needs SYN_SENT to complete it with the server.
+        # The handshake may be complete by now ([SYNC-16]). SYNPROXY needs SYN_SENT for its handshake with the server.
         if tcp_state == _SYN_SENT and not exact and _SYNPROXY not in attributes:
             tcp_state, status = _SYN_RECV, status | _SEEN_REPLY
         elif tcp_state is None and self.protocol == socket.IPPROTO_TCP:
-            status |= _SEEN_REPLY  # a partial update of such a copy; the bit cannot be cleared
+            status |= _SEEN_REPLY  # a partial update must keep this bit, because it cannot be cleared
         info = attributes.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
         rest = [attributes[kind] for kind in _UNCHANGED if kind in attributes]
         return b"".join((_STATUS_HEAD, _NUMBER.pack(status), _TIMEOUT_HEAD, _NUMBER.pack(timeout_s), info, *rest))
@@ -331,9 +331,9 @@ class Entry:
     def _nat_attributes(self) -> bytes:
         """Return the reply tuple and the NAT attributes of a new entry.
 
-        Linux applies NAT only if it changes the reply tuple itself, so that must be the one from before the NAT.
-        It keeps the translated source port if the address changes: with the original port, the kernel would compare
-        the entry with all others of the same source socket.
+        Linux applies NAT only if it changes the reply tuple itself, so the request must have the tuple from before NAT.
+        If the source address changes, that tuple keeps the translated port. With the original port, the kernel would
+        compare the entry with all other entries of the same source socket.
         """
         original, reply = self.original, self.reply
         if not self.has_nat:

@@ -1,4 +1,4 @@
-"""Shorten the timeouts of copied entries that no owner updates, which would keep the firewall open ([SYNC-15])."""
+"""Shorten the timeouts of copied entries that no owner updates, because they keep the firewall open ([SYNC-15])."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from vyos_agent.conntrack.entry import Ends
 from vyos_agent.sync_protocol import GroupKey
 
 UNUSED_S = 540
-"""The shortened timeout of an unused copy. With a minute for the merge and the scan, it is gone in 10 minutes."""
+"""The shortened timeout of an unused copy. The merge and the scan may add a minute, which makes 10 minutes in total."""
 DEFINITIONS_MAX = 4
 """How many classifiers of earlier configurations are kept for each group until the next scan."""
 
 
 class Expiry:
-    """Searches the table when this node starts, takes a group, loses its owner, or stops copying connections."""
+    """Scans the table when this node starts, takes a group or stops syncing it, or when a group loses its owner."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._classifier = context.classifier
         self._receives: dict[GroupKey, bool] = {}
         self._due: dict[GroupKey, collections.deque[Classifier]] = {}
-        """The groups to search for, each with the classifiers by which its copies may have been written."""
+        """The groups that need a scan, each with the classifiers that were in use while its entries were copied."""
         self._wake = asyncio.Event()
 
     @property
     def has_copies(self) -> bool:
-        """Whether the table may have copies that are not shortened."""
+        """Whether the table may contain copied entries whose timeouts have not been shortened yet."""
         return bool(self._due) or any(self._receives.values())
 
     def apply_config(self) -> None:
@@ -47,7 +47,7 @@ class Expiry:
             self.request(key)
 
     def request(self, key: GroupKey) -> None:
-        """Shorten the copies of a group soon, unless an owner renews them by then."""
+        """Schedule a scan that shortens the timeouts of a group's copied entries, unless an owner renews them."""
         classifiers = self._due.setdefault(key, collections.deque(maxlen=DEFINITIONS_MAX))
         if all(known.definitions != self._classifier.definitions for known in classifiers):
             classifiers.append(self._classifier)
@@ -67,14 +67,14 @@ class Expiry:
                 self._due = {}
 
     async def finish(self) -> None:
-        """Shorten all copies, because this process ends."""
+        """Shorten the timeouts of all copied entries before this process exits."""
         for key in filter(self._context.receives, self._receives):
             self._due.setdefault(key, collections.deque()).append(self._classifier)
         if self._due:
             await self._shorten(ending=True)
 
     async def _shorten(self, *, ending: bool) -> int:
-        """Search once, and return the number of shortened copies. A kernel without conntrack has none."""
+        """Scan the table once, and return the number of shortened timeouts. Without conntrack, the result is 0."""
         context, count = self._context, 0
         limits_s = {kind: max(UNUSED_S, timeout_s) for kind, timeout_s in timeouts.with_policies().items()}
         classifiers = {classifier for due in self._due.values() for classifier in due}
@@ -90,6 +90,6 @@ class Expiry:
                     copies = [e for e in entry.usable(part) if e.has_timeout_of_copy(limits_s) and is_orphan(e.ends)]
                     context.table.shorten(copies, limits_s)
                     count += len(copies)
-                    if not ending:  # otherwise, the streams would write more copies
+                    if not ending:  # yielding at exit would let the streams write more copies
                         await asyncio.sleep(0)
         return count

@@ -27,7 +27,7 @@ class Host(msgspec.Struct, frozen=True):
     translates: bool = False
     """Whether the node has a NAT chain."""
     snat: dict[str, bool] = {}
-    """For each address of the group: whether the node has an SNAT rule for it."""
+    """Whether the node has an SNAT rule for each address of the group."""
 
 
 class ConntrackSettings:
@@ -40,7 +40,7 @@ class ConntrackSettings:
 
     @functools.cached_property
     def timeouts_s(self) -> Timeouts:
-        """The default timeouts. A node at rest never reads them."""
+        """The default conntrack timeouts. They are read on first use, because an idle node does not need them."""
         return timeouts.of_sysctls()
 
     def of(self, group: GroupSyncConfig) -> Host:

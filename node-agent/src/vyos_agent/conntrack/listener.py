@@ -1,4 +1,4 @@
-"""Accept the streams of standbys. Only an address of a member gets as far as the handshake."""
+"""Accept the streams of standbys. Connections from non-member addresses are closed before the TLS handshake."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from vyos_agent.conntrack.stream import Hello, Kind, Stream
 from vyos_api.states_and_reasons import SyncError
 
 HANDSHAKES_MAX = 64
-"""The most connections that have not authenticated yet. A member opens one for each of its 32 groups.
+"""The maximum number of unauthenticated connections. A member opens one connection for each of up to 32 groups.
 
-The pods of a member have its address, too. One more connection therefore ends the oldest, if possible a forwarded one.
+A member's pods share its address. At the limit, the oldest connection is therefore closed, forwarded connections first.
 """
 HELLO_MAX = 4096
 BACKLOG = 4096
@@ -57,7 +57,7 @@ class Listener:
     def _accept(self, listening: socket.socket) -> None:
         try:
             sock, peer = listening.accept()
-        except OSError:  # it was reset already
+        except OSError:  # the connection was already reset
             return
         if not any(peer[0].partition("%")[0] in cluster.peers for cluster in self._context.clusters.values()):
             self._context.errors[SyncError.STRANGER] += 1
@@ -69,7 +69,7 @@ class Listener:
             evicted = min(self._handshakes, key=self._handshakes.__getitem__)
             del self._handshakes[evicted]
             with contextlib.suppress(OSError):
-                evicted.shutdown(socket.SHUT_RDWR)  # its task reads the end, and closes it
+                evicted.shutdown(socket.SHUT_RDWR)  # the socket's task then reads EOF and closes it
 
     async def _serve(self, sock: socket.socket) -> None:
         try:
@@ -109,7 +109,7 @@ class Listener:
 
 
 def _is_direct(sock: socket.socket) -> bool:
-    """Return whether the SYN of an accepted connection was not forwarded. With a SYN cookie, that is not known."""
+    """Return whether a connection's SYN arrived without being forwarded. Returns False if a SYN cookie was used."""
     try:
         ttl_at = 8 if sock.family == socket.AF_INET else 7
         return sock.getsockopt(socket.IPPROTO_TCP, _SAVED_SYN, 512)[ttl_at] == stream.HOP_LIMIT

@@ -1,7 +1,7 @@
-"""List the table only while fast takeover is disarmed (docs/protocol.md [SYNC-17]).
+"""Dump the conntrack table only while fast takeover is disarmed (docs/protocol.md [SYNC-17]).
 
-A processor handles no packets while it searches for the next part of a dump, so its kernel can look dead. The search
-passes the entries of all network namespaces and all empty buckets, so smaller parts would not bound its time.
+A CPU handles no packets while it searches for the next part of a dump, so the node can look dead. The search visits the
+entries of all network namespaces and all empty buckets, so smaller parts would not limit its duration.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from vyos_agent.conntrack import table
 from vyos_agent.sync_protocol import SyncConfig
 
 FRAME_S = 0.02
-"""The time that the daemon's frame gets to reach the other member."""
+"""How long to wait for the heartbeat that disarms fast takeover to reach the other member."""
 
 
 class Listings:
-    """The dumps of this process. Those that overlap share one announcement."""
+    """Coordinates this process's dumps with the daemon. Overlapping dumps share one request to disarm."""
 
     def __init__(self, changed: asyncio.Event) -> None:
-        """`changed` makes the process report to the daemon."""
+        """Setting the event `changed` makes this process send a report to the daemon."""
         self._changed = changed
         self._active = self._number = 0
         self._must_disarm = False
@@ -45,12 +45,12 @@ class Listings:
             asyncio.get_running_loop().call_later(FRAME_S, self._disarmed.set)
 
     def daemon_left(self) -> None:
-        """Stop waiting for the daemon. If it still runs, it disarms until this process has ended."""
+        """Stop waiting for the daemon. A daemon that still runs keeps fast takeover off until this process exits."""
         self._must_disarm = False
 
     @contextlib.contextmanager
     def announced(self) -> Iterator[None]:
-        """Ask the daemon to disarm until the end of the block."""
+        """Ask the daemon to disarm fast takeover until the `with` block ends."""
         if not self._active:
             self._number, self._disarmed = self._number + 1, asyncio.Event()
         self._count(1)

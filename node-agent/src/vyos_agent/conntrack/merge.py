@@ -1,6 +1,6 @@
-"""Pass the entries of a member that has lost its group to the owner, as after a partition ([SYNC-11]).
+"""Send a previous owner's conntrack entries to the current owner, for example after a partition ([SYNC-11]).
 
-Here, the *loser* is that member, and the *winner* the owner.
+In this module, the *loser* is the previous owner, and the *winner* is the current owner.
 """
 
 from __future__ import annotations
@@ -17,21 +17,21 @@ from vyos_agent.conntrack.writer import Writer
 from vyos_agent.sync_protocol import MERGE_S, GroupKey, MergeResult
 
 LATE_MAX = 100_000
-"""The most entries that are buffered for merges, in all groups together. Each needs about 250 bytes."""
+"""The maximum number of entries buffered for merges, across all groups. Each entry needs about 250 bytes."""
 SETTLE_S = 0.1
 """How long packets may still reach the loser, until the hosts have followed the winner's announcement."""
 
 
 @dataclasses.dataclass(slots=True)
 class _Late:
-    """Entries that a dump of the loser's table may miss: recent changes, and those deleted with an address."""
+    """Entries that a dump of the loser's table may miss, as they changed recently or were deleted with an address."""
 
     messages: list[bytes] = dataclasses.field(default_factory=list)
     complete: bool = True
 
 
 class Merges:
-    """Both sides of the merges of all groups."""
+    """Sends entries as the loser and receives entries as the winner, for all groups."""
 
     def __init__(self, context: Context, writer: Writer) -> None:
         self.results: dict[GroupKey, MergeResult] = {}
@@ -39,7 +39,7 @@ class Merges:
         self._context, self._writer = context, writer
         self._late: dict[GroupKey, _Late] = {}
         self._merged: set[tuple[GroupKey, str]] = set()
-        """The members whose entries this node has got since it took each group."""
+        """The pairs of group and member whose entries this node has merged since it took the group."""
 
     def apply_config(self) -> None:
         """Apply a new configuration."""
@@ -58,7 +58,7 @@ class Merges:
         return group is not None and group.merge not in (0, self.results.get(key, MergeResult()).merge)
 
     def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
-        """Keep entries or events for a merge that is due, or that the next config may ask for."""
+        """Buffer entries or events for a pending merge, or for a merge that the next configuration may request."""
         if self.is_due(key) or self._context.owns(key):
             late = self._late.setdefault(key, _Late())
             room = LATE_MAX - sum(len(buffer.messages) for buffer in self._late.values())
@@ -86,7 +86,7 @@ class Merges:
         stream.send(Kind.END)
 
     def finish(self, key: GroupKey, winner: str, reply: Merged | None) -> None:
-        """Record how the loser's merge has ended. `reply` is None if the winner has not offered one."""
+        """Record how the loser's merge has ended. `reply` is None if the winner has not asked for the entries."""
         if not self.is_due(key):
             return
         complete, problem = self._late.pop(key, _Late()).complete, ""
@@ -106,7 +106,7 @@ class Merges:
 
     async def receive(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
         """Merge the entries that a standby offers, if this owner may lack them. Raises what `Stream` raises."""
-        # Later, or a second time, a restarted member would only bring back connections that have ended.
+        # A late or repeated merge from a restarted member would only restore connections that have ended.
         lacking = self._context.groups[key].without_copy and time.monotonic() < self._context.moved_s + MERGE_S
         if not (hello.merge or (hello.started and lacking and (key, hello.member) not in self._merged)):
             return
@@ -132,13 +132,13 @@ class Merges:
         """Restore the entries that were deleted with an uplink's address, if the same address has returned."""
         while messages and self._context.owns(key):
             batch, messages = messages[: table.BATCH_MAX], messages[table.BATCH_MAX :]
-            entries, _ = self._writer.decode(key, b"".join(batch))  # it skips those of a replaced address
+            entries, _ = self._writer.decode(key, b"".join(batch))  # skips the entries of a replaced address
             self._writer.merge(entries)
             await asyncio.sleep(0)
 
 
 async def _send(stream: Stream, messages: list[bytes]) -> None:
-    stream.send(Kind.ENTRIES, b"".join(messages))  # even if it is empty, so that the winner goes on waiting
+    stream.send(Kind.ENTRIES, b"".join(messages))  # an empty record keeps the winner from timing out
     async with asyncio.timeout(SILENCE_S):
         await stream.drain()
     await asyncio.sleep(0)  # `drain` does not wait while the socket keeps up

@@ -32,7 +32,7 @@ _TABLE, _RULE_CHAIN, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE = 1, 2, 3, 4, 7
 _POSTROUTING = pack({1: 4})
 """How NFTA_CHAIN_HOOK begins for the postrouting hook."""
 _SNAT = pack({1: "nat"}), pack({1: "SNAT"})
-"""The name of nft's expression, and that of iptables' target."""
+"""The encoded names of the nftables expression and the iptables target for SNAT."""
 _MASQUERADE = pack({1: "masq"}), pack({1: "MASQUERADE"})
 _JUMP = re.compile(b"(?:%b|%b)....([^\0]+\0)" % (pack({1: -3}), pack({1: -4})), re.DOTALL)
 """The verdict NFT_JUMP or NFT_GOTO, and the attribute with the name of the chain."""
@@ -94,7 +94,7 @@ def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
 
 
 def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes]:
-    """Yield the rules of a base chain for postrouting and of the chains that it calls, which excludes Services."""
+    """Yield the rules of a postrouting base chain and of the chains that it calls. This skips the DNAT of Services."""
     family, attributes = chain[HEADER.size], dict(unpack(chain))
     waiting = [attributes[_CHAIN_NAME]] if attributes.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
     known = set(waiting)

@@ -25,12 +25,12 @@ from vyos_api.states_and_reasons import FailoverReason, SyncError
 
 PING_S = 0.5
 LAG_MAX_S = 1.0
-"""The most that a standby may lag behind the owner and still be in sync."""
+"""The maximum lag behind the owner at which a standby still counts as in sync."""
 RETRY_MS, RETRY_MAX_MS = 10, 1_000
 """The first attempt often fails, because a new owner's sync process learns of the move a moment later."""
 GRACE_S, EXPLAIN_AGAIN_S = 2.0, 30.0
-"""After how long the reason for failed attempts is reported, and how long it stays. The owner's sync process may still
-be starting, and each new reason is a write to the status."""
+"""The delay before a connection failure is reported, and the minimum time before the reported reason changes. The
+owner's sync process may still be starting, and each new reason causes a write to the status."""
 SKIPPED_SHARE = 100
 """A standby is out of sync if it skips more than 1 in this many entries. A single skipped entry is tolerated."""
 CAUSES = {
@@ -42,7 +42,7 @@ COPYING = "it is waiting for a complete copy"
 
 
 class Receiver:
-    """The copy of one group from one owner. `finish` ends it."""
+    """Receives the entries of one group from one owner, until `finish` is called."""
 
     def __init__(self, context: Context, writer: Writer, sweeper: Sweeper, merges: Merges, key: GroupKey) -> None:
         self.owner = context.groups[key].owner or ""
@@ -96,14 +96,14 @@ class Receiver:
     def apply_config(self) -> None:
         """Apply a new configuration with the same owner."""
         self.incomplete |= self._context.reclassified
-        # Configurations can be skipped, so this node may have owned the group since the last one.
+        # Configurations can be skipped, so this node may have owned the group since the last applied configuration.
         if self._key in self._context.redefined or (self._merges.is_due(self._key) and not self._missing):
             self.start_again()
         elif self._stream is not None:
             self._stream.close_unless(self._context.credentials[self._key[0]].trusted)
 
     def start_again(self) -> None:
-        """End the stream, so that another one begins with a complete copy."""
+        """Close the stream, so that the receiver reconnects and gets a complete copy."""
         if self._stream is not None:
             self._stream.close()
 
@@ -131,7 +131,7 @@ class Receiver:
         return f"no heartbeat of {self.owner} has arrived on an interface that connectionSync may use"
 
     async def _attempt(self, path: PeerPath) -> str:
-        """Receive over one stream until it ends. Returns why it has ended, and the fix."""
+        """Connect, and receive entries until the stream ends. Returns a message with the cause and the fix."""
         cluster, group = self._context.clusters[self._key[0]], self._context.groups[self._key]
         try:
             async with asyncio.timeout(stream.SILENCE_S):
@@ -184,7 +184,7 @@ class Receiver:
             elif kind == Kind.BEGIN and not self._finishing:
                 self._cancel_sweep()
                 self._marks, whole = Marks(), True
-                # The last packets that reach a previous owner give its copies their short timeouts again.
+                # Late packets that reach a previous owner reset its copied entries to their normal, short timeouts.
                 self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S
                 self._skipped_before, self._skipped = self._skipped, 0
                 self._set_missing(self._missing and COPYING)
@@ -207,7 +207,7 @@ class Receiver:
             await self._merges.send(self._key, secured)
             while kind != Kind.MERGED:
                 kind, body = await secured.receive(stream.SILENCE_S)
-            self._ping_s = None  # the owner has ignored it
+            self._ping_s = None  # the owner ignores PINGs during a merge
         if due:
             self._merges.finish(self._key, self.owner, stream.decode(body, Merged) if kind == Kind.MERGED else None)
         return kind, body
@@ -226,7 +226,7 @@ class Receiver:
         elif self._context.owns(self._key):
             self._context.counters[self._key, "refused"] += self._writer.merge(entries)
         elif self._key in self._context.groups and self._context.groups[self._key].owner is None:
-            # This node may be the next owner. Any other one gets these entries, too, and passes them on.
+            # This node may be the next owner. If another member is, it also gets these entries and passes them on.
             errors += self._writer.copy(self._key, [received for received in entries if received.change >= 0])
         self._context.counters[self._key, "refused"] += len(errors)
         self._skipped, self._error = self._skipped + len(errors), errors[-1] if errors else self._error
@@ -242,7 +242,7 @@ class Receiver:
 
 
 async def _connect(path: PeerPath, port: int, cluster: str, context: ssl.SSLContext) -> Stream:
-    """Connect from the address of this node's heartbeats, which is never a shared one. Raises OSError."""
+    """Connect from the source address of this node's heartbeats, which is never a shared address. Raises OSError."""
     loop, v6 = asyncio.get_running_loop(), ":" in path.address
     scope = (0, path.index) if v6 else ()
     with contextlib.ExitStack() as failed:

@@ -9,7 +9,7 @@ from vyos_agent.conntrack import entry
 from vyos_agent.conntrack.context import Context
 
 CHECK_S = 100
-"""The time between two complete copies while events are not enough. A copy of release 0.1 may expire after 250 s."""
+"""The interval between complete copies if events are not enough. In release 0.1, copies may expire after 250 s."""
 SAMPLES_MAX = 256
 
 
@@ -23,8 +23,8 @@ class Schedule:
         self._pass_s = time.monotonic() + entry.PASS_S
         self._reclassified = False
         self._samples: dict[bytes, bytes] = {}
-        """By the original tuple: entries of the last complete copy whose end no event has reported. An entry causes no
-        events if it was created while no program listened, or if a rule suppresses them."""
+        """Sampled entries of the last complete copy that have had no deletion event, by original tuple. An entry causes
+        no events if it was created while no program listened, or if a rule suppresses its events."""
 
     def apply_config(self) -> None:
         """Apply a new configuration."""
@@ -35,20 +35,20 @@ class Schedule:
         self._samples, self._reclassified, self._pass_s = {}, False, time.monotonic() + entry.PASS_S
 
     def sample(self, messages: list[bytes]) -> None:
-        """Watch some entries of a dump. Its order is that of a hash, so the first ones are a random sample."""
+        """Watch the first entries of a dump. A dump is in hash order, so these entries are a random sample."""
         self._samples |= {entry.original(m): m for m in messages[: SAMPLES_MAX - len(self._samples)]}
 
     def observe(self, events: Iterable[bytes]) -> None:
-        """Stop watching the entries whose end is reported."""
+        """Stop watching the entries that these events report as deleted."""
         for event in events if self._samples else ():
             if entry.change(event) < 0:
                 self._samples.pop(entry.original(event), None)
 
     def missing(self) -> list[bytes]:
-        """Return the original tuples of the samples that have ended. A lookup causes the event of an expired one."""
+        """Return the original tuples of the samples that are gone. Looking up an expired entry triggers its event."""
         return [name for name, message in self._samples.items() if not self._context.table.has(message)]
 
     def check(self, missing: Iterable[bytes]) -> bool:
-        """Return whether all standbys need a complete copy. The events since `missing` must have been observed."""
+        """Return whether all standbys need a complete copy. First call `missing`, and then `observe` new events."""
         self.check_s = time.monotonic() + CHECK_S
         return time.monotonic() >= self._pass_s or self._reclassified or not self._samples.keys().isdisjoint(missing)

@@ -20,19 +20,19 @@ from vyos_agent.sync_protocol import GroupKey
 from vyos_api.states_and_reasons import SyncError
 
 BATCH_S = 0.01
-"""How long events are collected. A connection whose handshake takes less may not survive a loss of power."""
+"""How long events are batched. A connection that is younger than this may not survive a power failure."""
 UNDUMPED_MAX = 10_000
-"""How many connections that begin during a complete copy are counted before the next one. Bounds their memory."""
+"""The maximum number of new connections to track during a complete copy. The next copy counts any others."""
 PAUSE_S = 0.2
-"""The least time between two complete copies, however often standbys ask for one."""
+"""The minimum time between two complete copies, regardless of how often standbys request them."""
 STALL_S = 2.0
-"""How long a complete copy waits for one standby. The changes for all others wait, too."""
+"""How long a complete copy waits for a slow standby. This wait also delays the events for all other standbys."""
 UNSENT_MAX, ALL_UNSENT_MAX = 8 << 20, 24 << 20
 """The send buffer limits for one standby and for all. 8 MiB holds 2 s of 20,000 changes per second."""
 QUIET_S = 10.0
 """A standby that sends no PING for this long is gone."""
 PINGS_MAX = 100
-"""The most records that a standby may send within QUIET_S. It normally sends 20."""
+"""The maximum number of records that a standby may send within QUIET_S. It normally sends 20."""
 
 
 @dataclasses.dataclass(slots=True, eq=False)
@@ -85,7 +85,7 @@ class Sender:
         self._wake.set()
 
     async def serve(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
-        """Send a group's entries over a stream, until that ends. Raises what `Stream` raises."""
+        """Send a group's entries over a stream, until the stream ends. Raises what `Stream` raises."""
         group = self._context.groups.get(key)
         if group is None or not self._context.owns(key) or hello.owner != group.owner or hello.epoch > group.epoch:
             return
@@ -108,7 +108,7 @@ class Sender:
         return max((standby.lag_ms for standby in self._standbys.get(key, {}).values()), default=None)
 
     def problems(self, key: GroupKey) -> dict[str, str]:
-        """Return what each other member of a group reports, "" for nothing, or that it has no stream."""
+        """Return the problem that each peer in a group reports, or "". A missing stream also counts as a problem."""
         cluster, standbys = self._context.clusters[key[0]], self._standbys.get(key, {})
         absent = f"its sync process is not connected to {cluster.node}: allow TCP port {cluster.port}, or see its log"
         others = (member for member in self._context.groups[key].members if member != cluster.node)
@@ -135,12 +135,12 @@ class Sender:
                 loop.remove_reader(events)
 
     def pass_on_shortening(self) -> None:
-        """Send the new timeouts to the standbys of release 0.1, which would keep the long ones after a takeover."""
+        """Send the shortened timeouts to standbys of release 0.1, which do not shorten timeouts after a takeover."""
         self._await_copies(standby for standby in self._all() if standby.short_lived)
         self._wake.set()
 
     async def _send_batch(self) -> bool:
-        """Send the events, and collect the next ones. Returns whether there were any."""
+        """Send the pending events, and wait for more to accumulate. Returns whether any events were pending."""
         events = self._read_events()
         self._send_events(events)
         await asyncio.sleep(0 if len(events) == table.EVENTS_MAX else BATCH_S)
@@ -198,18 +198,18 @@ class Sender:
             standby.waits = not standby.released
 
     async def _copy(self, standbys: Collection[_Standby]) -> None:
-        """Send all entries to these standbys, and the events meanwhile to all."""
+        """Send a complete copy to these standbys. Meanwhile, keep sending events to all standbys."""
         if all(standby.waits or standby.released for standby in self._all()):
             self._schedule.begin_copy()
         for standby in standbys:
             standby.waits = False
             self._send(standby, Kind.BEGIN)
         entry_counts, begun_s = dict.fromkeys(self._standbys, 0), time.monotonic()
-        undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it has passed their place
+        undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it is past their bucket
         async with self._context.listings.dump() as parts:
             while True:
-                # The kernel has read the next part already. Events that are newer must follow it, or they would be
-                # undone. Those that are older may follow it, too, because the newer ones come after them.
+                # The kernel has already read the next part. Newer events must be sent after that part, or it would undo
+                # them. Older events may also be sent after it, because the newer events still come last.
                 events = self._read_all_events()
                 if len(undumped) < UNDUMPED_MAX:
                     undumped |= {entry.original(message): message for message in events if entry.change(message) > 0}

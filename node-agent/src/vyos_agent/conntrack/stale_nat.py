@@ -1,4 +1,4 @@
-"""Delete the conntrack entries whose NAT a move or a boot has made wrong (docs/protocol.md [SYNC-13]).
+"""Delete the conntrack entries whose NAT mapping is wrong after a move or a boot (docs/protocol.md [SYNC-13]).
 
 The kernel chooses the NAT of a flow at its first packet, and each packet keeps the entry alive. A flow that never
 pauses would therefore stay dead. Without the entry, its next packet gets the right NAT.
@@ -21,9 +21,9 @@ from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES
 REPLY_S = 1.0
 """How long a flow has to get a reply. Deleting its entry earlier would make the firewall drop that reply."""
 ROUTE_S = 0.1
-"""How long the client of an uplink has to add its route after the address."""
+"""How long an uplink's DHCP or PPP client may take to add its route after it has added the address."""
 SUSPECTS_MAX = 10_000
-"""The most entries that wait for REPLY_S at the same time. It bounds their memory."""
+"""The maximum number of entries that wait for a reply at the same time. This limits memory use."""
 
 
 class StaleNat:
@@ -35,7 +35,7 @@ class StaleNat:
         self._wake = asyncio.Event()
         self._shared = context.classifier.shared
         self._removed: set[bytes] = set()
-        """The addresses that an edit has taken from a group since the last search."""
+        """The addresses that an edit has removed from a group since the last search."""
         loop, routes, rules = asyncio.get_running_loop(), route_lookup.subscribe(), nat.subscribe()
         loop.add_reader(routes, self._read_changes, routes, bool)
         loop.add_reader(rules, self._read_changes, rules, self._adds_nat)
@@ -54,7 +54,7 @@ class StaleNat:
     async def run(self) -> None:
         """Search after each change, until cancelled."""
         while await self._wake.wait():
-            # A dump blocks, and the last entries of a move are more urgent, unless their address is gone anyway.
+            # A dump blocks, so let the last entries of a move arrive first, unless the uplink's address was replaced.
             await asyncio.sleep(ROUTE_S if self._removed & self._context.classifier.replaced else MOVE_S)
             self._wake.clear()
             await self.delete_lost_snat()
@@ -62,14 +62,14 @@ class StaleNat:
             await self._delete_missing_nat()
 
     async def delete_lost_snat(self) -> None:
-        """Delete the entries that give this node's and its pods' traffic a shared address that is elsewhere now."""
+        """Delete the entries of this node and its pods that have SNAT to a shared address that has moved away."""
         context = self._context
         absent = {address for address in context.classifier.shared if not context.topology.route(address).local}
 
         def is_stale(ends: Ends) -> bool:
             source, snat = ends[0], ends[3]
             is_ours = snat in absent and (source in context.classifier.own or context.topology.is_hosted(source))
-            return is_ours and not context.topology.route(snat).local  # it may have come back during the search
+            return is_ours and not context.topology.route(snat).local  # the address may have returned meanwhile
 
         if absent:
             async for messages in self._search(is_stale):
@@ -133,7 +133,7 @@ class StaleNat:
         )
 
     def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:
-        """Return whether a flow of this node or its pods, which passed another owner, now takes the uplink."""
+        """Return whether a flow of this node or its pods has moved from another owner to the uplink, and lacks SNAT."""
         classifier, topology, rules = self._context.classifier, self._context.topology, self._context.settings.nat.rules
         if not (source in classifier.own or topology.is_hosted(source)):
             return False
@@ -154,7 +154,7 @@ class StaleNat:
                 self._wake.set()
 
     async def _search(self, matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]:
-        """Yield the matching entries in parts. A kernel without conntrack has none."""
+        """Yield the matching entries in batches. Yields nothing if the kernel has no conntrack."""
         with contextlib.suppress(OSError):
             async with self._context.listings.dump() as parts:
                 for part in parts:

@@ -39,7 +39,7 @@ PROBLEM_MAX = 240
 SILENCE_S = 3.0
 """The time limit for a connection and its handshake, and for each record of an owner."""
 LINGER_S = 2.0
-"""How long a previous owner keeps sending: clients created connections there until the last moment of a handover."""
+"""How long a previous owner keeps sending entries, because clients open connections until a handover is complete."""
 SOCKET_BYTES = 1 << 18
 """The size of each socket buffer. The buffers count towards the container's memory, and add to the lag."""
 HOP_LIMIT = 255
@@ -67,7 +67,7 @@ class Kind(enum.IntEnum):
 
 
 class Hello(msgspec.Struct, frozen=True, rename="camel"):
-    """A standby's first record. The owner closes the stream unless it is `owner`, with this epoch or a later one."""
+    """A standby's first record. The recipient closes the stream unless it is `owner` and has at least this epoch."""
 
     group: str
     member: str
@@ -76,7 +76,7 @@ class Hello(msgspec.Struct, frozen=True, rename="camel"):
     merge: bool = False
     """Whether the standby has owned the group until now, and has entries that the owner may lack."""
     started: bool = False
-    """Whether the standby has had no copy since its start, so that its entries may be those of the last owner."""
+    """Whether the standby has received no copy since it started. It may still have entries from being the owner."""
     lifetime_s: int = 250
     """The minimum timeout of the standby's copied entries. Release 0.1 does not send this field."""
 
@@ -98,7 +98,7 @@ class Ping(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Pong(msgspec.Struct, frozen=True, rename="camel"):
-    """The reply to PING. It follows all changes that the owner had read until then."""
+    """The reply to a PING. The owner sends it after all changes that it has read so far."""
 
     entries: int | None
     host: Host

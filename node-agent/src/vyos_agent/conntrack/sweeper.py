@@ -1,4 +1,4 @@
-"""Delete the entries of a group that its owner's complete copy did not contain: their end was missed."""
+"""Delete the local entries that are not in the owner's complete copy, because their deletion events were missed."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ class Sweeper:
         self._wake = asyncio.Event()
 
     def request(self, key: GroupKey, marks: Marks) -> None:
-        """Sweep soon. The caller goes on marking until `marks.valid` is false, or sets it to false to cancel."""
+        """Schedule a sweep. The caller must keep marking while `marks.valid` is true, and can clear it to cancel."""
         self._pending[key] = marks
         self._wake.set()
 
     async def run(self) -> None:
         """Process the requests until cancelled."""
         while await self._wake.wait():
-            # The first copy of a new owner may lack the last entries of the previous one, which are still on their way.
+            # A new owner's first copy may lack the previous owner's last entries, which are still in transit.
             await asyncio.sleep(max(GATHER_S, self._context.moved_s + LINGER_S - time.monotonic()))
             self._wake.clear()
             groups, self._pending = self._pending, {}
@@ -73,6 +73,6 @@ class Sweeper:
             return False
         if local.is_unused_copy(timeouts_s):
             return True
-        # This node may carry any other connection itself ([SYNC-9]), and even these: the kernel has the address of a
-        # new owner before this process has its config.
+        # This node may itself forward any connection without SNAT to a shared address ([SYNC-9]). For the rest, check
+        # the route, because a new owner's kernel has the address before this process gets the new configuration.
         return classifier.has_shared_snat(local.ends) and not self._context.topology.route(local.ends[3]).local

@@ -18,22 +18,22 @@ from vyos_agent.conntrack.entry import Entry
 from vyos_agent.netlink import nft_messages, socket_filter
 
 BATCH_MAX = 256
-"""The most entries in one datagram. Their error replies must fit into the receive buffer."""
+"""The maximum number of entries in one datagram. Their error replies must fit into the receive buffer."""
 EVENT_BYTES = 16 << 20
-"""The buffer for events. The kernel doubles it, and then holds about 30,000."""
+"""The size of the receive buffer for events. The kernel doubles this value, so about 30,000 events fit."""
 EXPIRED_BYTES = 1 << 18
 """The buffer for `read_expired`, which holds about 500 events."""
 EVENTS_MAX = 2_000
-"""Events that are read at a time, so that other work is not delayed."""
+"""The maximum number of events to read at a time, so that other work is not delayed."""
 
 _CAP_ACK, _SO_SNDBUFFORCE, _SO_RCVBUFFORCE = 10, 32, 33
 _EVENT_GROUPS = 0b111
-"""New, updated and deleted entries."""
+"""The netlink multicast groups for new, updated and deleted entries."""
 _DELETIONS = 0b100
 _REPLY = struct.Struct("=4xH2xI4xi")
 """The type and the sequence number of a reply, and the error code if it has one."""
 _DUMP_BYTES = 1 << 15
-"""The most that the kernel puts into one datagram of a dump."""
+"""The maximum size of one datagram of a dump."""
 
 Step = Callable[[Entry, int], bytes]
 _CREATION_FIRST: Step = functools.partial(Entry.creation)
@@ -52,15 +52,15 @@ class EventsLost(Exception):
 class Table:
     """The table of this network namespace. The constructor and all methods raise OSError.
 
-    With `notify`, this process gets events for a change, as if a packet had made it, and so passes it on.
+    With `notify`, this process receives events for its own change, and therefore sends the change to the standbys.
     """
 
     def __init__(self) -> None:
         self._quiet, self._notifying = _open(), _open()
         """The sockets for requests. This process gets no events for the changes that it makes with `_quiet`."""
         self._fills = False
-        """Whether the last entries were missing here, as in a first copy. Trying an update first doubles its time."""
-        # Even a standby listens: only entries that were created while somebody listened ever cause an event.
+        """Whether most entries of the last batch were new here. Trying updates first would then take twice as long."""
+        # A standby also subscribes, because an entry causes events only if a listener existed when it was created.
         self.events = _open(_EVENT_GROUPS, EVENT_BYTES)
         self.want_events(wanted=False)
         self._expired = _open(_DELETIONS, EXPIRED_BYTES)
@@ -71,12 +71,12 @@ class Table:
         self._query(nft_messages.message(entry.GET_STATISTICS, 0, family=0))
 
     def want_events(self, *, wanted: bool) -> None:
-        """Set whether the events that packets and timeouts cause are received. Those of other programs always are."""
+        """Enable or disable the events caused by packets and timeouts. Changes by other programs always arrive."""
         own, of_kernel = map(socket_filter.netlink_event_of, (self._quiet.getsockname()[0], 0))
         socket_filter.attach(self.events, socket_filter.all_except(own, *([] if wanted else [of_kernel])))
 
     def read_events(self) -> list[bytes]:
-        """Return the oldest events. Raises EventsLost, and then discards the remaining ones."""
+        """Return the oldest events. If the queue has overflowed, discard all queued events and raise EventsLost."""
         events: list[bytes] = []
         try:
             for _ in range(EVENTS_MAX):
@@ -117,7 +117,7 @@ class Table:
         return blocked
 
     def replace(self, entries: Iterable[Entry], *, notify: bool = False) -> list[int]:
-        """Create entries, and delete those that are in the way. Returns the error number of each rejected one."""
+        """Create entries after deleting any conflicting entries. Returns the errno of each rejected entry."""
         rejected = self._change([(received, Entry.replacement) for received in entries], notify=notify)
         rejected = self._change([(received, Entry.unrelated_creation) for received, _, _ in rejected], notify=notify)
         return [error for _, _, error in rejected]
@@ -131,11 +131,11 @@ class Table:
         self._change([(local, Entry.deletion) for local in entries], notify=notify)
 
     def replace_exactly(self, handshake: Entry) -> None:
-        """Replace the copy of a handshake with one that shows whether a reply passes this node."""
+        """Replace the copy of a handshake with an entry that shows whether a reply passes this node."""
         self._change([(handshake, Entry.exact_replacement)])
 
     def shorten(self, entries: Iterable[Entry], timeouts_s: entry.Timeouts) -> None:
-        """Give these timeouts to local entries."""
+        """Set the timeouts of local entries from `timeouts_s`."""
         step = functools.partial(Entry.shortening, timeouts_s=timeouts_s)
         self._change([(local, step) for local in entries])
 
@@ -157,7 +157,7 @@ class Table:
         """
         masters = []
         for event in filter(entry.may_have_master, events):
-            with contextlib.suppress(OSError, entry.Malformed):  # it has ended
+            with contextlib.suppress(OSError, entry.Malformed):  # the master connection has ended
                 if request := Entry(event).master_lookup(1):
                     masters.append(self._query(request))
         return masters
@@ -182,7 +182,7 @@ class Table:
 
 
 def dump() -> Generator[list[bytes], None, None]:
-    """Yield all entries, about 150 at a time. The kernel reads the next ones as soon as it has delivered some.
+    """Yield all entries in batches of about 150. The kernel prepares the next batch as soon as a batch is read.
 
     The sync process must call it through `Listings.dump`.
     """

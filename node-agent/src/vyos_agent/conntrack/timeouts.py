@@ -1,4 +1,4 @@
-"""Read the timeouts that packets can give to the entries of this node. An entry with a longer one is a copy."""
+"""Read the timeouts that packets can set on this node's entries. An entry with a longer timeout must be a copy."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def of_sysctls() -> Timeouts:
 
 
 def with_policies() -> Timeouts:
-    """Return the longest of the defaults and the firewall's timeout policies. An entry does not show its policy."""
+    """Return the maximum of the default timeouts and all timeout policies, as an entry does not show its policy."""
     timeouts_s = dict(of_sysctls())
     for protocol, state, timeout_s in timeout_policies.read():
         only_established = (protocol, state) == (socket.IPPROTO_TCP, timeout_policies.TCP_ESTABLISHED)

@@ -18,11 +18,11 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from vyos_agent import syscalls
 
 INFO = b"vyos-cluster connection sync v1"
-"""HKDF's context string (RFC 5869). The key of the heartbeats is not used for anything else directly."""
+"""HKDF's context string (RFC 5869). The TLS key is derived, so that only heartbeats use the heartbeat key directly."""
 
 
 class Credentials:
-    """The TLS contexts of one cluster. It presents the first of its keys, and accepts all."""
+    """The TLS contexts of one cluster. They authenticate with the first key, and accept peers with any of the keys."""
 
     def __init__(self, keys: Sequence[bytes]) -> None:
         self.keys = tuple(keys)
@@ -49,6 +49,6 @@ def _derive(heartbeat_key: bytes) -> tuple[Ed25519PrivateKey, x509.Certificate]:
     key = Ed25519PrivateKey.from_private_bytes(HKDFExpand(hashes.SHA256(), 32, INFO).derive(heartbeat_key))
     # OpenSSL looks certificates up by name.
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, key.public_key().public_bytes_raw().hex())])
-    # It is valid for ever, because a router may start with any time on its clock.
+    # The certificate never expires, because a router may start with any time on its clock.
     since, until = datetime.datetime(1970, 1, 1), datetime.datetime(9999, 12, 31, 23, 59, 59)
     return key, x509.CertificateBuilder(name, name, key.public_key(), 1, since, until).sign(key, None)

@@ -27,7 +27,7 @@ class Topology:
         self._uplinks = {name for group in config.groups.values() for name in group.uplinks}
 
     def route(self, address: bytes) -> route_lookup.RouteMatch:
-        """Look up the route to an address. One that a client has added on an uplink moves with the group, too."""
+        """Look up the route to an address. A route through an uplink also counts as a route of the group."""
         route = route_lookup.match(self._netlink, address)
         return route._replace(of_group=True) if route.interface in self._uplinks and not route.local else route
 
@@ -37,7 +37,7 @@ class Topology:
         return route.local and route_lookup.is_up(route.interface)
 
     def is_hosted(self, address: bytes) -> bool:
-        """Return whether a host's traffic passes this node whoever the owner is, as that of its pods and guests."""
+        """Return whether a host, such as a local pod or VM, sends its traffic through this node even on a standby."""
         if self._classifier.subnets.group(address):
             return False
         route = self.route(address)
@@ -46,7 +46,7 @@ class Topology:
         return bool(route.interface) and route.specific and attached and private and not route.of_group
 
     def is_pod(self, address: bytes) -> bool:
-        """Return whether the route to an address is one of a network plugin."""
+        """Return whether the route to an address belongs to a CNI plugin."""
         if self._classifier.subnets.group(address):
             return False
         route = self.route(address)
@@ -54,7 +54,7 @@ class Topology:
         return route.specific and (of_plugin or route.next_hop in self._classifier.members)
 
     def groups_toward(self, address: bytes) -> list[GroupKey]:
-        """Return the groups with an address on the interface that leads to a host, unless by a default route."""
+        """Return the groups with an address on the interface that leads to a host. Default routes are ignored."""
         if ipaddress.ip_address(address).is_link_local:  # its packets are never forwarded
             return []
         route = self.route(address)
@@ -62,7 +62,7 @@ class Topology:
 
     @functools.cached_property
     def listed(self) -> set[tuple[GroupKey, int]]:
-        """The pairs of group and address length for which connectionSync.networks lists a network of its clients."""
+        """The pairs of group and address length for which connectionSync.networks explicitly lists client networks."""
         return {
             (key, network.max_prefixlen // 8)
             for key, group in self._config.groups.items()

@@ -16,7 +16,7 @@ from vyos_agent.sync_protocol import GroupKey
 from vyos_api.states_and_reasons import FailoverReason
 
 EXAMPLES_MAX = 1_000
-"""How many connections are remembered for each group and reason. The report ends with the last of them."""
+"""How many connections are tracked for each group and reason. The problem is reported until all of them have ended."""
 RECOUNT_S = 30.0
 """How long a message stays as it is, because each new message is a write to the status."""
 
@@ -51,7 +51,7 @@ class Uncopied:
         have hostNetwork from hairpin NAT, and reading them takes too long to do it for each connection."""
 
     def observe(self, messages: Iterable[bytes]) -> None:
-        """Examine events or dumped entries that belong to no group that this node sends."""
+        """Examine events or dumped entries that this node does not send to any standby."""
         # A verdict needs several route lookups, and a busy pod must not delay the copy.
         now_s, diagnose = time.monotonic(), functools.cache(self._diagnose)
         for message in messages:
@@ -71,7 +71,7 @@ class Uncopied:
         self._retain(lambda example: example.seen_s >= dump_s)
 
     def forget_ended(self) -> None:
-        """Look up the examples, because the end of an old entry may cause no event."""
+        """Forget the examples that are no longer in the table, because an old entry may end without an event."""
         self._retain(lambda example: self._context.table.has(example.message))
 
     def _retain(self, is_current: Callable[[_Example], bool]) -> None:
@@ -126,7 +126,7 @@ class Uncopied:
         return (key, reason, cause) if self._applies(reason, cause) and not self._is_of_kubernetes(ends) else None
 
     def _is_evidence(self, reason: FailoverReason, message: bytes) -> bool:
-        if reason == FailoverReason.ASYMMETRIC_PATH:  # any other entry may be a copy, or a rest of the last move
+        if reason == FailoverReason.ASYMMETRIC_PATH:  # older entries may be copies, or left over from a move
             return entry.change(message) > 0 and self._context.was_settled(time.monotonic())
         if reason == FailoverReason.UNLISTED_NETWORK:  # a broadcast has an entry, too
             return any(local.seen_reply for local in entry.usable([message]))
@@ -161,8 +161,8 @@ class Uncopied:
             return True
         if topology.is_hosted(source) and not classifier.networks.group(source, shortest=1):
             return True
-        # A port forward leads from a shared address to a LAN. A ClusterIP or a NodePort does not, nor does the
-        # connection to a pod whose route has gone with it.
+        # A port forward leads from a shared address to a LAN. Any other DNAT is for a ClusterIP, a NodePort, or a
+        # deleted pod whose route no longer exists.
         on_lan = classifier.networks.group(reply_source, shortest=1) or topology.groups_toward(reply_source)
         if destination != reply_source and not (destination in classifier.shared and on_lan):
             return True

@@ -1,4 +1,4 @@
-"""Write the entries of another member into the kernel, and decide which one stays if a local entry is in the way."""
+"""Write another member's entries into the kernel, and resolve conflicts with local entries."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from vyos_agent.conntrack.expiry import Expiry
 from vyos_agent.sync_protocol import MERGE_S, GroupKey
 
 DEFERRED_MAX = 20_000
-"""The most deferred entries, at about 1.3 KiB each. Pods get only half, so that they cannot displace clients."""
+"""The maximum number of deferred entries (about 1.3 KiB each). Pods may use only half, to leave room for clients."""
 
 
 class Writer:
@@ -23,13 +23,13 @@ class Writer:
     def __init__(self, context: Context, expiry: Expiry) -> None:
         self._context, self._expiry = context, expiry
         self._deferred: dict[GroupKey, dict[bytes, Entry]] = {}
-        """By `Entry.key`: the copies that would disturb this standby's own traffic. A takeover writes them."""
+        """The copies that would disturb this standby's own traffic, by `Entry.key`. They are written at a takeover."""
 
     def apply_config(self) -> None:
         """Apply a new configuration."""
         for key in list(self._deferred):
             if self._context.owns(key):
-                # This node must now do the NAT of the previous owner. Where that did none, its own NAT stays.
+                # Adopt the previous owner's NAT mappings. If its entry had no NAT, keep the local mapping.
                 deferred = self._deferred.pop(key).values()
                 self._context.table.replace((copy for copy in deferred if copy.has_nat), notify=True)
                 self.merge([copy for copy in deferred if not copy.has_nat])
@@ -37,7 +37,7 @@ class Writer:
                 del self._deferred[key]
 
     def decode(self, key: GroupKey, body: bytes) -> tuple[Collection[Entry], list[int]]:
-        """Return the last state of each connection of a group in a record ENTRIES, and errors.
+        """Decode an ENTRIES record. Returns the latest state of each connection of the group, and the errors.
 
         Raises Malformed only if the record cannot be split into messages ([SYNC-10]).
         """
@@ -48,7 +48,7 @@ class Writer:
             except Malformed:
                 errors.append(errno.EBADMSG)
                 continue
-            # This node knows its own addresses best. Its own connections may pass through the owner.
+            # Classify again, because the owner may forward this node's own connections without recognizing them.
             if self._context.classifier.group(received.ends) == key:
                 if (earlier := entries.pop(received.key, None)) is not None:
                     received.supersede(earlier)
@@ -60,7 +60,7 @@ class Writer:
     # -- on a standby
 
     def copy(self, key: GroupKey, entries: Collection[Entry]) -> list[int]:
-        """Write the owner's entries, and leave the connections that this node carries ([SYNC-9]). Returns errors."""
+        """Write the owner's entries, except for connections that this node forwards ([SYNC-9]). Returns errors."""
         table, deferred = self._context.table, self._deferred.setdefault(key, {})
         hosted = set(filter(self._context.topology.is_hosted, {host for e in entries for host in e.hosts}))
         writable, replacing, errors = list[Entry](), list[Entry](), list[int]()
@@ -142,18 +142,18 @@ class Writer:
             return []
         if received.is_ahead_of(local) or self._is_unused(local):
             return [received]
-        # The TCP windows have moved on while the traffic passed the other member. Writing turns their check off.
+        # The TCP windows advanced while the other member forwarded. Rewriting the entry disables window checks.
         return [local] if local.checks_windows else []
 
     def _supersedes(self, received: Entry, local: Entry) -> bool:
-        """Return whether a received entry replaces the local one of the same connection, which has another NAT."""
+        """Return whether a received entry replaces the same connection's local entry, whose NAT mapping differs."""
         has_snat = self._context.classifier.has_shared_snat
         if has_snat(received.ends) and not has_snat(local.ends):
             return True
         if self._is_stray(received, local):
             return False
         outdated = self._is_unused(local) and not self._is_unused(received)
-        # A UDP flow is assured after 2 s, so the entry that a packet has just created here is behind.
+        # A UDP flow becomes assured after 2 s, so an older flow is ahead of an entry that was just created here.
         older = received.is_ahead_of(local) and not (local.seen_reply and local.protocol == socket.IPPROTO_TCP)
         return local.is_closed or outdated or (older and not received.is_closed)
 
@@ -165,7 +165,7 @@ class Writer:
     def _is_stray(self, received: Entry, known: Entry | None) -> bool:
         """Return whether an entry stems from a packet that reached the sender after it had lost its uplink.
 
-        Its kernel has deleted the masqueraded entry with the address, and the packet has taken another route.
+        The sender's kernel deleted the masqueraded entry together with the address, so the packet took another route.
         """
         has_snat = self._context.classifier.has_shared_snat
         if known is None or known.is_closed or not has_snat(known.ends):

@@ -50,7 +50,7 @@ class KubeSync:
         socket, node = settings.control_socket, settings.node
         self._listener = report_listener.ReportListener(self.shared, socket, activity.add("report", STUCK_MS))
         self._configurer = Configurer(self.shared, self._clusters, node, socket, activity.add("configure", STUCK_MS))
-        # Never stored: the operator encrypts the keys again after each start, and the daemon keeps those that it has.
+        # This key is never stored. After a restart, the operator encrypts the heartbeat keys again for the new key.
         self._private_key = sealed_keys.new_private_key()
         public_key = sealed_keys.public_key(self._private_key)
         mark_active = activity.add("publish", idle_ms)

@@ -55,7 +55,7 @@ T = TypeVar("T", PartialNodeConfig, Keys)
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ClusterRequest:
-    """One cluster as sent to the daemon. Without keys, the daemon leaves it as it is."""
+    """One cluster as sent to the daemon. Without keys, the daemon leaves the cluster unchanged."""
 
     config: PartialNodeConfig
     keys: Keys | None
@@ -75,7 +75,7 @@ class Desired:
 
     entries: tuple[ClusterRequest, ...]
     ask: frozenset[tuple[str, str]]
-    """Running clusters without objects in the API, as (cluster, uid): check whether they were deleted."""
+    """The running clusters without a ConfigMap, as (cluster, uid). The caller must check whether they were deleted."""
     problems: Mapping[str, str]
     """Why a cluster is not served as configured in the API, by cluster."""
 

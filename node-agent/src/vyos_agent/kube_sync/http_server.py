@@ -91,7 +91,7 @@ class Server:
             writer.close()
 
     async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Serve one request. Raises h11.RemoteProtocolError for anything else."""
+        """Serve one request. Raises h11.RemoteProtocolError for invalid HTTP."""
         connection = h11.Connection(h11.SERVER, max_incomplete_event_size=REQUEST_BYTES_MAX)
         while (event := connection.next_event()) is h11.NEED_DATA:
             connection.receive_data(await reader.read(REQUEST_BYTES_MAX))

@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 
 CONTENT_TYPE = exposition.CONTENT_TYPE_PLAIN_0_0_4
 ASK_S = 2.0
-"""Time limit for the daemon. It is shorter than that of the HTTP request, so that the page can report the failure."""
+"""The timeout for the daemon's reply. It is shorter than the HTTP timeout, so that the page can report the failure."""
 
 Sample = tuple[tuple[str, ...], float]
 """Label values and the sample's value."""
@@ -54,7 +54,7 @@ class Series:
         return family
 
     def histogram(self, histograms: Iterable[Histogram]) -> Metric:
-        """Return the metric with these histograms. Prometheus needs cumulative buckets, and the daemon's are not."""
+        """Return the metric with these histograms, after making the daemon's buckets cumulative for Prometheus."""
         family = HistogramMetricFamily(self.name, self.text, labels=self.labels)
         for labels, bounds_ms, counts, sum_ms in histograms:
             bounds = [*(str(ms / 1000) for ms in bounds_ms), "+Inf"]

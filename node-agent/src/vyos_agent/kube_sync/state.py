@@ -18,7 +18,7 @@ from vyos_api.states_and_reasons import State
 
 RETRY_MS = 200
 RETRY_MAX_MS = 1500
-"""With this limit, the status is up to date 5 s after an outage: one delay, one connection and two requests."""
+"""The longest retry delay. With one connection attempt and two requests, the status is current 5 s after an outage."""
 
 
 def retry_delays(max_ms: int = RETRY_MAX_MS) -> Backoff:
@@ -27,10 +27,10 @@ def retry_delays(max_ms: int = RETRY_MAX_MS) -> Backoff:
 
 
 class Attempts:
-    """The attempts of one loop: the delay after each failure, and one warning for each outage, which may last days."""
+    """Tracks the failures of one loop. It provides the retry delays, and logs only one warning for each outage."""
 
     def __init__(self, logger: logging.Logger, problem: str) -> None:
-        """`problem` is the warning. The error follows it."""
+        """`problem` is the text of the warning, to which the error is appended."""
         self._logger = logger
         self._problem = problem
         self._delays = retry_delays()
@@ -64,7 +64,7 @@ class Signal:
 
     @property
     def version(self) -> int:
-        """The number of changes so far. Read it before the state, and then wait for a newer one."""
+        """The number of changes so far. Read this number before reading the state, and then pass it to `wait`."""
         return self._version
 
     def notify(self) -> None:
@@ -109,7 +109,7 @@ class SharedState:
     def ready(self) -> bool:
         """Whether the objects were listed, and the daemon has processed all configurations and stopped Listening.
 
-        It must also have the conntrack entries, or a rollout would restart the owner before its standby has a copy.
+        The node must also be in sync, or a rollout would restart the owner before its standby has the entries.
         """
         if self.configs is None or not self.connected or self.report is None:
             return False

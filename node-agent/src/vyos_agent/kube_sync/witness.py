@@ -37,13 +37,13 @@ ANSWER_MS = 2_500
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class SeenLease:
-    """A Lease, and since when this process has seen no renewal of it."""
+    """A Lease, and the time at which this process first saw its latest renewal."""
 
     lease: Lease
     since_ms: int
 
     def next(self, lease: Lease, at_ms: int) -> SeenLease:
-        """Return the state after another version was seen. Only a renewal restarts the time.
+        """Return the state after another version of the Lease was seen. Only a renewal resets `since_ms`.
 
         The watch may show an older version than the response to a write.
         """

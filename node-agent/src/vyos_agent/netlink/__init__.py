@@ -2,4 +2,4 @@
 
 from vyos_agent.netlink import lazy_package
 
-lazy_package.defer("pyroute2")  # before any module of this package imports a part of it
+lazy_package.defer("pyroute2")  # must run before this package imports any pyroute2 module

@@ -20,7 +20,7 @@ from pyroute2.netlink import nlmsg, nlmsgerr
 RECEIVE_BYTES = 1 << 16
 """The kernel puts at most 32 KiB into one datagram of a dump (netlink_dump in af_netlink.c)."""
 BATCH_MAX = 64
-"""The most requests in one datagram. Their error replies must fit into the default receive buffer."""
+"""The maximum number of requests in one datagram. Their error replies must fit into the default receive buffer."""
 SEQUENCE_MAX = 1 << 31
 DUMP_TRIES = 3
 """How often to request a dump that the kernel reports as inconsistent."""
@@ -159,7 +159,7 @@ class NetlinkSocket:
         return replies, consistent
 
     def _send(self, *datagrams: Sequence[bytes]) -> int:
-        """Send datagrams of requests, with consecutive sequence numbers. Returns the first."""
+        """Send datagrams of requests, with consecutive sequence numbers. Returns the first number."""
         first = self._sequence % SEQUENCE_MAX + 1
         self._sequence = first - 1
         for requests in datagrams:

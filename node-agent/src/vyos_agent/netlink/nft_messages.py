@@ -51,7 +51,7 @@ def unpack(reply: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, 
 
 
 def nested(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and the value of each attribute in the value of another one, from the offset `at`."""
+    """Yield the type and the value of each nested attribute in `data`, starting at the offset `at`."""
     while at < len(data):
         length, kind = ATTRIBUTE.unpack_from(data, at)
         yield kind & ~NLA_F_NESTED, data[at + ATTRIBUTE.size : at + length]

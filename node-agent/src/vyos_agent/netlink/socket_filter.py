@@ -22,14 +22,14 @@ TAKE_ALL = 0xFFFF
 _PORT_AT = 12
 """The position of the port ID in a netlink message (struct nlmsghdr)."""
 CHECKS = {JEQ: (0, 1), JGE: (0, 1), JGT: (1, 0), JNE: (1, 0)}
-"""Whether to skip the rest of the block (1) or not (0), if the check is true and if it is false."""
+"""For each jump code, whether a true and a false comparison skip the rest of the block (1) or continue (0)."""
 
 Instruction = tuple[int, int]
-"""Code and operand. A packet passes JEQ, JNE and JGE if they are true, and JGT if it is false."""
+"""An opcode and its operand. A packet passes JEQ, JNE and JGE if the comparison is true, and JGT if it is false."""
 
 
 def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instruction]] = ()) -> bytes:
-    """Return a program that accepts packets that pass all checks and, if there are alternatives, one of them."""
+    """Return a program that accepts a packet if it passes all `checks`, and one of the `alternatives` if any exist."""
     bytecode = _block(checks) if checks else b""
     if not alternatives:
         return bytecode + _ACCEPT + _DROP

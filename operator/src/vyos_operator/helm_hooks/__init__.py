@@ -1,1 +1,1 @@
-"""The checks that `helm test` runs."""
+"""The programs that `helm test` and `helm uninstall` run."""

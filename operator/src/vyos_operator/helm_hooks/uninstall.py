@@ -42,7 +42,7 @@ async def run() -> None:
             path, query = kind.path(name=name, sub="status"), {"fieldManager": names.OPERATOR_MANAGER}
             await api.request("PATCH", path, query, what=name, body=body, content_type=kube_client.MERGE)
     except NotFound:
-        if await api.serves_clusters():  # one was deleted meanwhile: the Job starts again
+        if await api.serves_clusters():  # a cluster was deleted meanwhile, so fail and let the Job retry
             raise
     finally:
         await api.close()

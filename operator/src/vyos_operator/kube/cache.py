@@ -97,7 +97,7 @@ class Store:
         self._enqueue = enqueue
         self._objects: dict[ResourceKind, dict[tuple[str, str], Body]] = {kind: {} for kind in resources.WATCHED}
         self._of: dict[tuple[ResourceKind, str], dict[tuple[str, str], Body]] = {}
-        """The ConfigMaps and Services of each cluster, and the pods on each Node."""
+        """The ConfigMaps and Services by cluster name, and the pods by Node name."""
         self._facts: dict[str, _ClusterFacts] = {}
         self._agents: dict[str, Absence | None] = {}
         self._pods: dict[str, ObservedAgent] = {}
@@ -268,7 +268,7 @@ class Store:
         return {ip: {other} for other in related for ip in self._uplink_ips[other]}
 
     def _pods_of(self, name: str) -> dict[str, ObservedAgent]:
-        """Return the pods of the members in the spec, and of those that still run after a rejected edit."""
+        """Return the agent pods of the members in the spec, and of removed members that still have a ConfigMap."""
         configured = (body["node"] for body in self._related(resources.CONFIG_MAPS, name))
         return {
             node: self._pods[node] for node in sorted({*self._facts[name].members, *configured}) if node in self._pods
@@ -282,7 +282,7 @@ class Store:
         return self._objects[resources.SECRETS].get((self._settings.agent_namespace, names.POLICY_PARAMETERS))
 
     def _shared_ips(self) -> set[str]:
-        """Return the addresses in the members' configurations, which excludes those of a rejected spec."""
+        """Return the shared addresses in the members' ConfigMaps. Addresses of a rejected spec are not included."""
         return {ip for body in self._objects[resources.CONFIG_MAPS].values() for ip in body["shared_ips"]}
 
     def _is_gateway(self, name: str) -> bool:
@@ -322,7 +322,7 @@ class Store:
         }
 
     def _labeled(self, bodies: Iterable[Body]) -> list[load_balancer.Service]:
-        """Return the Services of this load balancer with the labels of their namespaces, as soon as these are known."""
+        """Return this load balancer's Services with their namespace labels. Skip a Service if these are not cached."""
         services = (body["service"] for body in bodies if body["service"] is not None)
         pairs = (
             (service, _labels(self._objects[resources.NAMESPACES].get(("", service.namespace)))) for service in services
@@ -513,7 +513,7 @@ class Store:
         self._enqueue_all(name for name, facts in self._facts.items() if node in facts.members)
 
     def _enqueue_reported(self, node: str) -> None:
-        """Enqueue the clusters with a status entry of this node. A rejected spec may not name it."""
+        """Enqueue the clusters that have a status entry for this node, even if a rejected spec omits the node."""
         clusters = self._objects[resources.CLUSTERS].items()
         self._enqueue_all(name for (_, name), body in clusters if node in _reporters(body))
 
@@ -679,7 +679,7 @@ def _record_owners(facts: _ClusterFacts, body: Body) -> None:
         group, epoch = entry["name"], entry["epoch"]
         before = facts.owners.get(group)
         if before is None or epoch != before.epoch:
-            # Each new owner adds 1. If the epoch rose by more, a member in between could not write its entry.
+            # Each new owner adds 1 to the epoch. A larger step means that an intermediate owner was not recorded.
             previous = before.owner if before is not None and epoch == before.epoch + 1 else None
             facts.owners[group] = _Ownership(entry["owner"], epoch, previous)
 

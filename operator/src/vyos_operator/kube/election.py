@@ -51,7 +51,7 @@ class _Lock(LeaseLock):
         return result
 
     async def create(self, name: str, namespace: str, election_record: LeaderElectionRecord) -> bool:
-        """Create the Lease with PUT: RBAC can restrict that to one name, unlike POST."""
+        """Create the Lease with PUT, because RBAC can restrict a PUT to one object name, but not a POST."""
         self.lease_reference = client.V1Lease(metadata=client.V1ObjectMeta(name=name, namespace=namespace))
         return bool(await self.update(name, namespace, election_record))
 
@@ -148,7 +148,6 @@ class Election:
                 return
 
     def _log_once(self, text: str, level: int = logging.INFO) -> None:
-        """Log a message, unless it repeats the previous one."""
         if text != self._logged:
             logger.log(level, text)
         self._logged = text

@@ -43,7 +43,7 @@ class NoDiffs(kopf.DiffBaseStorage):
 
 
 async def new_session() -> kopf.AiohttpSession:
-    """Open a session with the current token. A ConnectionInfo will not do: kopf exits if it gets the same one twice."""
+    """Open a session with the current token. kopf would exit if a login returned the same ConnectionInfo twice."""
     credentials = await kube_client.configuration()
     token = (credentials.api_key.get("BearerToken") or "").split()
     info = kopf.ConnectionInfo(
@@ -59,7 +59,7 @@ async def new_session() -> kopf.AiohttpSession:
 
 
 def _rate_limit() -> aiohttp.TraceConfig:
-    """Delay a watch that begins less than WATCH_S after the previous one of the same objects."""
+    """Delay a watch that begins less than WATCH_S after the previous watch of the same resource."""
     next_s: dict[str, float] = {}
 
     async def wait(session: Any, context: Any, request: aiohttp.TraceRequestStartParams) -> None:

@@ -42,7 +42,7 @@ SENT_MAX = 10_000
 
 
 class ApiError(Retry):
-    """An error response of the API server. Its text names the object and fields, but no values: they may be secret."""
+    """An API error response. The message names the object and its fields, but omits values, which may be secret."""
 
     def __init__(self, what: str, status: int, reason: str, fields: str = "") -> None:
         super().__init__(f"{what}: {status} {reason}{f' ({fields})' if fields else ''}")
@@ -149,7 +149,7 @@ class KubeClient:
             raise errors[0]
 
     async def patch_service_status(self, assignment: Assignment, store: Store) -> None:
-        """Write the addresses to the status of a Service. They replace those of any other writer."""
+        """Write the addresses to the status of a Service, replacing any addresses that another controller wrote."""
         service = assignment.service
         path = resources.SERVICES.path(service.namespace, service.name, sub="status")
         status = {"loadBalancer": {"ingress": list(assignment.ingress) or None}}
@@ -224,7 +224,7 @@ class KubeClient:
                 logger.warning("%s", error)
                 return
             except ApiError as error:
-                if error.status != 409:  # it exists
+                if error.status != 409:  # 409 means that the Event already exists
                     logger.warning("%s", error)
             self._sent[name] = None
             if len(self._sent) > SENT_MAX:

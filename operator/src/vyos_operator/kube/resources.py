@@ -72,15 +72,15 @@ class ResourceWatch:
         return self.kind.plural if self.namespace is None else f"{self.kind.plural} in {self.namespace}"
 
     def name(self, namespace: str | None, name: str) -> str:
-        """Return a name of an object that is unique in this watch: NAMESPACE/NAME if it watches several namespaces."""
+        """Return an object's unique name within this watch. A watch of all namespaces uses NAMESPACE/NAME."""
         return f"{namespace}/{name}" if self.kind.namespaced and self.namespace is None else name
 
 
 def watches(settings: Settings) -> dict[str | None, tuple[ResourceWatch, ...]]:
     """Return the operator's watches by namespace, or None for all namespaces. Each key has its own kopf operator.
 
-    A single one would watch ConfigMaps in both namespaces, but the operator may not read those in its own. The one for
-    the agents' namespace also watches cluster-scoped resources.
+    A single kopf operator would watch ConfigMaps in both namespaces, which RBAC forbids in the operator's namespace.
+    The kopf operator for the agents' namespace also watches cluster-scoped resources.
     """
     agents, own = settings.agent_namespace, settings.operator_namespace
     kinds = (kind for kind in WATCHED if kind not in (REVISIONS, SERVICES, NAMESPACES))

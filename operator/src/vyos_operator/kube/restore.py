@@ -1,6 +1,6 @@
 """Restarts the operator after etcd was restored from a backup.
 
-Its cache ignores objects that are older than those it knows, and its watches wait for versions that do not exist yet.
+Otherwise, the cache would ignore the restored, older objects, and the watches would wait for future resourceVersions.
 """
 
 from __future__ import annotations

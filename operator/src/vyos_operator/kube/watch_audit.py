@@ -36,7 +36,7 @@ Versions = Mapping[str, Version]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Difference:
-    """The objects by which a list and a watch differ, with the version that the watch showed, if any."""
+    """The objects that differ between a list and a watch, each with its cached version, if any."""
 
     missed: dict[str, Version | None]
     """Listed objects that the watch has not shown in their listed version."""
@@ -83,7 +83,7 @@ class WatchAudit:
         self._listed = asyncio.Event()
 
     def relisted(self) -> None:
-        """Schedule an audit: a watch that has listed again does not show which objects were deleted in the meantime."""
+        """Schedule an audit, because a watch that lists again does not report objects that were deleted meanwhile."""
         self._listed.set()
 
     async def complete(self) -> None:
@@ -103,7 +103,7 @@ class WatchAudit:
         logger.info("all watches are complete")
 
     async def run(self) -> None:
-        """Audit until cancelled; sooner after a problem, or when a watch has listed again."""
+        """Audit periodically until cancelled. An audit runs early after a problem, or when a watch has listed again."""
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(self._every_s, GRACE_S) if self._liveness.problems else self._every_s):

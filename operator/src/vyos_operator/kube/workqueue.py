@@ -13,7 +13,7 @@ from vyos_api.runtime.log_format import ClusterLogger
 logger = logging.getLogger(__name__)
 
 WORKERS = 8
-"""Clusters that are reconciled in parallel: enough to hide latency, few enough not to be throttled."""
+"""The number of clusters that are reconciled in parallel. It hides latency without causing API throttling."""
 SETTLE_S = 0.1
 """The delay after a change. A takeover causes several writes, which are handled together."""
 BACKOFF_FIRST_MS = 500
@@ -22,8 +22,8 @@ BACKOFF_MAX_MS = 60_000
 
 OUTAGE_FIRST_S = 1.0
 OUTAGE_MAX_S = 3.0
-"""The wait after an Outage: at least the API server's Retry-After (1 s), and short enough to be up to date 5 s after
-its end."""
+"""The range of retry delays after an Outage. The minimum is the API server's Retry-After (1 s). The maximum lets the
+status be up to date 5 s after the outage ends."""
 OUTAGE_TRIES_PER_S = 2.5
 """The rate of retries during an outage, for all names together. After the first success, the others are retried
 immediately."""
@@ -58,7 +58,7 @@ class WorkQueue:
         self._consecutive_failures = 0
 
     def enqueue(self, name: str, *, delay_s: float = SETTLE_S) -> None:
-        """Schedule a name. If it waits for a retry, this makes the retry earlier, but not immediate."""
+        """Schedule a name. If a retry is already pending, move the retry forward, but keep the minimum backoff."""
         loop, timer = asyncio.get_running_loop(), self._timers.get(name)
         due = max(loop.time() + delay_s, self._not_before.get(name, 0.0))
         if name in self._due or (timer is not None and timer.when() <= due):
@@ -117,7 +117,7 @@ class WorkQueue:
             self._record_response(name)
         now_s = asyncio.get_running_loop().time()
         self._not_before[name] = now_s + BACKOFF_FIRST_MS / 1000
-        if name in self._due or name in self._timers:  # it has changed during the attempt
+        if name in self._due or name in self._timers:  # the name was enqueued again during the attempt
             wait_s = BACKOFF_FIRST_MS / 1000
             self._due.discard(name)
             if timer := self._timers.pop(name, None):

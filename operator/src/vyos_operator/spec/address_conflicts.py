@@ -58,7 +58,7 @@ class AddressRequest:
     """If the cluster was deleted, the names of its remaining ConfigMaps."""
 
     def rank(self, other: AddressOnNode) -> tuple[bool, str, str]:
-        """Return the sort key against another cluster's claim: a holder comes first, then the older, then by name."""
+        """Return the sort key for a conflict. The current holder wins, then the older cluster, then the lower name."""
         holds = any(place.slot == other.slot and place.excludes(other) for place in self.held)
         return (not holds, self.created, self.cluster)
 
@@ -91,11 +91,11 @@ def _places(config: NodeConfig, member: str) -> Iterator[AddressOnNode]:
 
 
 def held(config: NodeConfig | None) -> frozenset[AddressOnNode]:
-    """Return what a configuration allows its own member to hold; nothing if the configuration is unreadable."""
+    """Return the addresses, routes and rules that a configuration reserves on its node. None reserves nothing."""
     if config is None:
         return frozenset()
     shared_ips = config.shared_node_addresses or ()
-    # A last known address is reported by no Node, so nothing else would keep another cluster from sharing it.
+    # Reserve the heartbeat targets. No Node reports a last known address, so another cluster could otherwise claim it.
     targets = (ip for addresses in config.nodes.values() for ip in addresses if ip not in shared_ips)
     return frozenset(
         (*_places(config, config.node), *(AddressOnNode(config.node, ip, is_target=True) for ip in targets))
@@ -122,7 +122,7 @@ def conflicts(request: AddressRequest, others: Iterable[AddressRequest]) -> tupl
 
 
 class Claims:
-    """The claims of all clusters, indexed by address, so that a change only affects clusters that share one."""
+    """The claims of all clusters. They are indexed by address, so that a change affects only competing clusters."""
 
     def __init__(self) -> None:
         self._by_cluster: dict[str, AddressRequest] = {}

@@ -1,10 +1,10 @@
 """Last known values from the ConfigMaps, for a rejected spec or a member whose Node was deleted. Pure.
 
-Such a router keeps running, and may own groups. Without its node address, the members would not hear each other on a
-LAN that drops multicast. Without its cordon, groups would return to it.
+A router without a Node keeps running, and may own groups. Without its node address, the members would not hear each
+other on a LAN that drops multicast. Without its cordon, groups would return to it.
 
-A kubelet without --node-ip may report a shared address as its Node's. Heartbeats to that address would reach whichever
-member holds it, so the last known address stays in use then, too.
+A kubelet without --node-ip may report a shared address as its InternalIP. Heartbeats to that address would reach
+whichever member holds it, so the last known address stays in use then, too.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ def configs(world: World) -> Iterator[NodeConfig]:
 def addresses(world: World, members: Collection[str]) -> tuple[Mapping[str, tuple[str, ...]], tuple[str, ...]]:
     """Return the heartbeat targets of each member, and the `NodeConfig.shared_node_addresses`.
 
-    A member keeps its last known addresses while its Node reports none, or one that is or was shared: a kubelet goes on
-    reporting an address for a while after it has left the spec. A new cluster learns them from the one that shares it.
-    A member with an uplink always keeps some, because its kubelet may report a leased address before its agent does.
+    A member keeps its last known addresses while its Node reports no address, or a current or former shared address
+    (kubelets lag behind the spec). A new cluster copies them from the cluster that has the shared address. A member
+    with an uplink always keeps previous addresses, as its kubelet may report a leased address before its agent does.
     """
     own = list(configs(world))
     all_configs = [*own, *filter(None, map(manifests.config_of, world.holders_config_maps))]

@@ -42,7 +42,7 @@ class UsedAddresses:
     networks: Mapping[ipaddress.IPv4Network | ipaddress.IPv6Network, str] = dataclasses.field(default_factory=dict)
     """The Node of each pod network."""
     plugins: Mapping[str, Sequence[PluginUse]] = dataclasses.field(default_factory=dict)
-    """The CNI plugins that use each address. There may be several, because a plugin keeps one until it restarts."""
+    """The CNI plugins that use each address. There may be several, as a plugin keeps its address until it restarts."""
 
     def owner(self, address: str) -> str | None:
         """Return the owner of an address, other than a network plugin; None if none is known."""
@@ -73,7 +73,7 @@ def of_node(body: Mapping[str, Any]) -> tuple[NodeAddress, ...]:
 
 
 def of_uplinks(cluster: Mapping[str, Any]) -> dict[str, str]:
-    """Return the addresses that the owners of a VyosCluster have from the provider, each with its field in the spec."""
+    """Return the uplink addresses in a VyosCluster's status, each with the path of its field in the spec."""
     groups = enumerate((cluster.get("spec") or {}).get("groups") or ())
     fields = {group["name"]: f"spec.groups[{i}].uplinks" for i, group in groups if group.get("uplinks")}
     return {

@@ -67,7 +67,7 @@ class Rendering:
         shared_node_addresses: tuple[str, ...] = (),
         favored: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
     ) -> tuple[NodeConfig, ...]:
-        """Return the configurations of the members, then of departing nodes. Unchanged ones are the same objects."""
+        """Return the configurations of the members and then of departing nodes. They are cached until inputs change."""
         cluster = self._ordered
         if cluster is None:
             return ()

@@ -1,7 +1,7 @@
 """Adds health checks for Services with externalTrafficPolicy Local to the configurations of the members. Pure.
 
 With this policy, a node drops the packets for a Service unless one of its pods runs there. On the Service's
-healthCheckNodePort, kube-proxy reports whether there is a ready one.
+healthCheckNodePort, kube-proxy reports whether there is a ready pod on the node.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class LocalService(NamedTuple):
     port: int
     """The healthCheckNodePort."""
     version: int
-    """The IP version with which kube-proxy serves it: 4 or 6."""
+    """The IP version with which kube-proxy serves the Service: 4 or 6."""
 
 
 LocalServices = Mapping[str, tuple[LocalService, ...]]
@@ -40,7 +40,7 @@ LocalServices = Mapping[str, tuple[LocalService, ...]]
 def add(config: NodeConfig, services: LocalServices, addresses: Sequence[str]) -> NodeConfig:
     """Return the configuration with a check for each Service. `addresses` are the InternalIPs of the node.
 
-    The checks of the spec come first. If a group has too many, those of the youngest Services are omitted.
+    The spec's checks come first. If a group has too many checks, the checks of the newest Services are omitted.
     """
     groups = []
     for group in config.groups:

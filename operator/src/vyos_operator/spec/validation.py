@@ -84,7 +84,7 @@ def validate(world: World, status: Status) -> ValidationResult:
 
 
 def conflicts_with_clusters(world: World, rendering: Rendering, cluster: VyosCluster) -> Finding | None:
-    """Check that no other cluster holds an address, route or rule of this one on the same node, or claimed it first."""
+    """Check that no other cluster holds, or first claimed, this cluster's addresses, routes or rules on a node."""
     request = address_conflicts.AddressRequest(
         cluster=cluster.metadata.name,
         created=world.created,
@@ -143,7 +143,7 @@ def conflicts_with_nodes(world: World, spec: Spec) -> Finding | None:
 
 
 def nodes_with_shared_addresses(world: World, spec: Spec) -> Finding | None:
-    """Find shared addresses that a Node has received later. The members keep their configuration."""
+    """Find shared addresses that a Node began to use after the spec was accepted. This does not reject the spec."""
     fields = {address.ip: field_ for field_, address in spec_fields.shared_addresses(spec)}
     fields = node_addresses.of_uplinks(world.cluster) | fields
     parts = [

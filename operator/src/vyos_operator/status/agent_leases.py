@@ -1,6 +1,6 @@
 """Which agents have stopped renewing their Lease (docs/decisions/0020-agent-leases.md). No API access.
 
-A Lease expires by this process's monotonic clock, because the clock of a router may be wrong.
+Expiry is measured with this process's monotonic clock, because the clock of a router may be wrong.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class AgentLeases:
         self._leases.pop(node, None)
 
     def extend(self) -> None:
-        """Let no Lease expire within GRACE_S."""
+        """Postpone the expiry of all Leases until at least GRACE_S from now."""
         earliest_s = time.monotonic() + GRACE_S
         for lease in self._leases.values():
             if lease.expires_s < earliest_s:

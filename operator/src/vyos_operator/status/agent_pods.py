@@ -1,6 +1,6 @@
 """Determines from the pods and Nodes whether the agent of each member runs. Pure.
 
-This adds what agents cannot report: the death of the last one, and Nodes that never had one. Reports of agents
+This adds what agents cannot report: the death of the last agent, and Nodes without an agent. Reports of agents
 (`vyos_api.member_liveness`) take precedence, because Kubernetes notices a power failure only after
 --node-monitor-grace-period (40 s), and because an agent that Kubernetes cannot see may still be running.
 """
@@ -93,7 +93,7 @@ def of_pod(pod: Body) -> Absence | None:
 
 
 def of_node(pods: Collection[Absence | None]) -> Absence | None:
-    """Return why a Node's agent is unavailable, or None. The healthiest pod counts: another may be terminating."""
+    """Return why a Node's agent is unavailable, or None. Use the healthiest pod, as an old pod may be terminating."""
     return min(pods, key=lambda absence: 0 if absence is None else 1 + absence.dead, default=NO_POD)
 
 

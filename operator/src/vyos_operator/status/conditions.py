@@ -326,7 +326,7 @@ def degraded(
 def progress(accepted: Result, programmed: Result, available: Result) -> list[Result]:
     """Return the condition Reconciling or Stalled if it is True. kstatus defines them for tools such as Flux and Helm.
 
-    A paused cluster has neither: nothing happens until a user changes the spec, and that is not an error.
+    A paused cluster has neither condition, because waiting for a user to change the spec is not an error.
     """
     if accepted.status == "False":
         return [dataclasses.replace(accepted, type=ConditionType.STALLED, status="True")]

@@ -74,7 +74,7 @@ def reason(kind: str, state: str) -> DegradedReason:
 
 
 def keeps_unserved(kind: str, state: str) -> bool:
-    """Return whether no member claims an unowned group, or adds an address, while this deviation lasts."""
+    """Return whether this deviation prevents members from claiming an unowned group or from adding an address."""
     return kind in (DeviationKind.HEARTBEAT, DeviationKind.QUORUM) or (kind, state) in (OCCUPIED, IN_USE)
 
 

@@ -44,7 +44,7 @@ def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | N
 
 
 def untested(running: NodeConfig, health: Health, status: Status) -> list[str]:
-    """Return the groups with a forwarding check that have no owner, or one that still lacks the result of a check."""
+    """Return the groups with a forwarding check that have no owner, or whose owner still lacks a check result."""
     tested: set[str] = set()
     for entry in (entry for entry in status.nodes if entry.name in health.living and entry.checks):
         passed, configured = map(int, (entry.checks or "").split("/"))
@@ -79,7 +79,7 @@ def _standbys(group: Group, living: list[NodeStatus]) -> list[NodeStatus]:
 
 
 def needed_interfaces(group: Group, status: Status) -> set[str | None]:
-    """Return the interfaces that a group needs. Where the spec names none, assume the one that the owner has found."""
+    """Return the interfaces that a group needs, including the interfaces that the owner chose for its addresses."""
     added = (text for record in status.groups if record.name == group.name for text in record.addresses or ())
     named = {entry.interface for entry in (*group.addresses, *group.objects)}
     return named.union(*(text.split("/")[2:3] for text in added))

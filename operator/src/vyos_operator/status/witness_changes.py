@@ -34,7 +34,7 @@ class WitnessChanges:
     _states: dict[str, str | None] = dataclasses.field(default_factory=dict)
 
     def observe(self, cluster: Mapping[str, Any], now: datetime.datetime) -> None:
-        """Record the changes in a new version. A member's first state is no change, so a restart repeats no Event."""
+        """Record the vote changes in a status. A member's first state is skipped, so that restarts repeat no Event."""
         entries = (cluster.get("status") or {}).get("nodes") or ()
         before, self._states = self._states, {e["name"]: (e.get("quorum") or {}).get("witness") for e in entries}
         self.latest = {key: change for key, change in self.latest.items() if change.member in self._states}

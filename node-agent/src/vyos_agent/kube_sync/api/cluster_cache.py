@@ -1,7 +1,7 @@
 """Keep the VyosClusters as last read from the API, and determine whether a cluster was deleted.
 
-They are not watched, because every agent would receive every status write of every other agent. They are read before a
-write and periodically.
+VyosClusters are not watched, because every agent would receive every status write of every other agent. They are read
+before a write and periodically.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Clusters:
         self._no_type_since_ms: int | None = None
 
     def view(self, cluster: str, age_ms_max: int) -> status_entries.NodeView | None:
-        """Return a cluster unless it was read longer ago than `age_ms_max`."""
+        """Return a cached cluster, or None if it is missing or was read more than `age_ms_max` ago."""
         cached = self._views.get(cluster)
         return cached[0] if cached is not None and now_ms() - cached[1] <= age_ms_max else None
 
@@ -83,7 +83,7 @@ class Clusters:
     async def check_orphan(self, cluster: str) -> OrphanVerdict:
         """Check whether a cluster exists and has this node as a member. Raises ApiProblem.
 
-        Its UID does not matter: a restored backup has another one.
+        The cluster's UID is ignored, because it changes when the cluster is restored from a backup.
         """
         try:
             view = self._store(cluster, await self._api.cluster(cluster))

@@ -33,7 +33,7 @@ CONNECT_S = 2.0
 READ_S = 5.0
 """Read timeout. An apply to a cluster of 64 nodes and 32 groups took up to 0.6 s on a busy machine."""
 WATCH_S = 1.0
-"""Least time between the starts of two watches of one kind. A server may end each watch immediately."""
+"""The minimum time between two watch requests for one kind, because a server may close each watch immediately."""
 MICRO_TIME = "%Y-%m-%dT%H:%M:%S.%fZ"
 CONFLICT = 409
 """HTTP status: the object has changed since it was read."""
@@ -72,19 +72,19 @@ class Lease(WatchedObject):
     version: str
     """The resourceVersion."""
     owner: str
-    """The uid of the VyosCluster to which it belongs."""
+    """The uid of the VyosCluster to which the Lease belongs."""
     generation: int
     """The newest generation of the configuration, as recorded by the operator."""
     holder: str
-    """The node that holds the Lease; "" if there has been none, or if the last one released it."""
+    """The node that holds the Lease; "" if the Lease was never held or has been released."""
     duration_ms: int
     renewed: datetime.datetime | None
-    """When the holder renewed it, by the holder's clock."""
+    """When the holder renewed the Lease, by the holder's clock."""
     transitions: int
 
     @property
     def released(self) -> bool:
-        """Whether the last holder released it."""
+        """Whether the last holder released the Lease."""
         return not self.holder and self.renewed is not None
 
 
@@ -157,8 +157,8 @@ class Api:
                 transport=_Transport(verify=self._tls, trust_env=False, socket_options=_SOCKET_OPTIONS, limits=pool),
             )
 
-        # Renewals keep their connection, which saves a TLS handshake each. Other requests follow a fault, which may
-        # have broken an idle connection.
+        # Renewals keep their connection open, to avoid a TLS handshake each time. Other requests usually follow a fault
+        # that may have broken an idle connection, so their connections expire quickly.
         self._client, self._renewals = client(idle_s=5), client(idle_s=limits.AGENT_LEASE_S)
         self._watched: dict[WatchedKind, tuple[Any, Any]] = {
             WatchedKind.CONFIG_MAP: (ConfigMap, {names.LABEL_NODE: names.short(node)}),
@@ -214,12 +214,12 @@ class Api:
                 raise _absence(error, name) or error from None
 
     async def hold_lease(self, lease: Lease, holder: str, duration_ms: int) -> Lease:
-        """Make `holder` the holder of a Lease if this is still its newest version (otherwise status 409).
+        """Set the holder of a Lease. The request fails with status 409 if the Lease has changed since it was read.
 
         If `holder` is "", any member may then take the Lease immediately.
         """
         now = datetime.datetime.now(datetime.UTC)
-        if lease.renewed is not None:  # a clock that was set back must not make a renewal look like the one before
+        if lease.renewed is not None:  # renewTime must increase even if the clock was set back
             now = max(now, lease.renewed + datetime.timedelta(microseconds=1))
         renewed = now.strftime(MICRO_TIME)
         spec = {"holderIdentity": holder, "leaseDurationSeconds": duration_ms // 1000, "renewTime": renewed}
@@ -295,7 +295,7 @@ def _lease(resource: Any) -> Lease:
 
 
 def _absence(error: httpx2.HTTPStatusError, name: str) -> Exception | None:
-    """Interpret a 404: the response is a Status object if the object is missing, and plain text if the type is."""
+    """Interpret a 404. A Status object means that the cluster is missing, and plain text that the CRD is missing."""
     if isinstance(error, lightkube.ApiError):
         return NoSuchCluster(name) if error.status.code == 404 else None
     return NoSuchType(name) if error.response.status_code == 404 else None

@@ -29,7 +29,7 @@ async def run(shared: SharedState, api: Api, node: str, can_publish: Callable[[]
             await api.renew_agent_lease(node)
             attempts.worked()
         except ApiProblem as problem:
-            if problem.status != http.HTTPStatus.NOT_FOUND:  # the operator creates it after the first report
+            if problem.status != http.HTTPStatus.NOT_FOUND:  # the Lease exists only after the first report
                 attempts.failed(problem)
                 wait_s = RETRY_S
         await asyncio.sleep(wait_s)

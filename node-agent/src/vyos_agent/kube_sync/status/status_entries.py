@@ -32,7 +32,7 @@ from vyos_api.agent.control_protocol import (
 from vyos_api.states_and_reasons import OWNING, DegradedReason, DeviationKind, State
 
 EPOCH_STEP_MAX = 1000
-"""By how much an epoch may rise in one write, at most (ValidatingAdmissionPolicy of the chart)."""
+"""The maximum increase of an epoch in one write, which the chart's ValidatingAdmissionPolicy enforces."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ def view(cluster: Mapping[str, Any], node: str) -> NodeView:
 def entries(
     node: str, public_key: str, report: Report, cluster: ClusterReport, shown: NodeView
 ) -> tuple[StatusEntry, ...]:
-    """Return the entries that this node writes: one for each group that it owns, and its own."""
+    """Return this node's entry for status.nodes, preceded by an entry for each group that the node owns."""
     groups = (_group_entry(node, g, shown.groups.get(g.name)) for g in cluster.groups)
     return (*(g for g in groups if g is not None), _node_entry(node, public_key, report, cluster, shown))
 
@@ -125,7 +125,7 @@ def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> 
 
 
 def daemon_problems(daemon: Report | Metrics) -> tuple[Deviation, ...]:
-    """Return the daemon's own problems. Adds one if it is older than kube-sync, as a static pod can be."""
+    """Return the daemon's own problems, including a version older than kube-sync's, as can happen in a static pod."""
     theirs, mine = (tuple(map(int, re.findall(r"\d+", text)[:3])) for text in (daemon.agent_version, __version__))
     if theirs >= mine:
         return daemon.weaknesses
@@ -217,7 +217,7 @@ def _quorum(votes: Votes) -> dict[str, int | str]:
 
 
 def _memberships(groups: Sequence[GroupReport]) -> list[dict[str, str | bool]]:
-    """Return the member's state in each group. If there are too many, those being released are omitted first."""
+    """Return the member's state in each group. If there are too many groups, Yielding groups are omitted first."""
     if len(groups) > limits.GROUPS:
         groups = sorted(groups, key=lambda group: group.state == State.YIELDING)
     return [_membership(group) for group in groups[: limits.GROUPS]]

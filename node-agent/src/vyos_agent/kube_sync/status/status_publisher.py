@@ -34,7 +34,7 @@ SETTLE_MS = 100
 REJECTED_MAX_MS = 15_000
 """The longest delay before a rejected entry is sent again."""
 REJECTIONS = frozenset({400, 403, CONFLICT, 413, 422})
-"""HTTP statuses that concern the entry and not the server. 403 is the admission policy, 422 the schema's rules."""
+"""The HTTP statuses for a rejected entry. The admission policy returns 403, and schema validation returns 422."""
 
 Key = tuple[str, str]
 """Cluster and field manager."""
@@ -136,7 +136,7 @@ class Publisher:
     async def _publish(self, current: Report, cluster: ClusterReport) -> int:
         self._mark_active()
         name = cluster.cluster
-        for age_ms in (self._review_ms, FRESH_MS):  # the second time only if there is something to write
+        for age_ms in (self._review_ms, FRESH_MS):  # the second pass runs only if there is something to write
             view = self._clusters.view(name, age_ms) or await self._clusters.read(name)
             if view is None or view.uid != cluster.uid:
                 return self._review_ms  # deleted or recreated; the configurer determines which
@@ -176,7 +176,7 @@ class Publisher:
         return 0  # run again at once: an epoch that is far ahead is raised in steps
 
     def _record_rejection(self, key: Key, entry: status_entries.StatusEntry, problem: ApiProblem) -> int:
-        """Remember the rejection, and read the cluster again, as a higher epoch in it must be sent to the daemon."""
+        """Record the rejection, and invalidate the cached cluster, which may have a higher epoch for the daemon."""
         self._clusters.invalidate([key[0]])
         before = self._rejected.get(key)
         if before is None or before.wanted != entry.value:
@@ -189,6 +189,6 @@ class Publisher:
         return wait_ms
 
     def _forget(self, present: set[str]) -> None:
-        """Forget clusters that the daemon no longer serves: a new one may have the same name."""
+        """Forget clusters that the daemon no longer serves, because a new cluster may have the same name."""
         self._written = {key: write for key, write in self._written.items() if key[0] in present}
         self._rejected = {key: write for key, write in self._rejected.items() if key[0] in present}
