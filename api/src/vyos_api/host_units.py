@@ -43,7 +43,7 @@ NEEDED = (
 )
 """Globs of unit names. Such a unit is allowed only if the list contains its exact name, without a wildcard."""
 NEEDED_TYPES = ("target", "mount", "automount", "swap", "slice", "scope", "device")
-"""Types whose units all count as NEEDED: to stop a mount or a slice, or to start a target, stops many other units."""
+"""All units of these types count as NEEDED, because stopping or starting such a unit can stop many other units."""
 
 
 def full_name(text: str) -> str:

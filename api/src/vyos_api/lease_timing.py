@@ -12,7 +12,7 @@ KERNEL_LATE_MS = 1_100
 LIFETIME_MIN_MS = 1_000
 """The shortest lifetime, because the kernel counts whole seconds."""
 TOP_UP_MS = 400
-"""Addresses are renewed when less than this remains ([LEASE-4])."""
+"""Addresses are renewed when less than this much of their lifetime remains ([LEASE-4])."""
 QUIET_LIFETIME_MS = 30_000
 """The lifetime of quiet addresses ([LEASE-11]). The kubelet restarts a killed container in less time."""
 QUIET_RENEWAL_MS = 12_000
@@ -20,7 +20,7 @@ QUIET_RENEWAL_MS = 12_000
 address outlasts one missed renewal."""
 
 QUORUM_MARGIN_MS = KERNEL_LATE_MS + 150
-"""How long before the end of a vote an address must expire: the kernel's lateness, a slow call, and rounded clocks."""
+"""An address must expire this long before a vote does, to allow for late removal, a slow call and rounding."""
 QUORUM_REST_MS = 3_000
 """By how much the dead interval must exceed two keepalive intervals if owners need votes."""
 WITNESS_MS = 500
@@ -28,7 +28,7 @@ WITNESS_MS = 500
 
 
 def is_quiet(fence: str, quorum: str) -> bool:
-    """Return whether addresses have a long lifetime. The proof of a quorum rule needs short ones ([QUORUM-2])."""
+    """Return whether addresses have a long lifetime. A quorum is safe only with short lifetimes ([QUORUM-2])."""
     return fence != Fence.LIFETIME and quorum == Quorum.NONE
 
 
@@ -45,7 +45,7 @@ def lifetime_ms(*, dead_ms: int, keepalive_ms: int) -> int:
 def lost_frames(*, dead_ms: int, keepalive_ms: int) -> int:
     """Return how many of an owner's last frames may be lost before a kill can leave two holders ([LEASE-7]).
 
-    Below zero, even a kill without lost frames can.
+    A negative result means that a kill can leave two holders even if no frame is lost.
     """
     life_ms = lifetime_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
     return (dead_ms - _last_top_up_ms(keepalive_ms, life_ms) - life_ms - KERNEL_LATE_MS) // keepalive_ms

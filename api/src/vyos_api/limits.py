@@ -32,35 +32,35 @@ NETWORKS = 32
 NETWORK_TEXT = 49
 """The length of the longest address, followed by "/128"."""
 REQUIREMENTS, LABEL_VALUES = 8, 64
-"""The requirements in one label selector, and the values in one requirement."""
+"""The maximum number of requirements in one label selector, and of values in one requirement."""
 LABEL_KEY, LABEL_VALUE = 317, 63
 """Kubernetes' limits for the length of a label's key and value."""
 CHECKS = 8
-"""Checks of one group in a spec."""
+"""The maximum number of checks of one group in a spec."""
 CHECK_NAME = 63
 CHECK_INTERVAL_LEAST, CHECK_INTERVAL_MOST = "100ms", "1h"
 CHECK_TIMEOUT_LEAST, CHECK_TIMEOUT_MOST = "10ms", "30s"
 CHECK_RUNS = 100
-"""Runs in a row after which a check fails or passes again."""
+"""The maximum of a check's `fall` and `rise`."""
 GROUP_CHECKS = 14
-"""Checks of one group, including those of Services."""
+"""The maximum number of checks in one group, including the checks for Kubernetes Services."""
 SERVICE_CHECK_NAME = 135
 """`Service NAMESPACE/NAME`. Both names are DNS labels with at most 63 characters (RFC 1123)."""
 FORWARDING_ADDRESSES = 8
 PACKET_LEAST, PACKET_MOST = 64, 9_216
-"""The size of an echo request: room for the headers of IPv6 and a token, and the largest common jumbo frame."""
+"""The size limits of an echo request. The minimum fits the IPv6 headers and a token; the maximum is a jumbo frame."""
 IGNORED_CHAINS, CHAIN_PATTERN = 64, 256
 HTTP_PATH = 256
 COMMAND = 64
 MAINTENANCE = 32
 ANNOUNCEMENTS = 100
-"""Announcements of an address after a takeover."""
+"""The maximum number of announcements of an address after a takeover."""
 INTERVAL_UNDER = "30s"
 """The keepalive, dead and monitor dead intervals must be shorter than this."""
 NODE_ADDRESSES = 8
-"""Addresses of one node that receive unicast frames. Kubernetes normally has two, one of each IP family."""
+"""The maximum number of a node's addresses that receive unicast frames. A node normally has one per IP family."""
 MEMBERS = 64
-"""Members of one cluster. With 64 members and 32 groups, a status has half a megabyte, a third of etcd's limit."""
+"""The maximum number of members. With 64 members and 32 groups, a status has 0.5 MB, a third of etcd's limit."""
 
 DEAD_MS_MAX = 60_000
 """The longest dead interval in a frame, whose age fields go up to 65.5 s. The API limits it to less than 30 s."""
@@ -69,11 +69,11 @@ EPOCH_MAX = 2**53 - 1
 OWNERS_TEXT = 256
 """status.owners is a summary for `kubectl get`. The operator cuts longer text."""
 DEVIATIONS = 256
-"""Deviations in one node's entry. The agent omits the rest."""
+"""The maximum number of deviations in one node's entry. The agent omits the rest."""
 DEVIATION_TEXT = 256
-"""The name, the message and the cause of a deviation, each. The agent cuts longer text."""
+"""The maximum length of a deviation's name, message or cause. The agent truncates longer text."""
 DEVIATION_BYTES = 768 * 1024
-"""The deviations of all members together: half of the 1.5 MiB that etcd allows for an object by default."""
+"""The maximum total size of all members' deviations. It is half of etcd's default object limit of 1.5 MiB."""
 PUBLIC_KEY_TEXT = 44
 """The 32 bytes of an X25519 key in Base64."""
 REASON_TEXT = 64
@@ -86,6 +86,6 @@ CONDITION_REASON = 1024
 CONDITION_TYPE = 316
 
 AGENT_LEASE_S = 40
-"""How long the status entries of an agent count after the last renewal of its Lease. A kubelet has the same time."""
+"""How long an agent's status entries stay valid after it last renewed its Lease. A kubelet's Lease lasts as long."""
 UPLINKS, UPLINK_ADDRESSES = 4, 8
-"""The uplinks of a group, and the addresses on all of them that count as the group's. They must fit into a frame."""
+"""The maximum number of a group's uplinks, and of their addresses in total. The addresses must fit into a frame."""

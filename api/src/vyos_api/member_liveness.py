@@ -1,9 +1,9 @@
-"""Determines which members are alive, from their own reports in the status of a VyosCluster. Pure.
+"""Determines which members are alive, from their own reports in the status of a VyosCluster.
 
 An agent updates its status entry only when something changes, so the entry of a dead agent stays and may be wrong. A
 member is alive if it has reported and no living member reports it as dead. This definition is circular, so `living`
-starts with the members that no member reports as dead. Members that they report as dead are dead, and the reports of
-dead members are ignored. Failover does not depend on this; it uses heartbeats.
+starts with the members that no member reports as dead. Members that these members report as dead are dead, and the
+reports of dead members are ignored. Failover does not depend on this; it uses heartbeats.
 """
 
 from __future__ import annotations
@@ -63,12 +63,12 @@ def _valid_reports(reporters: Collection[str], deaths: Iterable[Death], dead_ms:
 
 
 def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[Death]:
-    """Return which member reports which other one as dead, and since when. One that has left counts as dead.
+    """Return the members' reports of dead peers. A peer that has left counts as dead.
 
     `absent` are members whose agent does not run, or cannot report, according to Kubernetes. A restarted member has
     never heard a member that died before the restart. Its "Unheard" therefore counts like "Dead", unless a member that
-    all others hear still hears the other one. If neither of two members hears the other, both may be alive in the two
-    parts of a partition. Then neither report counts, unless Kubernetes reports the other one as absent.
+    all others hear still hears the unheard member. If neither of two members hears the other, both may be alive in the
+    two parts of a partition. Then neither report counts, unless Kubernetes reports the unheard member as absent.
     """
     away = {(r, d.name): d for r, entry in entries.items() for d in entry.deviations or () if is_away(d)}
     unheard = {pair for pair, d in away.items() if d.state == Liveness.UNHEARD and pair[1] in entries}
@@ -101,5 +101,5 @@ def is_away(deviation: Deviation) -> bool:
 
 
 def misses(entry: NodeStatus, member: str) -> bool:
-    """Return whether a member reports that the heartbeats of another one do not arrive."""
+    """Return whether a member reports that the heartbeats of `member` do not arrive."""
     return any(is_away(d) and d.name == member for d in entry.deviations or ())

@@ -1,7 +1,7 @@
-"""The order of preference of each group's members with `placement: Spread`. Pure.
+"""The order of preference of each group's members with `placement: Spread`.
 
 The order depends only on the names of the cluster, its groups and their members. The operator, the command line and
-routers without Kubernetes therefore calculate the same one. A change of this calculation moves groups, and routers
+routers without Kubernetes therefore calculate the same order. A change of this calculation moves groups, and routers
 without Kubernetes that run different releases would then disagree about the order.
 """
 
@@ -29,14 +29,14 @@ def ordered(cluster: VyosCluster) -> VyosCluster:
 
 
 def spread(groups: Mapping[str, Collection[str]], cluster: str) -> dict[str, tuple[str, ...]]:
-    """Return the members of each group in an order that distributes the groups evenly. `groups` has their members.
+    """Return the members of each group in an order that distributes the groups evenly.
 
     If all groups have the same members, the numbers of groups that any two members own differ by at most one. This is
     also true after the loss of one member.
     """
     orders: dict[str, tuple[str, ...]] = dict.fromkeys(sorted(groups), ())
     for place in range(max(map(len, groups.values()), default=0)):
-        # The next member of a group matters only if those before it are lost, so each set of lost members is one case
+        # A group's next member matters only if all earlier members are lost, so balance each such set separately.
         cases: defaultdict[frozenset[str], list[str]] = defaultdict(list)
         for group, order in orders.items():
             if len(groups[group]) > place:
@@ -60,7 +60,7 @@ def _assign(choices: Mapping[str, Collection[str]], loads: Counter[str], cluster
     owners: dict[str, str] = {}
     loads = loads.copy()
     for new, members in choices.items():
-        # The lowest cost of making room on a member, and the group that moves there, with its current owner
+        # For each member, track the lowest cost of giving it another group, that group, and the group's current owner.
         costs = {member: _hash(cluster, new, member) for member in members}
         moves: dict[str, tuple[str, str | None]] = dict.fromkeys(members, (new, None))
         changed = True

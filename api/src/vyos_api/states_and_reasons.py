@@ -145,9 +145,9 @@ UNABLE_TO_FORWARD = frozenset(
         FailoverReason.FORWARDING_FAILED,
     }
 )
-"""A member with a deviation of the kind Gateway in one of these states ranks below those without."""
+"""A member with a deviation of the kind Gateway in one of these states ranks below members without such a deviation."""
 CONNECTIONS_LOST = "ConnectionsLost"
-"""The Event reason and deviation state for connections lost in a merge. It does not affect FailoverReady."""
+"""The Event reason and deviation state for connections lost when a split brain ends. FailoverReady ignores it."""
 
 
 def connections_outcome(reason: str) -> str:
@@ -198,7 +198,7 @@ class Arming(_Explained):
 
 
 class SyncError(enum.StrEnum):
-    """What can go wrong in connection sync. It recovers from each by itself, and counts them under these names."""
+    """The errors of connection sync, as the counters name them. Connection sync recovers from each automatically."""
 
     STRANGER = "Stranger"
     """A TCP connection came from an address that no member uses."""
@@ -274,7 +274,7 @@ class State(enum.StrEnum):
     NONE = "None"
     """Not a member of the group, although it may relay who owns it."""
     LISTENING = "Listening"
-    """Has just started or was suspended. It claims nothing, but may still hold addresses of its previous run."""
+    """The member has just started or stalled. It claims nothing, but may still hold addresses of its previous run."""
     STANDBY = "Standby"
     """Ready to take the group."""
     OWNER = "Owner"
@@ -301,7 +301,7 @@ class Liveness(enum.StrEnum):
     LISTENING = "Listening"
     """The peer's heartbeats arrive, and it has just started."""
     DEAD = "Dead"
-    """No heartbeat arrived for its dead interval."""
+    """No heartbeat arrived for the peer's dead interval."""
     LEFT = "Left"
     """The peer announced that it is leaving the cluster."""
     UNHEARD = "Unheard"
@@ -344,7 +344,7 @@ class Fence(enum.StrEnum):
     """What stops a member from replying on its addresses if its daemon and its guardian die together."""
 
     NONE = "None"
-    """Nothing, until the daemon restarts or a long lifetime ends."""
+    """Nothing stops the replies until the daemon restarts or the addresses expire."""
     LIFETIME = "Lifetime"
     """The addresses expire before another member takes over."""
     NFTABLES = "Nftables"
@@ -355,7 +355,7 @@ class WitnessAnswer(enum.StrEnum):
     """The result of a member's request for the vote of the Kubernetes API."""
 
     GRANTED = "Granted"
-    """The vote is this member's."""
+    """This member has the vote."""
     REFUSED = "Refused"
     """Another member has the vote."""
     UNKNOWN = "Unknown"

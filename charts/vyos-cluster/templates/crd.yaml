@@ -303,7 +303,7 @@ spec:
                 type: string
               placement:
                 default: Ordered
-                description: 'How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in which each member gets description the same number of groups, even after the loss of a member.'
+                description: 'How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in which each member gets about the same number of groups, even after the loss of a member.'
                 enum:
                 - Ordered
                 - Spread
@@ -646,7 +646,7 @@ spec:
                             type: integer
                           rise:
                             default: 2
-                            description: Number of successful runs in a row after which a failed check passes again. It doubles each time the check fails again within 10 minutes.
+                            description: Number of successful runs in a row after which a failed check passes again. This number doubles each time the check fails again within 10 minutes.
                             maximum: 100
                             minimum: 1
                             type: integer
@@ -903,7 +903,7 @@ spec:
                       description: Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on.
                       properties:
                         networks:
-                          description: 'Connections from or to these networks belong to the group, and so do all with NAT to or from one of its addresses. Default: the subnets of the group''s addresses.'
+                          description: 'Connections from or to these networks belong to the group, and so do all connections with NAT to or from one of the group''s addresses. Default: the subnets of the group''s addresses.'
                           items:
                             maxLength: 49
                             type: string
@@ -950,7 +950,7 @@ spec:
                         reason: FieldValueInvalid
                         rule: '!has(self.vrid) || !has(self.address)'
                     namespaceSelector:
-                      description: 'The namespaces whose Services of type LoadBalancer may use the group''s addresses. Default: none. {}: all.'
+                      description: 'The namespaces whose Services of type LoadBalancer may use the group''s addresses. {} means all. Default: none.'
                       properties:
                         matchLabels:
                           additionalProperties:
@@ -1276,7 +1276,7 @@ spec:
                             description: Whether this standby has a complete copy of the owner's conntrack entries. Absent without connectionSync.
                             type: boolean
                           favored:
-                            description: Whether the member is preferred for the group's Services, because its Node is Ready and another one is not.
+                            description: Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not.
                             type: boolean
                         required:
                         - name
@@ -1304,7 +1304,7 @@ spec:
                       description: The member's votes. Absent if spec.quorum is None.
                       properties:
                         votes:
-                          description: 'The number of votes: its own, and those of the members that it receives heartbeats from. The vote of the Kubernetes API is included if the member has it.'
+                          description: 'The number of votes: the member''s own vote, and the votes of the peers that it receives heartbeats from. The vote of the Kubernetes API is included if the member has it.'
                           minimum: 0
                           type: integer
                         needed:
@@ -1359,7 +1359,7 @@ spec:
                             maxLength: 32
                             type: string
                           group:
-                            description: The affected group, if the problem concerns only one.
+                            description: The affected group, if the problem concerns only one group.
                             maxLength: 63
                             type: string
                           name:

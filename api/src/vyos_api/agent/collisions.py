@@ -1,4 +1,4 @@
-"""Find what two clusters cannot both have on one node. The daemon rejects one of them, and `lint` warns in advance."""
+"""Find items that collide between two clusters on one node. The daemon rejects one cluster, and `lint` warns."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Requests to the heartbeat daemon over its control socket, and its replies (docs/control-socket.md).
 
-Each is one line of JSON. Daemon and client may have different versions: unknown fields are ignored, and a field that
-is added later needs a default. States, reasons and kinds are plain strings here, because a newer daemon may have more.
+Each message is one line of JSON. Daemon and client may have different versions: unknown fields are ignored, and a field
+that is added later needs a default. States, reasons and kinds are plain strings here, because a newer daemon may have
+more.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from vyos_api.states_and_reasons import WitnessAnswer
 
 TIMEOUT_MS = 30_000
 TIMEOUT_MAX_MS = 60_000
-"""The longest poll. During a poll, the daemon does not notice that the client is gone."""
+"""The maximum timeout of a long poll. During a poll, the daemon does not notice that the client is gone."""
 
 Natural = Annotated[int, msgspec.Meta(ge=0)]
 Timeout = Annotated[int, msgspec.Meta(ge=0, le=TIMEOUT_MAX_MS)]
@@ -64,7 +65,7 @@ class Count(Message, frozen=True):
 
 
 class Deviation(Message, frozen=True):
-    """A problem of one member. docs/control-socket.md lists the fields of each kind; the others are empty."""
+    """A problem of one member. docs/control-socket.md lists the fields that each kind of problem sets."""
 
     kind: str
     """A DeviationKind."""
@@ -72,7 +73,7 @@ class Deviation(Message, frozen=True):
     """The affected object: a peer, an interface, an address, a monitor, a health check or a unit."""
     state: str
     group: str = ""
-    """The affected group, if the problem concerns only one."""
+    """The affected group, if the problem concerns only one group."""
     message: str = ""
     """A human-readable description of the problem. It may include the fix. Programs must not parse it."""
     cause: str = ""
@@ -107,7 +108,7 @@ class GroupReport(Message, frozen=True):
     connections_lost: bool = False
     """Whether this member owns the group, and took it although it was not in sync."""
     favored: bool = False
-    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
+    """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
     uplinks: tuple[str, ...] | None = None
     """The addresses that this owner has from the provider. Empty on a standby; None if the group has no uplinks."""
 
@@ -132,7 +133,7 @@ class FastTakeover(Message, frozen=True):
     """The fast takeover of one member."""
 
     state: str
-    """Armed, or why not: a value of `Arming`."""
+    """A value of `Arming`, which is Armed or the reason why the fast takeover is not armed."""
     false_takeovers: int = 0
     """How often this daemon has wrongly declared an owner dead."""
     last_false_takeover_ms: int | None = None
@@ -158,11 +159,11 @@ class ClusterReport(Message, frozen=True):
     checks: Count | None = None
     """How many health checks pass; None if there are none."""
     votes: Votes | None = None
-    """None if the members do not vote."""
+    """The votes that this member has; None if the members do not vote."""
     catching_up: bool = False
     """Whether this member has just started, and still waits for its first copy of a group's conntrack entries."""
     fast_takeover: FastTakeover | None = None
-    """None without `spec.fastTakeover`."""
+    """The state of the fast takeover; None without `spec.fastTakeover`."""
 
     @classmethod
     def unserved(cls, cluster: str, uid: str) -> ClusterReport:
@@ -247,7 +248,7 @@ class ForceRequest(Request, frozen=True, tag="force"):
 
 
 class ForceAnswer(Answer, frozen=True):
-    """The reply to `force`: the clusters that it concerns."""
+    """The reply to `force`, which lists the affected clusters."""
 
     clusters: tuple[str, ...]
 
@@ -257,7 +258,7 @@ class RestartRequest(Request, frozen=True, tag="restart"):
 
 
 class RestartAnswer(Answer, frozen=True):
-    """The reply to `restart`: the instance that ends."""
+    """The reply to `restart`, which identifies the daemon instance that is about to exit."""
 
     instance: str
 
@@ -273,7 +274,7 @@ class WitnessQuestion(Message, frozen=True):
     request: str
     """Identifies the question."""
     grant_ms: int
-    """For how long the vote is requested, a multiple of 1,000, or 0 to give it back."""
+    """How long the requested vote must last, as a multiple of 1,000. The value 0 returns the vote."""
     generation: int
     """The generation of the requesting member's configuration."""
 
@@ -306,22 +307,22 @@ class CandidateReport(Message, frozen=True):
 
     name: str
     state: str | None
-    """None if nothing is known about the member."""
+    """The member's state in the group; None if nothing is known about the member."""
     rank: int
     candidate: bool
     """Whether the member reports that it could take the group."""
     ready: bool
-    """Whether a handover to it could begin: it is ready, heard directly, and has this member's generation."""
+    """Whether the member is ready for a handover, is heard directly, and has the same generation as this node."""
     monitors: int | None
-    """The number of monitors that it reaches, including undecided ones; None if it has other monitors or checks."""
+    """The member's number of reachable or undecided monitors; None if its monitors or checks differ from ours."""
     checks: int | None = None
     """The number of health checks that the member passes; None if its monitors or checks differ from ours."""
     in_sync: bool | None = None
     """Whether the member has the group's conntrack entries; None without connection sync."""
     unserved: int = 0
-    """How many of its failed checks are those of Kubernetes Services. They count less than monitors."""
+    """How many of the member's failed checks belong to Kubernetes Services. They weigh less than monitors."""
     favored: bool = False
-    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
+    """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
     handicap: tuple[int, ...] = ()
     """The penalty of a member that cannot forward, otherwise empty. It is compared first; lower is better."""
 
@@ -339,7 +340,7 @@ class CheckStatus(Message, frozen=True):
     """The result of one health check on this node."""
 
     passes: bool | None
-    """None while undecided."""
+    """Whether the check passes; None until it has a result."""
     problem: str = ""
 
 
@@ -347,8 +348,8 @@ class ConnectionCounts(Message, frozen=True):
     """The connection sync of one group on this node."""
 
     entries: int | None = None
-    """How many connections the group has on its owner; None while no copy is made. Some that end during a complete
-    copy are counted until the next one."""
+    """How many connections the group has on its owner; None while no copy is made. Connections that end during a
+    complete copy are counted until the next complete copy."""
     lag_ms: int | None = None
     """The round-trip time of the stream to this standby or, on the owner, to the slowest standby."""
     sent: int = 0
@@ -361,14 +362,14 @@ class ConnectionCounts(Message, frozen=True):
 class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """Everything that the daemon knows about a group. The command line and the metrics are derived from it.
 
-    Counters, and other facts that change at rest, belong here and not in GroupReport.
+    Counters, and other facts that change in a steady state, belong here and not in GroupReport.
     """
 
     members: tuple[str, ...]
-    """In order of preference."""
+    """The group's members in order of preference."""
     maintenance: tuple[str, ...]
     failback_ms: int | None
-    """None if autoFailback is off."""
+    """The failback delay; None if autoFailback is off."""
     resources: tuple[str, ...]
     """The configured addresses, then the host services."""
     objects: tuple[str, ...] = ()
@@ -385,11 +386,11 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     candidates: tuple[CandidateReport, ...]
     """All members, best first."""
     connections: ConnectionCounts | None = None
-    """None without connection sync."""
+    """The counters of connection sync; None without connection sync."""
     owner_forwarding: dict[str, bool | None] = {}
     """Whether the present owner passes each forwarding check, as this standby observes it; None without a result."""
     settle_ms: int = 0
-    """How long a check with `when: Owner` may need to fail on a new owner. Until then, it counts as passed."""
+    """How long a check with `when: Owner` may need to fail on a new owner. Until then, the check passes."""
     peer_problems: dict[str, str] = {}
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
 
@@ -414,9 +415,9 @@ class ClusterStatus(Message, frozen=True):
     """Whether this node reaches the monitors of all its groups, by canonical address; None while undecided."""
     deviations: tuple[Deviation, ...]
     votes: Votes | None = None
-    """None if the members do not vote."""
+    """The votes that this member has; None if the members do not vote."""
     fast_takeover: FastTakeover | None = None
-    """None without `spec.fastTakeover`."""
+    """The state of the fast takeover; None without `spec.fastTakeover`."""
 
 
 class StatusRequest(Request, frozen=True, tag="status"):

@@ -28,7 +28,7 @@ KEY_BYTES = 32
 KEY_ID_MAX = 255
 """The key ID is one byte in the header of a frame."""
 KEYS_MAX = 4
-"""Maximum number of keys. A rotation needs two; the others are for rotations that begin during another one."""
+"""Maximum number of keys. A rotation needs two keys, and overlapping rotations need more."""
 UID_TEXT = 64
 """Kubernetes' UIDs have 36 characters. The UID is part of an abstract unix socket's name, which has at most 107."""
 
@@ -39,7 +39,7 @@ INTERFACE = rf"^[!-.0-9;-~]{{1,{limits.INTERFACE_NAME}}}$"
 Interface = Annotated[str, Meta(pattern=rf"^(?!\.\.?$){INTERFACE[1:]}")]
 
 COMMAND = r"^[a-zA-Z0-9][-a-zA-Z0-9_.]*$"
-"""The name of a file in the hooks directory. It cannot refer to a file outside."""
+"""The name of a file in the hooks directory. It cannot refer to a file outside that directory."""
 HTTP_PATH = r"^/[!-~]*$"
 HTTP_HOST = r"^[-a-zA-Z0-9_.:\[\]]+$"
 """The path and the Host header of a request. Without spaces and control characters, they cannot inject a header."""
@@ -56,7 +56,7 @@ VRRP_MACS = {4: "00:00:5e:00:01:", 6: "00:00:5e:00:02:"}
 MACVLAN_TEXT = "virtual MAC"
 """The prefix of `Macvlan.text`. It distinguishes a macvlan from a route or a rule in a deviation."""
 NAME_BYTES = 15
-"""IFNAMSIZ without its NUL: a longer name of an interface can only be an alternative one."""
+"""IFNAMSIZ without the terminating NUL. Only an alternative name of an interface can be longer."""
 
 
 def is_link_local(address: str) -> bool:
@@ -99,7 +99,7 @@ class Address:
     interface: Interface | None = None
     broadcast: str | None = None
     mac: Mac | None = None
-    """The virtual MAC address. The kernel then has the address on a macvlan, but the carrier of `interface` counts."""
+    """The virtual MAC address. If set, the IP address is on a macvlan, but the carrier of `interface` is watched."""
 
     @property
     def version(self) -> int:
@@ -230,7 +230,7 @@ class RoutingRule(msgspec.Struct, frozen=True, rename="camel", tag_field="kind",
     def clashes(self, other: KernelObject) -> bool:
         """Return whether the kernel would confuse this object with `other`, which is in the same table.
 
-        When it adds or removes a rule, a missing field matches any value.
+        When the kernel adds or removes a rule, a missing field matches any value.
         """
         if not isinstance(other, RoutingRule) or (self.version, self.priority) != (other.version, other.priority):
             return False
@@ -306,7 +306,7 @@ class UnitProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", t
 
 
 class ForwardingProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="forwarding"):
-    """Echo requests that each standby sends through the owner. `size` is that of the IP packet, in bytes."""
+    """Echo requests that each standby sends through the owner. `size` is the size of the IP packet, in bytes."""
 
     addresses: Annotated[tuple[str, ...], Meta(min_length=1, max_length=limits.FORWARDING_ADDRESSES)]
     interface: Interface | None = None
@@ -337,15 +337,15 @@ class Check(msgspec.Struct, frozen=True, rename="camel"):
     on_failure: Literal["Demote", "Release"] = "Demote"
     when: Literal["Always", "Owner"] = "Always"
     members: tuple[str, ...] = ()
-    """The members that run the check. If empty, all do."""
+    """The members that run the check. If the list is empty, all members run it."""
 
     @property
     def of_service(self) -> bool:
-        """Whether a Kubernetes Service has caused this check, and not the administrator."""
+        """Whether the operator has added this check for a Kubernetes Service."""
         return self.name.startswith(service_checks.PREFIX)
 
     def runs_on(self, member: str) -> bool:
-        """Return whether a member runs this check. It counts as passed on the others."""
+        """Return whether a member runs this check. The check counts as passed on members that do not run it."""
         return not self.members or member in self.members
 
     @property
@@ -402,12 +402,12 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def forwarding_checks(self) -> list[Check]:
-        """The checks of the kind forwarding, by name. Frames number them in this order."""
+        """The forwarding checks, sorted by name. Frames number them in this order."""
         return sorted((check for check in self.checks if check.of_forwarding), key=lambda check: check.name)
 
     @property
     def is_gateway(self) -> bool:
-        """Whether its owner forwards the traffic of clients, as far as the configuration shows."""
+        """Whether the group's owner forwards the traffic of clients, as far as the configuration shows."""
         return bool(self.connection_sync or self.objects or self.uplinks or self.forwarding_checks)
 
 
@@ -473,13 +473,13 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     nodes: Mapping[str, tuple[str, ...]] = {}
     """Node addresses of the members, which also receive frames if `unicast` is set."""
     unicast_addresses: Mapping[str, Mapping[str, str]] = {}
-    """For each interface that carries frames by unicast: the address of each node."""
+    """The address of each node on each interface that carries frames by unicast."""
     standby: bool = False
     """Whether the node is cordoned and onCordon is Standby."""
     namespaces: Mapping[str, tuple[Requirement, ...]] = {}
     """The namespaceSelector of each group that has one. The operator reads it here while a newer spec is invalid."""
     shared_node_addresses: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """Addresses that the members' Nodes report, and that are or were shared. Only the operator reads it."""
+    """Current or former shared addresses that the members' Nodes report. Only the operator reads this field."""
     ignored_chains: tuple[str, ...] = ()
     fast_takeover_ms: Annotated[int, Meta(ge=0, le=limits.DEAD_MS_MAX)] = 0
     """`fastTakeover.timeout`; 0 if there is no fast takeover."""
@@ -531,7 +531,7 @@ File = TypeVar("File", NodeConfig, KeySet)
 
 
 def to_dict(file: NodeConfig | KeySet) -> dict[str, Any]:
-    """Return the JSON form. That of a KeySet contains secrets: write it only to a Secret or to a file of mode 0600."""
+    """Return the JSON form. A KeySet contains secrets, so write it only to a Secret or to a file of mode 0600."""
     document: dict[str, Any] = msgspec.to_builtins(file)
     return document
 
@@ -561,7 +561,7 @@ def from_dict(kind: type[File], raw: object) -> File:
 
 
 def unknown_fields(raw: object, known: object, path: str = "") -> Iterator[str]:
-    """Return the paths of the fields that `known`, the JSON form of the validated file, does not have."""
+    """Yield the paths of the fields in `raw` that are missing from `known`, the JSON form of the validated file."""
     if isinstance(raw, Mapping) and isinstance(known, Mapping):
         for name, value in raw.items():
             if name in known:

@@ -84,5 +84,5 @@ def unseal(text: str, uid: str, node: str, private_key: bytes) -> bytes:
 
 
 def _info(uid: str, node: str) -> bytes:
-    """Return the context of HPKE. Neither a UID nor the name of a node contains a NUL."""
+    """Return the `info` parameter for HPKE. Neither a UID nor the name of a node contains a NUL."""
     return b"\0".join((b"vyos-cluster heartbeat keys v1", uid.encode(), node.encode()))

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 _LINE = re.compile(r"\r\n|[\r\n\x85\u2028\u2029]")
-"""Line breaks of PyYAML, whose marks count lines."""
+"""The line breaks that PyYAML counts in its line numbers."""
 
 _COMMENT = re.compile(r"#[^\r\n\x85\u2028\u2029]*")
 _SURROGATE = re.compile("[\ud800-\udfff]")
@@ -68,7 +68,7 @@ def read(text: str) -> tuple[Document, ...]:
             if value is not None:
                 documents.append(Document(value, node))
     except yaml.MarkedYAMLError as error:
-        # The text of the error quotes the line, and its problem quotes an alias or tag. Each may be an unquoted secret.
+        # PyYAML's message quotes the line, and `error.problem` quotes an alias or tag. Both may reveal a secret.
         problem = str(error.problem)
         if not isinstance(error, _SafeError):
             problem = re.sub(r"'.*'", "...", problem, flags=re.DOTALL)

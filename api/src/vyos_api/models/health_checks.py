@@ -125,7 +125,7 @@ _Target = Annotated[
 
 
 class ForwardingCheck(ApiModel):
-    """Passes on the owner if a standby, acting as a client, gets a reply to an echo request through it."""
+    """Passes on the owner if a standby, acting as a client, gets a reply to an echo request through the owner."""
 
     addresses: Annotated[Many[_Target], Field(min_length=1, max_length=limits.FORWARDING_ADDRESSES), Ordered]
     """IP addresses beyond the gateway. One reply is enough, so use separate checks for IPv4 and IPv6."""
@@ -185,8 +185,8 @@ class Check(ApiModel):
     fall: Annotated[int, Field(ge=1, le=limits.CHECK_RUNS)] = 3
     """Number of failed runs in a row after which the check fails."""
     rise: Annotated[int, Field(ge=1, le=limits.CHECK_RUNS)] = 2
-    """Number of successful runs in a row after which a failed check passes again. It doubles each time the check fails
-    again within 10 minutes."""
+    """Number of successful runs in a row after which a failed check passes again. This number doubles each time the
+    check fails again within 10 minutes."""
     on_failure: Literal["Demote", "Release"] = "Demote"
     """What a failed check does. Demote: the member ranks below those that pass more checks. Release: the member must
     not own the group, even if no other member can."""

@@ -45,7 +45,7 @@ def _same_version(field: str, attribute: str) -> Rule:
 
 
 def _network(text: str | None) -> str | None:
-    """Return a network of a rule as the kernel reports it: None if it has all addresses."""
+    """Return a rule's network as the kernel reports it, which is None for a /0 network."""
     return None if text is None or text.endswith("/0") else str(ipaddress.ip_network(text))
 
 

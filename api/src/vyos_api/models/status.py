@@ -115,7 +115,7 @@ class MemberGroup(LenientModel):
     in_sync: bool | None = None
     """Whether this standby has a complete copy of the owner's conntrack entries. Absent without connectionSync."""
     favored: bool = False
-    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
+    """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
 
 
 class Deviation(LenientModel):
@@ -124,7 +124,7 @@ class Deviation(LenientModel):
     kind: Annotated[str, Field(max_length=limits.STATE_TEXT)]
     """What is affected: Peer, Monitor, Interface, Address, Service, ..."""
     group: _GroupName = ""
-    """The affected group, if the problem concerns only one."""
+    """The affected group, if the problem concerns only one group."""
     name: _Text = ""
     """The name of the affected object. Absent if the kind has only one object, or if the object is not known."""
     state: _State
@@ -146,8 +146,8 @@ class QuorumStatus(LenientModel):
     """The votes that a member has."""
 
     votes: Annotated[int, Field(ge=0)]
-    """The number of votes: its own, and those of the members that it receives heartbeats from. The vote of the
-    Kubernetes API is included if the member has it."""
+    """The number of votes: the member's own vote, and the votes of the peers that it receives heartbeats from. The vote
+    of the Kubernetes API is included if the member has it."""
     needed: Annotated[int, Field(ge=0)]
     """The number of votes that a member needs to own a group."""
     witness: _State | None = None

@@ -82,7 +82,7 @@ def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
 def _dead_interval() -> Rule:
     """Return the rule for deadInterval. With a quorum it must be longer, or one lost heartbeat would end the lease.
 
-    It is one rule for both cases, because two exceed the cost limit of Kubernetes 1.31.
+    One rule covers clusters with and without a quorum, because two rules exceed the cost limit of Kubernetes 1.31.
     """
     rest = f"(self.quorum == 'None' ? duration('0s') : duration('{QUORUM_REST_MS - 1}ms'))"
     plain = _more_than_twice("deadInterval", "dead_interval", also=rest)
@@ -184,7 +184,7 @@ class Group(ApiModel):
     """Gives the group's addresses a MAC address that moves with them. {} derives one from the names of the cluster and
     the group. Firewall rules must then also name the new interface (docs/virtual-mac.md)."""
     namespace_selector: LabelSelector | None = None
-    """The namespaces whose Services of type LoadBalancer may use the group's addresses. Default: none. {}: all."""
+    """The namespaces whose Services of type LoadBalancer may use the group's addresses. {} means all. Default: none."""
     label_owner: bool | None = None
     """Whether the owner's Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the
     group. It needs the chart's value operator.ownerLabels.enabled (docs/owner-label.md). Default: false."""
@@ -312,7 +312,7 @@ class Spec(ApiModel):
     packets for the addresses. Default: None without a quorum, and Lifetime with one."""
     placement: Literal["Ordered", "Spread"] = "Ordered"
     """How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in
-    which each member gets description the same number of groups, even after the loss of a member."""
+    which each member gets about the same number of groups, even after the loss of a member."""
     paused: bool = False
     """Whether the operator stops applying changes to the spec. The members keep their configuration, and fail over as
     usual."""
@@ -412,7 +412,7 @@ class Spec(ApiModel):
 
     @model_validator(mode="after")
     def _objects_differ(self) -> Self:
-        """Reject routes and rules that a node could have twice: removing one would remove the other."""
+        """Reject routes and rules that a node could have twice, because removing one copy would remove both."""
         tables: dict[int, list[tuple[tuple[int, str, int], KernelObject]]] = {}
         for at, added in self.kernel_objects():
             for other_at, other in tables.setdefault(added.table, []):
@@ -451,7 +451,7 @@ class Spec(ApiModel):
         """Yield each rendered route and rule, with its path in spec.groups, such as (0, "routes", 1)."""
         places = itertools.count()
         for i, group in enumerate(self.groups):
-            # The kernel accepts a next hop only if it already has a route to it.
+            # The kernel accepts a next hop only if it already has a route to that next hop.
             for j, route in sorted(enumerate(group.routes), key=lambda numbered: numbered[1].via is not None):
                 yield (i, "routes", j), route.rendered()
             for j, rule in enumerate(group.routing_rules):
@@ -476,9 +476,9 @@ class Metadata(LenientModel):
     """The metadata that this project reads."""
 
     name: str
-    """At most 63 lower-case letters, digits and '-', with no dot: it is a label and the first part of names."""
+    """At most 63 lower-case letters, digits and '-', because the name is used as a label value and as a name prefix."""
     uid: str = ""
-    """Set by the API server. A cluster that is deleted and created again gets another one."""
+    """Set by the API server. A cluster that is deleted and created again gets a new UID."""
     generation: int = 0
     """Set by the API server. It counts the changes to the spec."""
 

@@ -86,7 +86,7 @@ BAD_USAGE = 2
 
 
 def handle_arguments(text: str, arguments: Sequence[str]) -> None:
-    """Handle `--help` and `--version`, and exit. Without arguments, return. `text` begins with "usage: PROGRAM"."""
+    """Print the help or the version and exit, unless there are no arguments. `text` begins with "usage: PROGRAM"."""
     program = text.split()[1]
     with quiet_broken_pipe():
         match arguments:

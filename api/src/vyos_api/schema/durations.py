@@ -18,7 +18,7 @@ _CONVERTIBLE = r"^([0-9]{1,6}(\.[0-9]+)?[smh]|[0-9]{1,8}ms)+$"
 """Texts that CEL's duration() can convert: with DURATION_TEXT characters, they stay below its limit of 292 years. All
 texts of SYNTAX up to LONGEST_MS match, except those with many leading zeros."""
 _TOO_LONG = r"[0-9]{7}\D"
-"""Matches a part of each text that matches SYNTAX but not _CONVERTIBLE."""
+"""Detects a number with too many digits in a text that matches SYNTAX but not _CONVERTIBLE."""
 HELP = "a duration such as 300ms, 20s or 1m30s, or a whole number of milliseconds (without quotes)"
 LONGEST_MS = 86_400_000
 """A day. No interval needs to be longer."""
@@ -125,7 +125,7 @@ class _Bound:
 
 
 def _within(field: str, bounds: list[_Bound]) -> Rule:
-    """Return one rule for all bounds, because one for each would cost more. Its message names the violated bound."""
+    """Return one rule for all bounds, because separate rules would cost more. Its message names the broken bound."""
     numbers, texts = (" && ".join(terms) for terms in zip(*((b.cel_number, b.cel_text) for b in bounds), strict=True))
     too_long = f"self.matches('{_escaped(_TOO_LONG)}')"
     *least, last = bounds

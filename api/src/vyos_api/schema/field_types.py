@@ -56,9 +56,9 @@ def invalid(*problems: tuple[tuple[int | str, ...], str]) -> ValidationError:
 
 
 def _check(rules: tuple[Rule, ...], value: Any, *, report_all: bool = False) -> None:
-    """Raise an error for the first violated rule, or if `report_all` for each.
+    """Raise an error for the first violated rule, or for all violated rules if `report_all` is true.
 
-    The rules for a string depend on each other, so only the first violated one matters. Those for an object are
+    The rules for a string depend on each other, so only the first violated one matters. The rules for an object are
     independent.
     """
     broken = [(r.loc, r.text(value)) for r in rules if r.holds is not None and not r.holds(value)]

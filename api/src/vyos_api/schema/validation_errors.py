@@ -36,7 +36,7 @@ class InvalidObject(ValueError):
 
 
 def problems(error: ValidationError, known: Callable[[str], Iterable[str]]) -> tuple[str, ...]:
-    """Return one line for each invalid field. `known(path)`: the field names of an object, for suggestions."""
+    """Return one line for each invalid field. `known(path)` returns an object's field names, for suggestions."""
     errors = error.errors(include_url=False)
     # pydantic counts only the valid items of a list, and may therefore also report it as too short.
     parents = {tuple(e["loc"][:n]) for e in errors for n in range(len(e["loc"]))}

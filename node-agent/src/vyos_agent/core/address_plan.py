@@ -23,7 +23,7 @@ from vyos_api.states_and_reasons import Fence
 
 
 class _Renewal(msgspec.Struct, frozen=True):
-    """A renewal, and what it was computed from."""
+    """A cached renewal, with the inputs from which it was computed."""
 
     summary: Summary
     life_ms: int
@@ -91,7 +91,7 @@ class AddressPlan:
         return (Hold({}),)
 
     def renewal(self, groups: Groups, config: Config, now: int) -> tuple[Hold | RenewFence, ...]:
-        """Return a request that renews every address that this node may renew, unless none needs it."""
+        """Return a request that renews every address that this node may renew, or nothing if no renewal is due."""
         summary, before = groups.summary, self._last
         if not summary.renews:
             return ()

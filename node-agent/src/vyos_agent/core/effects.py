@@ -23,7 +23,7 @@ class Send(msgspec.Struct, frozen=True):
 
     datagrams: Mapping[LinkName, tuple[bytes, ...]]
     proof: bool = False
-    """Whether it is an additional frame on the new links only, which some members may not receive ([SKEW-8])."""
+    """Whether this is an additional frame on the new links only, which some members may not receive ([SKEW-8])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -133,9 +133,9 @@ class AskWitness:
     request: str
     """Identifies the request."""
     grant_ms: int
-    """For how long the vote is granted, from now, in whole seconds; 0 to give it back."""
+    """How long the requested vote must last from now, as a multiple of 1 s. The value 0 returns the vote."""
     generation: int
-    """This member's generation. If there is a newer one, the vote must not be granted ([QUORUM-12])."""
+    """This member's generation. If a newer generation exists, the vote must not be granted ([QUORUM-12])."""
 
 
 Effect = (

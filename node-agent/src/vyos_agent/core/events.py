@@ -45,7 +45,7 @@ class Sent(msgspec.Struct, frozen=True):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Held:
-    """The result of the newest `Hold`: the addresses that the kernel holds, and the errors of the others.
+    """The result of the newest `Hold`: the addresses that the kernel holds, and the errors for rejected addresses.
 
     Reported after each change of the wanted addresses, and whenever the kernel's addresses change.
     """

@@ -51,7 +51,7 @@ class FalseTakeover:
     """The number of false takeovers since this node started."""
     at_ms: int
     silence_ms: int
-    """The time from the first echo request without a reply to the owner's next frame."""
+    """The time from the first unanswered echo request to the owner's next frame."""
 
 
 class FastTakeover:
@@ -63,7 +63,7 @@ class FastTakeover:
         """Whether the pinged member replies to echo requests, as the daemon reports it."""
         self.listing = False
         self.consent = Consent.NONE
-        """Whether this node allows its peer a fast takeover, as its frames state it."""
+        """Whether the peer may declare this node dead by a fast takeover. Each frame carries this value."""
         self.state = Arming.NOT_STANDBY
         self.pinged: MemberId | None = None
         self.false_takeover: FalseTakeover | None = None
@@ -129,7 +129,7 @@ class FastTakeover:
         return over or bool(mistaken)
 
     def _must_return(self, machine: GroupMachine, verdict: _OpenVerdict, *, over: bool) -> bool:
-        """Whether this member has taken the group from an owner that cannot learn of it ([FAST-9])."""
+        """Whether this member has taken the group from an owner that cannot learn of the takeover ([FAST-9])."""
         if machine.state is not State.OWNER or machine.since_ms < verdict.at_ms:
             return False
         entry = verdict.peer.groups.get(machine.id)

@@ -121,7 +121,7 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
 
 
 def is_relayed_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
-    """Whether another member's claim appeared or ended. Members that do not hear it wait for this report."""
+    """Whether a peer's claim has appeared or ended. Members that cannot hear that peer depend on the relayed claim."""
     return old is not None and _relayed_claim(old) != _relayed_claim(new)
 
 

@@ -26,7 +26,7 @@ REMOVED_EPOCHS_MAX = 256
 """How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
 OLD_ADDRESSES_MAX = 4_096
 """How many addresses of earlier configurations are remembered while a member lacks the current one. The limit only
-bounds the memory if that member never gets it."""
+bounds the memory if that member never gets the configuration."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class Groups:
 
     @property
     def all(self) -> ValuesView[GroupMachine]:
-        """All groups, including removed ones and those that this node only passes on."""
+        """All groups, including removed groups and groups for which this node only relays claims."""
         return self._machines.values()
 
     def get(self, name: str) -> GroupMachine | None:
@@ -92,8 +92,8 @@ class Groups:
             kept = [address for address in machine.renewed if address in held]
             moved = relocated((*kept, *machine.relocated), machine.group.name, config)
             own = {address.scoped for address in config.addresses_of(machine.group.name)}
-            # The group came back while its addresses were kept. They stay until its owner has them, but not with a
-            # quorum rule, because no votes support them ([SKEW-12]).
+            # The group was added again while this node still held its addresses. They stay until the group's owner has
+            # them. With a quorum rule they are removed, because no votes support them ([SKEW-12]).
             if machine.state not in OWNING and config.quorum is Quorum.NONE:
                 moved |= {address: machine.group.name for address in machine.relocated if address.scoped in own}
             starts = {address: Relocated(new, now, config.generation, numbered) for address, new in moved.items()}
@@ -244,7 +244,7 @@ class Groups:
                 machine.pending_config.contested.add(address)
 
     def _is_awaited(self, name: str) -> bool:
-        """Whether another group waits for an address that was in this one."""
+        """Whether another group waits for an address that used to belong to the group `name`."""
         pending = {address.scoped for machine in self.all for address in machine.pending_config.addresses}
         return any(group.name == name for scoped, group in self._old_groups.items() if scoped in pending)
 
@@ -284,9 +284,9 @@ class Groups:
         yield from (request for request in (self._serve, self._prepare) if request not in previous)
 
     def serving(self) -> dict[str, tuple[str, ...]]:
-        """Return the host services that must run, by group. Groups without any are left out once theirs have stopped.
+        """Return the host services that must run, by group.
 
-        If such a group gets services again, they are requested again, so that their state is reported.
+        A group without services is omitted once its old services stop, so that adding services causes a new report.
         """
         decided = {n: m for n, m in self._machines.items() if m.services.wanted is not None}
         self._served = {n for n, m in decided.items() if m.group.units or (n in self._served and not m.services.ended)}

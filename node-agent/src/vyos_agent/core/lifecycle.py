@@ -8,7 +8,7 @@ from vyos_agent.core.membership.peers import Peers
 
 LEAVE_FRAMES = 3
 LEAVE_GAP_MS = 20
-"""A leaving member sends its last frame three times, this far apart, because frames can be lost ([SEND-5])."""
+"""The interval between the three final frames of a leaving member. It repeats the frame in case of loss ([SEND-5])."""
 STOP_LIMIT_MS = 8_000
 """How long a leaving member tries to hand over its groups. It allows for refusals and for slow host services."""
 RELEASE_LIMIT_MS = 3_000
@@ -38,7 +38,7 @@ class GracefulLeave:
         return self._begun_ms is not None and now >= self._begun_ms + STOP_LIMIT_MS
 
     def take_leave_frame(self, *, busy: bool, now: int) -> bool:
-        """Whether a last frame is due. `busy` means that this node still has an address or a host service."""
+        """Whether a leave frame is due. `busy` means that this node still has an address or a host service."""
         if self._begun_ms is None or now < self._next_ms:
             return False
         if busy and now < self._begun_ms + STOP_LIMIT_MS + RELEASE_LIMIT_MS:
@@ -49,7 +49,7 @@ class GracefulLeave:
 
     @property
     def over(self) -> bool:
-        """Whether all last frames were sent."""
+        """Whether all leave frames were sent."""
         return self._frames_sent >= LEAVE_FRAMES
 
     def due_ms(self) -> list[int]:
@@ -109,7 +109,7 @@ class StallGuard:
         return True
 
     def acknowledged(self, peers: Peers) -> bool:
-        """Whether every member heard since the stall has acknowledged a frame sent since."""
+        """Whether every member heard since the stall has acknowledged a frame that was sent after the stall."""
         if self.sleep is None:
             return True
         heard = [p for p in peers.living() if p.last_ms >= self.sleep.since_ms]
@@ -124,7 +124,7 @@ class StallGuard:
         self._unplugged_since_ms = None if plugged else unplugged_ms
         if not up:
             if self._isolated_since_ms is None:
-                # Unicast goes down only when it has been silent for a dead interval. That time counts, too.
+                # The unicast link goes down only after a dead interval of silence, which counts as isolation too.
                 self._isolated_since_ms = max(unplugged_ms, now - dead_ms)
             return False
         was_isolated = self.isolated(now, dead_ms)

@@ -30,7 +30,7 @@ NEVER_MS = 2**62
 NAMES_MAX = 4096
 """The size limit of each cache of identities. A node never needs that many at the same time."""
 NOBODY = MemberId(0)
-"""The identity that stands for no member. No name has it."""
+"""The identity that stands for no member. No name hashes to this value."""
 
 
 @functools.lru_cache(NAMES_MAX)
@@ -66,10 +66,10 @@ def rank_of(member: MemberId, group: Group) -> int:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class VirtualLink:
-    """A heartbeat link that is not a configured interface. The core treats both alike."""
+    """A heartbeat link that is not a configured interface. The core treats it like an interface."""
 
     interface: str | None
-    """None if frames go by unicast to the members' node addresses."""
+    """The link's interface; None if frames go by unicast to the members' node addresses."""
     former: int = 0
     """The number that identifies the old endpoints of this link; 0 if it uses the current endpoints."""
 
@@ -116,7 +116,7 @@ class Config:
     quorum: Quorum = Quorum.NONE
     """Whether an owner needs the votes of other members."""
     asks_first: bool = False
-    """Whether an owner asks the LAN before it adds an address that no member has held (conflictPolicy: Refuse)."""
+    """Whether an owner probes the LAN before it adds an address that no member has held (conflictPolicy: Refuse)."""
     fence: Fence = Fence.LIFETIME
     fast_takeover_ms: int = 0
     """How long the owner's kernel may be silent; 0 if only the dead interval counts."""
@@ -172,11 +172,11 @@ class Handicap(NamedTuple):
     failures: int = 0
     """How many forwarding checks the member has failed in the present outage."""
     not_last: bool = False
-    """The member has failed in the present outage, and was not the last one to pass."""
+    """The member has failed in the present outage, and was not the last owner to pass the forwarding checks."""
     suspect: bool = False
     """The member has failed a forwarding check at some time, and has not passed it since."""
     unfit: bool = False
-    """The member lacks something that another one has: NAT, forwarding, or a next hop that replies."""
+    """The member lacks NAT, IP forwarding or a reachable next hop, while another member does not."""
 
 
 class Verdict(NamedTuple):
@@ -192,7 +192,7 @@ class Cause(enum.IntEnum):
     """Why a planned move is requested or rejected. Frames contain these numbers, so never change them."""
 
     NONE = 0
-    """No cause is stated, or one that this release does not know ([VERSION-6])."""
+    """No cause is stated, or this release does not know the cause ([VERSION-6])."""
     REQUESTED = 1
     FAILBACK = 2
     MONITORS = 3

@@ -57,7 +57,7 @@ class Node:
     def __init__(self, config: Config, *, incarnation: int, epochs: Mapping[str, int], now: int) -> None:
         self.config = config
         self.deadline = now
-        """When `step` must be called again at the latest. It is always later than the last step."""
+        """When `step` must be called again at the latest. This time is always later than the last step."""
         self.revision = 0
         """Increases when the report changes."""
         self.drops: collections.Counter[Drop] = collections.Counter()
@@ -68,18 +68,18 @@ class Node:
         self._peers = Peers(self._me, incarnation)
         self._contact = Contact(now)
 
-        # What it decides, and when.
+        # What this node decides, and when.
         self._groups = Groups(self._health, epochs)
         self._quorum = QuorumRule(self._me, incarnation, now)
         self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
         self._decide_ms = now
 
-        # What it sends and holds.
+        # What this node sends and holds.
         self._schedule = SendSchedule(now)
         self._path_change = PathChange()
         self._address_plan = AddressPlan()
 
-        # Its lifecycle.
+        # The lifecycle of this node.
         self._first = True
         self._listening_since_ms: int | None = now
         """When this node started; None once it has heard all members, or the initial dead interval is over."""
@@ -197,7 +197,7 @@ class Node:
     # -- events
 
     def _handle(self, event: events.Notification, now: int) -> bool:
-        """Process one event. Returns whether a decision may depend on it; for frames, see `Peers.changed`."""
+        """Process one event. Returns whether a decision may depend on the event. Frames set `Peers.changed` instead."""
         match event:
             case events.Woke():
                 if event.released:
@@ -299,7 +299,7 @@ class Node:
         if len(self._peers.members) != 1 or self._quorum.votes or self.config.former:
             return False
         half_ms = self.config.keepalive_ms // 2
-        # A frame that followed this node's is not followed. Otherwise, the round trip would become the interval.
+        # Ignore a frame that the peer sent right after this node's frame, or both would send once per round trip.
         return at_ms - self._schedule.last_ms > half_ms and all(entry.age_ms > half_ms for entry in frame.peers)
 
     def _record_held(self, held: events.Held, now: int) -> None:
@@ -339,8 +339,8 @@ class Node:
         self._groups.configure(config, held, now, running=self._listening_since_ms is None, numbered=numbered)
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
-        # The guardian and the fence count from the last frame. With new limits, it may be too old already ([SKEW-13]).
-        # Edited kernel objects follow the next frame, too.
+        # Send a frame now, because the timeouts of the guardian and the fence start at the last frame, which may be too
+        # old for the new limits ([SKEW-13]). Edited routes, rules and macvlans also wait for the next frame.
         if _lease_settings(config) != _lease_settings(before) or _objects(config) != _objects(before):
             self._schedule.next_ms = now
 
@@ -464,15 +464,15 @@ class Node:
     # -- effects
 
     def _send_if_due(self, now: int, out: list[Effect], *, news: bool, asks: bool = False) -> None:
-        """Send a frame if there is `news`, or if one is due. With `asks`, it requests a reply."""
+        """Send a frame if there is `news` or a frame is due. If `asks` is true, the frame requests a reply."""
         reply = self._schedule.take_reply(now)
         self._path_change.proving = False
         if not (news or reply or now >= self._schedule.next_ms):
             if now < self._path_change.due_ms or self._graceful_leave.begun:
                 return
             self._path_change.proving = True
-        # A reply does not request another one. Otherwise, two nodes would answer each other endlessly. A frame that
-        # only the new links carry requests one, because it would not be acknowledged after the next frame.
+        # A reply does not request a reply, or two nodes would answer each other endlessly. A test frame on the new
+        # links does request a reply, because peers acknowledge only the newest frame.
         waits = self._path_change.proving or not self._stall_guard.awake or self._groups.summary.wants_reply
         waits |= self._fast_takeover.unsettled
         wants_reply = (waits and not reply) or self._quorum.wants_reply(self._groups.all, self._peers, self.config, now)
@@ -481,7 +481,7 @@ class Node:
         self._path_change.sent(first, self._peers.sent.newest, now, proof=self._path_change.proving)
 
     def _frame(self, now: int, *, reply_requested: bool) -> Send:
-        """Return the next frame, and schedule the one after it."""
+        """Return the next frame, and schedule the following frame."""
         send, newest = frame_builder.frame(
             self.config,
             self._peers,
@@ -509,7 +509,7 @@ class Node:
 
     def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
         """Renew the addresses after a frame was sent. If sending failed, renew them only if no peer is alive."""
-        if self._path_change.proving:  # members on the old links do not receive it, so it renews nothing
+        if self._path_change.proving:  # a test frame renews nothing, because members on the old links miss it
             self._path_change.proving = False
             return ()
         lease, failed = self._address_plan.lease, not accepted and bool(self._peers.living())
@@ -525,12 +525,12 @@ class Node:
             self._recount(now)
         out: tuple[Effect, ...] = self._address_plan.renewal(self._groups, self.config, now)
         if out:
-            out += self._announcement(now)  # it may have waited for this renewal, after a stall or a restart
+            out += self._announcement(now)  # an announcement may wait for this renewal after a stall or restart
         self.deadline = self._next_deadline(now)
         return out
 
     def _send_failed(self, now: int) -> tuple[Effect, ...]:
-        """Retry a failed send ([SEND-8]), and remove long-lived addresses before a peer takes over ([LEASE-13])."""
+        """Retry a failed send ([SEND-8]), and remove quiet addresses before a peer takes over ([LEASE-13])."""
         lease = self._address_plan.lease
         if now < lease.end_ms and self._groups.summary.renews:
             self._schedule.retry(now)

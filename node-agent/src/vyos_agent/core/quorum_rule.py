@@ -1,4 +1,4 @@
-"""The quorum rule of one member: it counts votes for this member's claims, and promises its own to the others."""
+"""The quorum rule counts the votes for this member's claims, and promises this member's votes to its peers."""
 
 from __future__ import annotations
 
@@ -60,10 +60,10 @@ class QuorumRule:
         self._started_ms = now
         self._voters: Electorate | None = None
         self._previous: Electorate | None = None
-        """The voters of an earlier configuration, while a quorum of them may still use it ([QUORUM-12])."""
+        """The voters of an earlier configuration, while a quorum of them may still use that list ([QUORUM-12])."""
         self._changed_ms = now
         self._informed: set[MemberId] = set()
-        """The previous voters that have the new list of voters. They vote only for members that have it, too."""
+        """The previous voters that have the new list of voters. They vote only for members that have the new list."""
         self._informed_ms: int | None = None
         """Since when `_informed` is a quorum of the old voters."""
         self._free = False
@@ -91,7 +91,7 @@ class QuorumRule:
         elif before != self._voters:
             self._previous = self._previous or before
             self._changed_ms, self._informed, self._informed_ms = now, {self._me}, None
-        if before != self._voters:  # in the first configuration, too: the list may have changed before this start
+        if before != self._voters:  # also true at startup, because the list may have changed before the start
             peers.voters_since = config.generation
         # The generation decreases when the API server is restored from a backup.
         peers.voters_since = min(peers.voters_since, config.generation)
@@ -120,10 +120,10 @@ class QuorumRule:
         return (self.in_force, self._free, self._previous) != before
 
     def _is_settled(self, previous: Electorate, peers: Peers, config: Config, now: int) -> bool:
-        """Whether a member that does not know the current voters can no longer get a quorum of the old ones.
+        """Whether a member that does not know the current voters can no longer get a quorum of the old voters.
 
         The witness grants its vote only to members with the newest configuration, and an earlier grant expires. A
-        member that has left without the current list may return with the old one.
+        member that has left without the current list may return with the old list.
         """
         self._informed |= {p.id for p in peers.living() if p.generation >= peers.voters_since}
         votes = len(self._informed & previous.members)
@@ -133,7 +133,6 @@ class QuorumRule:
         return self._informed_ms is not None and now >= self._informed_ms + peers.largest_dead_ms(config.dead_ms)
 
     def _ask_again(self, machines: Collection[GroupMachine], peers: Peers, now: int) -> None:
-        """Ask for all votes again."""
         self.witness.void()
         for machine in machines:
             if machine.state in OWNING:
@@ -171,22 +170,22 @@ class QuorumRule:
         if entry is None or entry.claim_owner != self._me or entry.claim_epoch == RELEASING_EPOCH:
             return False
         if promises.pledged <= machine.authority.floor:
-            return False  # it has not heard this claim
+            return False  # the peer has not heard this claim
         if not peer.names(machine.id):
-            return False  # its entry is left from an earlier frame, so it no longer keeps this vote
+            return False  # the entry is from an earlier frame, so the peer is no longer bound by this vote
         gives = entry.handover is Handover.GO and entry.target == self._me
         continues = machine.authority.votes_ms.get(peer.id, 0) > now
         return (entry.state in RELEASED or gives) and (self._may_count(peer) or continues)
 
     def _may_count(self, peer: Peer) -> bool:
-        """Whether a new vote of this peer counts. During a change of voters, both must know the old list."""
+        """Whether a new vote of this peer counts. If the peer still uses an old voter list, this member must too."""
         return peer.promises.free and (self._previous is not None or not peer.promises.joint)
 
     def _electorates(self) -> list[Electorate]:
         return [voters for voters in (self._voters, self._previous) if voters is not None]
 
     def spares_me(self, peers: Peers) -> bool:
-        """Whether the other members that this one hears are a quorum by themselves."""
+        """Whether the living peers form a quorum without this member."""
         others = {peer.id for peer in peers.living() if not peer.leaving}
         return all(len(others & voters.members) >= voters.needed for voters in self._electorates())
 
@@ -197,7 +196,7 @@ class QuorumRule:
         self._lost = peers.sent.newest
 
     def possible(self, peers: Peers, now: int, group: GroupId | None = None) -> bool:
-        """Whether a new claim of this member could get a quorum. With `group`, only members that know it count."""
+        """Whether a new claim could get a quorum. If `group` is given, only members that know the group count."""
         if not self.in_force:
             return True
         return self._contact_ms(peers, self._grant_ms(peers), new=True, group=group) >= now + LIFETIME_MIN_MS
@@ -205,7 +204,7 @@ class QuorumRule:
     def _contact_ms(self, peers: Peers, witness_ms: int, *, new: bool = False, group: GroupId | None = None) -> int:
         """Return until when a quorum is in contact with this member.
 
-        With `new`, it must be able to vote for a new claim. With a `group`, its members must name it in their frames.
+        With `new`, the voters must be free to support a new claim. With `group`, their frames must name that group.
         """
         votes_ms = {
             p.id: peers.sent.vote_end_ms(p.promises.pledged) - QUORUM_MARGIN_MS
@@ -217,7 +216,7 @@ class QuorumRule:
         return min((voters.until_ms(votes_ms, witness_ms) for voters in self._electorates()), default=NEVER_MS)
 
     def _grant_ms(self, peers: Peers) -> int:
-        """Return until when this member, or one that it hears, has the vote of the witness."""
+        """Return until when this member or a living peer has the vote of the witness."""
         return max([self.witness.until_ms - QUORUM_MARGIN_MS, *(p.promises.grant_ms for p in peers.living())])
 
     # -- the witness
@@ -262,7 +261,7 @@ class QuorumRule:
     def wants_reply(self, machines: Collection[GroupMachine], peers: Peers, config: Config, now: int) -> bool:
         """Whether the frame that is sent now must ask for a reply, so that this owner's votes stay fresh.
 
-        The holder of the grant asks as well. Otherwise it would assume too early that it needs the witness.
+        A member with the witness's vote also asks, or it would assume too early that it needs the witness.
 
         A reply may ask for another reply, because the frame before it may have been lost. `ASKED_MAX` prevents two
         members from answering each other endlessly.

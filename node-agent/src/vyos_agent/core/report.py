@@ -36,12 +36,12 @@ class CoreGroupReport:
     addresses: tuple[Address, ...]
     """The group's addresses that the kernel holds on this node."""
     services: Serving | None = None
-    """The state of its host services here; None if it has none, or nothing is known yet."""
+    """The state of the group's host services on this node; None if there are none, or nothing is known yet."""
     message: str = ""
     """The daemon's explanation of services that failed or are absent."""
     handover: HandoverReport | None = None
     candidates: tuple[CandidateReport, ...] = ()
-    """All members of the group, best first. They explain why the owner owns it."""
+    """All members of the group, best first. The ranking explains the choice of the owner."""
     occupied: tuple[str, ...] = ()
     """Living members with one of the group's addresses permanently configured."""
     withheld: tuple[Address, ...] = ()
@@ -51,9 +51,9 @@ class CoreGroupReport:
     connections_lost: bool = False
     favored: bool = False
     failed_forwarding: frozenset[str] = frozenset()
-    """The forwarding checks whose last verdict on this member was a failure."""
+    """The forwarding checks that this member failed when it was last tested."""
     owner_forwarding: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
-    """What this standby has observed of the present owner, by forwarding check."""
+    """The result of each forwarding check that this standby runs through the present owner."""
     profiles: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     """The `Examination.profile` of each other living member that has one."""
 
@@ -66,7 +66,7 @@ class PeerReport:
     state: Liveness
     since_ms: int
     links: tuple[LinkName, ...] = ()
-    """Heartbeat interfaces on which it was heard within its dead interval."""
+    """Heartbeat interfaces on which the peer was heard within its dead interval."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -148,7 +148,6 @@ def _occupied(machine: GroupMachine, snap: GroupSnapshot) -> tuple[str, ...]:
 
 
 def _waits_for(machine: GroupMachine, snap: GroupSnapshot) -> str:
-    """Return why an owner has not started its services."""
     names = ", ".join(sorted(_name(m, snap.node.names) for m in machine.services.awaited))
     return f"waiting for {names} to stop them" if names else ""
 

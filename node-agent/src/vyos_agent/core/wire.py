@@ -32,7 +32,7 @@ VERSION = 1
 CLUSTER_ID = slice(12, 28)
 """The position of the cluster id, so that a receiver can sort frames by cluster before it decodes them."""
 FRAME_MAX = 1452
-"""Ethernet's 1500 less IPv6 (40) and UDP (8): the frame is never fragmented on either family."""
+"""The Ethernet MTU of 1500 minus the IPv6 (40) and UDP (8) headers, so that a frame is never fragmented."""
 TAG_BYTES = 32
 """HMAC-SHA256, not truncated (RFC 2104)."""
 AGE_MS_MAX = 0xFFFF
@@ -40,7 +40,7 @@ LOW_32 = 0xFFFFFFFF
 
 _HEADER = struct.Struct("!4s8B16sIQQIIQ4B")
 _LEAVE_HEADER = struct.Struct("!6sB33sQ19sB")
-"""The header as the fields that a leave frame changes (flags, sequence, options), and the bytes around them."""
+"""The header, split into the fields that a leave frame changes (flags, sequence, options) and the other bytes."""
 _PEER = struct.Struct("!IQIHBB")
 _GROUP = struct.Struct("!I7sBBBBBHBBII7sB")
 _OPTION = struct.Struct("!BB")
@@ -54,7 +54,7 @@ CACHED_FRAMES = 512
 """How many complete lists of group entries, and how many keys, are cached: two for each of 256 clusters."""
 
 LEAVE_AHEAD = 128
-"""How far the sequence of a prepared leave frame is ahead of the frame that it is made of. If the sender is still
+"""How far the sequence of a prepared leave frame is ahead of the frame from which it was built. If the sender is still
 running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
 _LEAVING, _REPLY_REQUESTED = 1, 2
@@ -79,7 +79,7 @@ class PeerState(enum.IntEnum):
 
 
 class Consent(enum.IntEnum):
-    """Whether the sender may be declared dead by echo requests ([FAST-4]). Two bits of the header's flags."""
+    """Whether the sender allows a fast takeover of its groups ([FAST-4]). It uses two bits of the header's flags."""
 
     NONE = 0
     GIVEN = 1
@@ -160,7 +160,7 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     claim_rank: int = 0
     claim_withholds_all: bool = False
     withholds_all: bool = False
-    """Whether the sender is an owner that withholds all addresses, and so loses against any other ([SETTLE-8])."""
+    """Whether the sender is an owner that withholds all addresses. It loses to an owner with addresses ([SETTLE-8])."""
     withheld: int = 0
     """One bit for each address that the sender owns, but must not add yet ([ELECT-19]). Sent as an option."""
     verdict: Verdict | None = None
@@ -264,7 +264,7 @@ def _tag(key: bytes, body: bytes) -> bytes:
 
 @functools.lru_cache(CACHED_FRAMES)
 def _keyed(key: bytes) -> hmac.HMAC:
-    """Return the state of HMAC after the key. Copying it is faster than setting up OpenSSL for each frame."""
+    """Return an HMAC object initialized with the key. Copying it is faster than setting up OpenSSL for each frame."""
     return hmac.new(key, digestmod=hashlib.sha256)
 
 
@@ -281,7 +281,7 @@ def reseal(data: bytes, link: int, key_id: int, key: bytes) -> bytes:
 
 
 def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
-    """Return what the guardian sends instead of one part of a frame, to report that its sender has left ([GUARD-2]).
+    """Convert one part of a frame to the leave frame that the guardian sends ([GUARD-2]).
 
     The new frame acknowledges the same frames, claims none of the `released` groups, and reports nothing about other
     members. `data` must be a result of `seal`.
@@ -304,7 +304,7 @@ def _released(data: bytes, group_count: int, option_count: int, released: frozen
 
 
 def _released_entry(g: GroupEntry) -> GroupEntry:
-    """Return the entry of a released group. Most fields get their defaults, so that it promises nothing."""
+    """Return the entry of a released group. Most fields get their defaults, so that the entry promises nothing."""
     return GroupEntry(
         g.group, g.epoch, State.STANDBY, g.rank, candidate=False, ready=False, services_stopped=g.services_stopped
     )

@@ -19,7 +19,7 @@ ITIMERSPEC = struct.Struct("@4l")
 SIGSET_BYTES = 128
 """sizeof(sigset_t) in glibc and musl."""
 
-_libc = ctypes.PyDLL(None, use_errno=True)  # no call blocks, so the interpreter's lock is not released
+_libc = ctypes.PyDLL(None, use_errno=True)  # no call blocks, so the GIL need not be released
 
 
 class Alarms:
@@ -29,7 +29,7 @@ class Alarms:
         self._timers = [_checked(_libc.timerfd_create(time.CLOCK_MONOTONIC, os.O_CLOEXEC)) for _ in range(count)]
 
     def set(self, number: int, at_ms: int) -> None:
-        """Let a timer expire at this monotonic time instead of the previous one. 0 stops it."""
+        """Set a timer to expire at the monotonic time `at_ms`. The value 0 stops the timer."""
         value = ITIMERSPEC.pack(0, 0, at_ms // 1000, at_ms % 1000 * 1_000_000)
         _checked(_libc.timerfd_settime(self._timers[number], TFD_TIMER_ABSTIME, value, None))
 

@@ -1,7 +1,7 @@
 """Memory that the heartbeat daemon shares with its guardian: what to do if the daemon dies or hangs.
 
-There is a plan for each cluster. The daemon replaces it before each frame that it sends. There are two copies of each
-plan, and the older one is overwritten. If the daemon dies while it writes one, the guardian uses the other.
+There is a plan for each cluster. The daemon replaces the plan before each frame that it sends. There are two copies of
+each plan, and the older copy is overwritten. If the daemon dies while it writes a copy, the guardian uses the other.
 
 The guardian imports this module, so it uses only small modules of the standard library.
 """
@@ -19,8 +19,8 @@ from vyos_agent.guardian.alarms import Alarms
 PLANS_MAX = 256
 """Maximum number of release plans. Each cluster needs one."""
 COPY_BYTES = 1 << 18
-"""Size of a plan's copy: the addresses, routes and rules of the largest cluster, and its frame on two links. Unused
-pages take no memory."""
+"""The size of one copy of a plan. It has room for the addresses, routes and rules of the largest cluster, and its frame
+on two links. Unused pages take no memory."""
 HEADER = struct.Struct("=QII")
 """The number of the copy, the length of its plan, and the CRC-32 of the number and the plan."""
 TABLE_BYTES = 8 * PLANS_MAX
@@ -37,7 +37,7 @@ the calls that stop host services."""
 
 
 class ReleasePlans:
-    """The plans of all clusters. Create it before the fork. Each value has one writer."""
+    """The plans of all clusters. Create this object before the fork. Only one process writes each value."""
 
     def __init__(self, alarms: Alarms | None = None) -> None:
         """`alarms` wake the guardian when a plan is due. Pass None if there is no guardian."""
@@ -48,7 +48,7 @@ class ReleasePlans:
         self.run_by_ms = tables[:TABLE_BYTES].cast("q")
         """The monotonic time at which each plan is due, or 0 for no plan. The daemon postpones it while it runs."""
         self.releases = tables[TABLE_BYTES : 2 * TABLE_BYTES].cast("q")
-        """Written by the guardian: how often it has started to carry out each plan."""
+        """How often the guardian has started to carry out each plan. Only the guardian writes these counters."""
         self._free = list(range(PLANS_MAX))
         self._counts = [0] * PLANS_MAX
 
@@ -69,7 +69,7 @@ class ReleasePlans:
                 self._alarms.set(number, run_by_ms)
 
     def write(self, number: int, plan: Plan) -> bool:
-        """Replace a plan. Returns False if it is too large; the previous one then remains."""
+        """Replace a plan. Returns False if the new plan is too large, and keeps the previous plan."""
         data = marshal.dumps(plan)
         if HEADER.size + len(data) > COPY_BYTES:
             return False
@@ -86,7 +86,7 @@ class ReleasePlans:
         return plan
 
     def _copy(self, number: int, copy: int) -> tuple[int, bytes]:
-        """Return the number and the content of one copy, or (0, b"") if it is incomplete."""
+        """Return the number and the content of one copy of a plan, or (0, b"") if it is incomplete."""
         at = _offset(number, copy)
         count, length, checksum = HEADER.unpack_from(self._memory, at)
         data = self._memory[at + HEADER.size : at + HEADER.size + min(length, COPY_BYTES)]

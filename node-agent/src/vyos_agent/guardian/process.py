@@ -34,28 +34,28 @@ default limit is 1024."""
 RESTART = 113
 """The exit code with which the daemon requests a restart."""
 PRIORITY = 3
-"""Real-time priority above the daemon's own (daemon/process/realtime.py), so that a busy daemon cannot block it."""
+"""The guardian's real-time priority. It exceeds the priority of the daemon (daemon/process/realtime.py)."""
 RECHECK_S = 0.002
 """Delay before a daemon that seems to hang is checked again. Both processes may have waited for a CPU."""
 REPEAT_S = 0.02
 REPEATS = 3
 """Each frame is sent three times, at intervals of REPEAT_S, because frames can be lost ([SEND-5])."""
 CALL_S = 1.0
-"""Timeout for each reply from systemd. A restart of the daemon waits for it."""
+"""Timeout for each reply from systemd. A restart of the daemon waits for these replies."""
 BATCH_MAX = 64
 """Maximum number of netlink requests in one datagram. Their errors must fit into the default receive buffer."""
 NETLINK_HEADER = struct.Struct("=IHHII")
 GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH, errno.ENOENT, errno.EAFNOSUPPORT})
-"""Errors that mean that what was to be removed does not exist: an address, its interface, a route, a rule, or the
-kernel's support for IPv6."""
+"""Errors that mean that there is nothing to remove, because the address, interface, route or rule does not exist, or
+because the kernel does not support IPv6."""
 NETWORK_CONTROL, CONTROL_PRIORITY = 0xC0, 7
-"""DSCP CS6 for the queues of switches (RFC 4594 section 3.2), and TC_PRIO_CONTROL for those of this node."""
+"""DSCP CS6 for the queues of switches (RFC 4594 section 3.2), and TC_PRIO_CONTROL for this node's queues."""
 IPV6_TRANSPARENT = 75
 """Missing in Python's socket module; from linux/in6.h."""
 
 
 def start() -> ReleasePlans:
-    """Fork the daemon, and return only in its process. The caller becomes the guardian and ends with the daemon."""
+    """Fork the daemon, and return only in the child. The parent becomes the guardian and exits with the daemon."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files = min(hard, FILES_MAX)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, files), hard))
@@ -74,7 +74,7 @@ def start() -> ReleasePlans:
         return plans
     os.close(writer)
     fcntl.fcntl(reader, fcntl.F_SETOWN, os.getpid())
-    fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)  # sends SIGIO when the daemon's end is closed
+    fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)  # sends SIGIO when the daemon's end of the pipe is closed
     os._exit(Guardian(daemon, plans, SystemCalls()).run(alarms))
 
 
@@ -86,7 +86,7 @@ class Guardian:
         self._daemon = daemon
         self._plans = plans
         self._done: dict[int, int] = {}
-        """The `run_by_ms` for which each plan was last carried out, so that this happens only once."""
+        """The `run_by_ms` for which each plan was last carried out, so that no plan runs twice."""
         self._stopping = False
 
     def run(self, alarms: Alarms) -> int:
@@ -142,7 +142,7 @@ class Guardian:
         calls: list[Calls] = []
         for number in numbers:
             self._done[number] = self._plans.run_by_ms[number]
-            plan = self._plans.read(number)  # first, because the daemon replaces it after a release
+            plan = self._plans.read(number)  # read first, because the daemon replaces the plan after a release
             self._plans.releases[number] += 1
             if plan is not None and self._system.remove(plan[0]):
                 self._system.send(plan[1])
@@ -171,7 +171,7 @@ def remove(requests: tuple[bytes, ...]) -> bool:
 
 
 def _errors(sock: socket.socket) -> set[int]:
-    """Return the error numbers in the kernel's replies. It replies only to failed requests."""
+    """Return the error numbers in the kernel's replies. The kernel replies only to failed requests."""
     errors: set[int] = set()
     while True:
         try:
@@ -231,7 +231,7 @@ def _open(family: int, port: int) -> socket.socket:
 
 
 def call(path: str, messages: tuple[bytes, ...]) -> None:
-    """Send messages to a D-Bus socket, and wait for the replies: systemd ignores disconnected callers.
+    """Send messages to a D-Bus socket, and wait for the replies, because systemd ignores disconnected callers.
 
     Raises OSError.
     """
@@ -257,8 +257,8 @@ def _count(replies: bytes) -> int:
 
 
 def _set_priority() -> None:
-    """Request real-time scheduling, and a name that differs from the daemon's."""
-    with contextlib.suppress(OSError):  # if this is not permitted, it runs with ordinary priority
+    """Request real-time scheduling, and set a process name that differs from the daemon's."""
+    with contextlib.suppress(OSError):  # if this is not permitted, the guardian keeps its ordinary priority
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(PRIORITY))
     with open("/proc/self/comm", "w") as name:
         name.write("guardian")

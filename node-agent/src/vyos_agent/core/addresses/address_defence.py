@@ -36,18 +36,18 @@ class AddressDefence:
         self.moved_in = False
         """An edit has moved an address here from another group, whose owner may still have it."""
         self.ack_floor: int | None = None
-        """The newest sequence sent before this owner had a moved address. The old holder waits for a later one."""
+        """The newest sequence sent before this owner held a moved address. The peers must acknowledge a later frame."""
 
     def restart(self) -> None:
-        """Forget the rivals: this member began or ceased to own the group."""
+        """Forget the competing claims, because this member has acquired or released the group."""
         self._rival, self._seen_lives, self.ack_floor = None, frozenset(), None
 
     def defend(self, snap: GroupSnapshot, announcements: AnnouncementTimer) -> None:
         """Announce once when a competing claim begins, and `announce_count` times when it ends or lasts too long.
 
-        The same number is due when a member without a claim appears, because it may have owned the group until it heard
-        this owner. It is also due when a member hears this owner again, because hosts near that member may have missed
-        the last announcement, too.
+        A full burst is also due when a member without a claim appears, because that member may have owned the group
+        until it heard this owner. Another burst is due when a member hears this owner again, because hosts near that
+        member may have missed the last announcement, too.
         """
         count = snap.node.config.announce_count
         lives = frozenset((member, s.peer.incarnation, s.peer.reconnects) for member, s in snap.view.standings.items())
@@ -65,7 +65,7 @@ class AddressDefence:
         self._seen_lives = lives
 
     def follow_edit(self, snap: GroupSnapshot, announcements: AnnouncementTimer, *, complete: bool) -> None:
-        """Announce when the old holder of a moved address gives it up, if this owner has all addresses (`complete`)."""
+        """Announce again when a moved address's old holder removes it. `complete` is true if no address is missing."""
         if not (self.moved_in and complete):
             self.ack_floor = None
         elif self.ack_floor is None:

@@ -1,7 +1,7 @@
 """Addresses of one group that no member has held yet. Another host on the LAN may have them.
 
-An owner adds such an address only after it has asked the LAN for it, by ARP or neighbor discovery (docs/protocol.md
-[ELECT-17] to [ELECT-20]). No member has used the address yet, so this delays no takeover and no planned move.
+An owner adds such an address only after a conflict probe by ARP or neighbor discovery (docs/protocol.md [ELECT-17] to
+[ELECT-20]). No member has used the address yet, so this delays no takeover and no planned move.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from vyos_agent.core.model import NEVER_MS
 from vyos_api.agent.node_config import Address
 
 ASK_AGAIN_MS, ASK_AGAIN_MAX_MS = 1_000, 10_000
-"""How long to wait before asking again for an address that another host has: the first time, and at most. The time
-doubles after each attempt, which consists of three requests."""
+"""The first and the longest delay before an address that another host has is probed again. The delay doubles after each
+conflict probe, which consists of three requests."""
 
 
 class FirstUse:
@@ -35,7 +35,7 @@ class FirstUse:
         return self._unheld if self._asks else frozenset()
 
     def configure(self, unheld: Iterable[str], now: int, *, asks: bool) -> None:
-        """Apply a configuration. `asks` says whether its conflict policy is Refuse. Otherwise no address waits."""
+        """Apply a configuration. Unused addresses wait for a probe only if `asks` is true (conflictPolicy: Refuse)."""
         new = frozenset(unheld)
         if new - self._unheld:
             self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
@@ -43,11 +43,11 @@ class FirstUse:
         self.awaited &= bool(self.withheld)
 
     def known(self, addresses: Iterable[str]) -> frozenset[str]:
-        """Return those of the group's addresses that a member has held."""
+        """Return the group's addresses that a member has held."""
         return frozenset(addresses) - self._unheld
 
     def begin(self, now: int, *, first: bool) -> None:
-        """Schedule a conflict probe for the group that this member now owns. `first` means that it had no owner yet."""
+        """Schedule a conflict probe for a newly claimed group. `first` is true for a first claim."""
         self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
         self.awaited = first and bool(self.withheld)
         self.unserved = first

@@ -15,9 +15,9 @@ from vyos_api.agent.node_config import Address
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUIET_LIFETIME_MS, QUIET_RENEWAL_MS, TOP_UP_MS, lifetime_ms
 
 FRAMES_REMEMBERED = 3
-"""How many recent frames limit the lifetime with their dead interval. A peer may have lost two ([LEASE-2])."""
+"""The lifetime uses the shortest dead interval of this many recent frames, as a peer may have lost two ([LEASE-2])."""
 RENEWAL_GAP_MAX_MS = 250
-"""The longest time for which renewals are skipped: a quarter of the shortest lifetime. The rest covers a stall."""
+"""Renewals are skipped for at most a quarter of the shortest lifetime, which leaves a margin for a stall."""
 
 
 def next_renewal_ms(config: Config, life_ms: int, now: int) -> int:
@@ -32,15 +32,15 @@ def next_renewal_ms(config: Config, life_ms: int, now: int) -> int:
 
 
 class AddressLease:
-    """When the addresses were last renewed, and the dead intervals by which the peers may judge this node."""
+    """When the addresses were last renewed, and the dead intervals that this node's recent frames have stated."""
 
     def __init__(self) -> None:
         self._dead_ms: collections.deque[int] = collections.deque(maxlen=FRAMES_REMEMBERED)
         self.limit_ms = NEVER_MS
-        """When the lease of long-lived addresses ends unless another frame is sent ([LEASE-12])."""
+        """When the lease of quiet addresses ends unless another frame is sent ([LEASE-12])."""
         self.write_by_ms = NEVER_MS
         """Until when an address may be added or renewed. With a quorum rule, even the shortest lifetime must end before
-        the votes."""
+        the votes expire."""
         self.fresh_until_ms = 0
         """Until when the last renewal need not be repeated; 0 if the next renewal is needed."""
         self.top_up_ms = 0
@@ -49,7 +49,7 @@ class AddressLease:
 
     @property
     def end_ms(self) -> int:
-        """When the lease ends; 0 if this node has held no address, or was late."""
+        """When the lease ends; 0 if this node has held no address, or has stalled."""
         return min(self._expiry_ms, self.limit_ms)
 
     def frame_sent(self, now: int, dead_ms: int) -> None:
@@ -64,7 +64,7 @@ class AddressLease:
         return lifetime_ms(dead_ms=min(self._dead_ms, default=config.dead_ms), keepalive_ms=config.keepalive_ms)
 
     def renew(self, now: int, life_ms: int, write_by_ms: int, fresh_until_ms: int) -> None:
-        """Start a new lease, as long as the shortest lifetime that an address got."""
+        """Start a new lease that lasts as long as the shortest lifetime that an address got."""
         self._expiry_ms, self.write_by_ms, self.fresh_until_ms = now + life_ms, write_by_ms, fresh_until_ms
         rare = life_ms == QUIET_LIFETIME_MS and fresh_until_ms > now
         self.top_up_ms = fresh_until_ms if rare else self._expiry_ms - TOP_UP_MS
@@ -101,14 +101,15 @@ class Adoption:
 
     @property
     def due_ms(self) -> int:
-        """When to decide, with just enough lifetime left to renew the addresses."""
+        """When the adoption must be decided, so that enough lifetime remains to renew the addresses."""
         return self.end_ms - TOP_UP_MS
 
 
 def left_behind(addresses: tuple[Address, ...], left_ms: Mapping[Address, int], *, quiet: bool) -> dict[Address, int]:
-    """Return those of a group's addresses that are alive in the kernel, with their remaining lifetimes.
+    """Return the group's addresses that are still in the kernel, with their remaining lifetimes.
 
-    A quiet address counts with the shortest lifetime, because another member may have it already ([ADOPT-7]).
+    A quiet address is treated as having at most the shortest lifetime, because another member may have it already
+    ([ADOPT-7]).
     """
     most_ms = LIFETIME_MIN_MS if quiet else NEVER_MS
     return {address: min(left_ms[address], most_ms) for address in addresses if left_ms.get(address, 0) > 0}

@@ -23,13 +23,13 @@ class CheckResults:
         self._results = results
 
     def of(self, group: Group) -> dict[str, bool | None]:
-        """Return whether each check passes that this node runs on itself; None if it has no result yet."""
+        """Return the result of each check that this node runs on itself. An undecided check has the value None."""
         results = self._results.get(group.name, {})
         built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.has_objects else {}
         return {check.name: results.get(check.name) for check in group.checks if not check.of_forwarding} | built_in
 
     def own(self, group: Group) -> dict[str, bool | None]:
-        """Return the results without those of Kubernetes Services, which tenants control ([CHECK-9])."""
+        """Return all results except for the checks of Kubernetes Services, which tenants control ([CHECK-9])."""
         of_services = {check.name for check in group.checks if check.of_service}
         return {name: passes for name, passes in self.of(group).items() if name not in of_services}
 
@@ -47,10 +47,10 @@ class CheckResults:
         return None not in self.own(group).values()
 
     def lag_ms(self, group: Group) -> int | None:
-        """Return how much later than this member others may notice the same failures ([CHECK-4]).
+        """Return how much later the other members may notice the same check failures ([CHECK-4]).
 
-        Another member's run may start an interval later, and last until its timeout. Returns None if only checks of
-        links fail, which need no run.
+        Another member's run may start an interval later, and last until its timeout. Returns None if only link checks
+        fail, because link checks are not polled.
         """
         results = self.of(group)
         failed = [c for c in group.checks if results.get(c.name) is False and not c.of_service]

@@ -38,7 +38,7 @@ class LocalHealth:
             self._mute.add(interface)
 
     def record_mac(self, interface: LinkName, mac: bytes) -> bool:
-        """Record an interface's MAC address. Returns whether it had another one before."""
+        """Record an interface's MAC address. Returns whether the MAC address has changed."""
         before, self._macs[interface] = self._macs.get(interface, mac), mac
         return before != mac
 

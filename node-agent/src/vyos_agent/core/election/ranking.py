@@ -34,21 +34,21 @@ class Claim:
 
     @property
     def strength(self) -> tuple[bool, int, int, int]:
-        """The key of a total order: addresses, then higher epoch, lower rank and lower identity ([SETTLE-1])."""
+        """The sort key. Claims with addresses win, then higher epochs, lower ranks and lower IDs ([SETTLE-1])."""
         return (not self.withholds_all, self.epoch, -self.rank, -self.owner)
 
 
 class Candidate(msgspec.Struct, frozen=True):
-    """The ranking criteria of one member, as it states them itself."""
+    """The ranking criteria of one member, as that member reports them."""
 
     member: MemberId
     rank: int
     monitors: int = 0
-    """The number of monitors that the member reaches. One without a result counts as reachable ([ELECT-8])."""
+    """The number of monitors that the member reaches. An undecided monitor counts as reachable ([ELECT-8])."""
     list_hash: int = 0
-    """The hash of its lists of monitors and checks. Numbers for different lists cannot be compared."""
+    """The hash of the member's monitors and checks. Two members' counts are comparable only if their hashes match."""
     checks: int = 0
-    """The number of checks that the member passes. One without a result counts as passed ([CHECK-2])."""
+    """The number of checks that the member passes. A check without a result counts as passed ([CHECK-2])."""
     in_sync: bool = False
     """Whether the member has the group's conntrack entries. This breaks ties, but never causes a move."""
     unserved: int = 0
@@ -104,7 +104,7 @@ def list_hash(monitors: tuple[str, ...], checks: tuple[str, ...] = ()) -> int:
 
 
 class BetterMembers:
-    """Since when each member has been better than this one without a break. Planned moves wait for this."""
+    """Tracks how long each peer has continuously been better than this member, so that planned moves can be delayed."""
 
     def __init__(self) -> None:
         self._since_ms: dict[MemberId, int] = {}

@@ -1,8 +1,8 @@
-"""Whether this node may take the silence of other members for their death.
+"""Whether this node may assume that silent members are dead.
 
-A member that cannot send heartbeats usually receives none either. It makes no first claim until it can send frames,
-and has listened ([ELECT-14]). A link that works again may still be blocked by spanning tree, so a member that had none
-makes no claim at all until it hears a member ([LINK-4]).
+A member that cannot send heartbeats usually receives none either. It makes no first claim until it can send frames, and
+has listened ([ELECT-14]). A link that works again may still be blocked by spanning tree, so a member that had no
+working link makes no claim at all until it hears a member ([LINK-4]).
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Contact:
         self._had_peers = False
         """Whether a member was living when the links failed. It may have taken over since."""
         self._own_fault = False
-        """Whether the links fail although they all have a carrier, which the death of another member cannot cause."""
+        """Whether sending fails although all links have a carrier. A peer's death cannot cause such a fault."""
 
     @property
     def mute(self) -> bool:

@@ -40,17 +40,17 @@ class NodeSnapshot:
     may_claim_first: bool
     """This node has listened on a working link, so it may claim a group that never had an owner ([ELECT-14])."""
     may_claim: bool
-    """This node can rely on the silence of other members: it has heard one since its links last failed, or has waited
-    long enough ([LINK-4], [LINK-5])."""
+    """This node may assume that silent members are dead, because it has heard a member since its links last failed, or
+    has waited long enough ([LINK-4], [LINK-5])."""
     may_resume: bool
-    """No member can have taken over unheard, behind a port that is still blocked ([LINK-7])."""
+    """A suspended owner may resume, because no blocked switch port can still be hiding a new owner ([LINK-7])."""
     same_generation: bool
     """Every living member has this node's configuration, or a newer one."""
     configured_ms: int
     """When this node got its configuration."""
     dead: frozenset[MemberId]
     left: frozenset[MemberId]
-    """Members that announced their leave."""
+    """Members that announced that they are leaving."""
     sent: SentLog
     held: frozenset[Address]
     """The addresses of this cluster that the kernel holds, by its last report."""
@@ -69,7 +69,7 @@ class NodeSnapshot:
     mute: bool = False
     """No heartbeat link can carry a frame, and no member is alive."""
     presumed_dead: frozenset[MemberId] = frozenset()
-    """Dead members whose dead interval is not over, after a fast takeover."""
+    """Members that a fast takeover has declared dead, and whose dead interval is not over yet."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ class GroupSnapshot:
     prepared: bool
     """This node needs no more time before it can hold the addresses ([HAND-19])."""
     check_lag_ms: int | None
-    """How much later than this member others may notice the same failures of checks; None if only links have failed."""
+    """How much later the other members may notice the same check failures; None if only link checks have failed."""
     linked: bool
     """The interfaces of all of the group's addresses have a carrier."""
     occupied: bool
@@ -126,7 +126,7 @@ class Standing(msgspec.Struct, frozen=True):
     entry: wire.GroupEntry
     candidate: Candidate
     direct: bool
-    """This node receives its frames over a link that is up, and not only reports about it."""
+    """Whether this node receives the peer's own frames over a link that is up, and not only relayed reports."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -148,7 +148,7 @@ class GroupView:
     coming: tuple[Candidate, ...]
     """Members that are still listening. They count only if the group never had an owner."""
     heard_claim: Claim | None
-    """The claim that this node relays: the strongest one heard directly, or else one that is being released."""
+    """This node relays the strongest claim that it hears directly or, without any, a claim that is being released."""
     epoch: int
     """The highest epoch that a living member reports."""
     standings: Mapping[MemberId, Standing]
@@ -229,9 +229,10 @@ def _relayed(
 ) -> None:
     """Apply reports about third members, if the reporter has newer frames of them than this node.
 
-    If the two have heard different incarnations, it is unknown which one is newer, so the higher claim counts
-    ([LIFE-8]). A report that a member claims nothing counts only from a member with the same configuration. In another
-    one the group may not exist, and a member without the group ignores its claims ([LIFE-7]).
+    If the reporter and this node have heard different incarnations, it is unknown which one is newer, so the higher
+    claim counts ([LIFE-8]). A report that a member claims nothing counts only from a member with the same
+    configuration. In another configuration the group may not exist, and a member without the group ignores its claims
+    ([LIFE-7]).
     """
     reporters = [(p, entry) for p in living if p.newer_frames and (entry := p.groups.get(group)) is not None]
     claimants = sorted(claims.keys() | {entry.claim_owner for _, entry in reporters})
@@ -241,7 +242,7 @@ def _relayed(
         for about in claimants
         if (relay := reporter.newer_frames.get(about)) is not None
     ]
-    # Reports with newer frames come later, and replace those with older ones ([LIFE-10]).
+    # Sort the reports by sequence, so that newer reports replace older reports ([LIFE-10]).
     reports.sort(key=lambda r: ahead(r[3].entry.sequence, peer.newest if (peer := peers.table.get(r[2])) else 0))
     for reporter, reported, about, relay in reports:
         peer = peers.table.get(about)

@@ -27,7 +27,7 @@ class GapHistogram:
     _at_ms: int = 0
 
     def record(self, frame: wire.Frame, at_ms: int) -> None:
-        """Count the gap before a new frame. Several parts count once, and there is no gap between two incarnations."""
+        """Record the gap before a frame. Further parts of a frame and an incarnation's first frame are not counted."""
         first_sequence = frame.sequence - frame.part
         if frame.incarnation == self._incarnation:
             if first_sequence == self._first_sequence:

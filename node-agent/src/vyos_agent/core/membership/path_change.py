@@ -18,8 +18,8 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, LinkName, MemberId
 
 PROOF_GAP_MS = 10
-"""The time between a frame to all links and a frame to the new links only. The latter is sent in addition, so that a
-member that hears only the old links misses nothing."""
+"""The delay between a regular frame and a test frame, which uses only the new links. The test frame is an extra frame,
+so that a member that hears only the old links misses nothing."""
 PROOFS = 64
 """How many of the frames that test the new links are remembered, to match their acknowledgements."""
 WAIT_MS = 3_600_000
@@ -38,7 +38,7 @@ class PathChange:
         self.uses_old_links = False
         """Whether frames are sent over the old links too."""
         self.proving = False
-        """Whether the last frame was an additional one, to the new links only."""
+        """Whether the last frame was a test frame, which was sent over the new links only."""
         self.over = True
         """Whether the old links can be closed."""
         self._previous: tuple[LinkName, ...] = ()
@@ -91,8 +91,8 @@ class PathChange:
             self._proofs.append((first, last))
             self._proof_ms, self.due_ms = now, NEVER_MS
         elif self._asks and self.due_ms == NEVER_MS:
-            # Longer than a keepalive interval. In step with the members' frames, each proof could be followed at once
-            # by a reply to one of them, and only the newest frame is acknowledged.
+            # Test frames are more than a keepalive interval apart, so that they drift against the peers' frames.
+            # Otherwise a reply to a peer could always follow at once, and peers acknowledge only the newest frame.
             self.due_ms = max(now, self._proof_ms + self._keepalive_ms) + PROOF_GAP_MS
 
     def _heard(self, peer: Peer) -> bool:

@@ -24,7 +24,7 @@ class LastFrame(msgspec.Struct, frozen=True):
     sequence: int
     at_ms: int
     acked: int
-    """The sequence of this node that the frame acknowledges; 0 if it is not of this incarnation."""
+    """The sequence of this node that the frame acknowledges; 0 if it acknowledges no frame of this incarnation."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class DuplicateMember:
 
     incarnation: int
     settled: bool
-    """Whether the duplicate has finished listening. If this node has not, this node must stop ([BELIEF-8])."""
+    """Whether the duplicate has finished listening. If so, this node stops if it is still listening ([BELIEF-8])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class Peer:
     presumed_dead_until_ms: int = FOREVER_AGO
     """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""
     ack_floor: int = 0
-    """This node's sequence when the peer died or restarted. A frame is fresh only if it acknowledges a later one."""
+    """This node's sequence when the peer died or restarted. A fresh frame must acknowledge a later sequence."""
     listed: LastFrame | None = None
     """The newest frame of the peer's last verified incarnation."""
     acked: int = 0
@@ -85,7 +85,7 @@ class Peer:
     """The sequence of the newest part that named each group. A member that was removed from a group no longer names it,
     so its last entry is out of date."""
     relayed_alive_ms: int = FOREVER_AGO
-    """When another member received the newest frame of this incarnation, as that member reports."""
+    """When a third member last received a frame from this incarnation of the peer, according to relayed reports."""
     parts: int = 1
     """The number of parts of the peer's newest frame."""
     parts_in_order: int = 0
@@ -97,7 +97,7 @@ class Peer:
     old_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """Until when the peer may still have the addresses of each group that it owned before its restart."""
     links: dict[int, tuple[int, int]] = dataclasses.field(default_factory=dict)
-    """The sequence and arrival time of the peer's newest frame on each link, if it was also sent on that link."""
+    """The sequence and arrival time of the peer's newest frame on each link. Frames sent on other links are ignored."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
     """The source address of the peer's newest valid frame, by interface. The key None stands for unicast."""
     heard_on: frozenset[int] = frozenset()
@@ -115,7 +115,7 @@ class Peer:
         return any(entry.state is State.LISTENING for entry in self.groups.values())
 
     def is_heard_on(self, link: int) -> bool:
-        """Whether the peer's frames arrive on this link. Frames from before a loss of its carrier do not count."""
+        """Whether the peer is heard on this link. Frames from before it last became a candidate do not count."""
         return link in self.heard_on and self.links[link][0] >= self.fit_since
 
     def names(self, group: GroupId, sequence: int | None = None) -> bool:
@@ -140,6 +140,6 @@ def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:
 
 
 def ahead(low: int, sequence: int) -> int:
-    """Return how far a sequence, given by its low 32 bits, is ahead of another one; negative: it is behind."""
+    """Return how far the 32-bit sequence `low` is ahead of `sequence`. The result is negative if `low` is behind."""
     forward = (low - sequence) & wire.LOW_32
     return forward if forward < HALF else forward - (wire.LOW_32 + 1)

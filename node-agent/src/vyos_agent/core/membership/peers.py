@@ -1,8 +1,9 @@
 """The table of all other members: replay protection and failure detection.
 
-A peer is *verified*, and becomes alive, by a frame that cannot be a replay: it acknowledges one that this node sent
-recently. It stays alive while this node, or a member that this node hears, has received a frame from it within its dead
-interval. The sequences of a dead peer are kept, so that a replay cannot revive it (docs/protocol.md, sections 6 and 7).
+A peer is *verified*, and becomes alive, by a frame that cannot be a replay, because it acknowledges a frame that this
+node sent recently. The peer stays alive while this node, or a member that this node hears, has received a frame from it
+within its dead interval. The sequences of a dead peer are kept, so that a replay cannot revive it (docs/protocol.md,
+sections 6 and 7).
 """
 
 from __future__ import annotations
@@ -25,8 +26,8 @@ INCARNATIONS_MAX = 8
 CLOCK_ERROR = 1_000
 """Two clocks drift apart by less than 1 / CLOCK_ERROR, which is ten times the error of a quartz crystal."""
 GROUPS_MAX = 64
-"""How many groups are kept for each peer: the 32 of a configuration, and as many from one that this node does not have
-yet."""
+"""How many groups are kept for each peer. There is room for the 32 groups of this node's configuration, and for 32
+groups of a newer configuration."""
 DEAF_KEEPALIVES = 3
 """A member that acknowledged nothing new for this many of its keepalives may have missed an announcement too. One or
 two lost frames are normal."""
@@ -51,7 +52,7 @@ class Peers:
         """Another living node that uses this member's name."""
         self._duplicate_frame: LastFrame | None = None
         self.groups_since_ms: dict[GroupId, int] = {}
-        """The groups of the configuration, and since when it names each one."""
+        """When each group was added to the configuration."""
         self.changed = True
         """Whether a frame or a timeout has changed anything that a decision can depend on, since the last decision."""
         self.revised = False
@@ -98,7 +99,7 @@ class Peers:
             if not recent:
                 self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
-            if not peer.alive:  # it needs no new proof, because it may not hear this node ([FAST-7])
+            if not peer.alive:  # the peer needs no new proof, because it may not hear this node ([FAST-7])
                 peer.alive, peer.since_ms, self.changed = True, at_ms, True
         else:
             if frame.incarnation == peer.incarnation and frame.sequence <= peer.newest:
@@ -112,7 +113,7 @@ class Peers:
         if entry is not None:
             peer.sent_ms = peer.ack_clock[1] + entry.age_ms
         peer.gaps.record(frame, at_ms)
-        if acked or frame.parts == 1:  # a part that does not name this node cannot be dated
+        if acked or frame.parts == 1:  # the age of a part is unknown unless it names this node
             peer.last_ms = at_ms
         self._record_link(peer, frame, at_ms, link)
         return None
@@ -145,11 +146,11 @@ class Peers:
     def _is_recent(self, peer: Peer, frame: wire.Frame, age_ms: int, acked: int, at_ms: int, dead_ms: int) -> bool:
         """Whether a living member sent this frame within the last dead interval ([BELIEF-12]).
 
-        Otherwise the frame was withheld on the way. The member received the acknowledged frame after it was sent, and
-        sent its own frame `age_ms` after that, by its own clock.
+        Otherwise the frame was delayed in transit. The member sent it at least `age_ms` after this node sent the
+        acknowledged frame.
         """
         if age_ms == wire.AGE_MS_MAX:
-            return True  # or more: the member does not hear this node, so its frames cannot be dated
+            return True  # the member has not heard this node for too long, so the frame's age is unknown
         known, sent_ms = peer.ack_clock
         sent = sent_ms if acked == known else self.sent.at_ms(acked)
         if sent is None:
@@ -233,17 +234,17 @@ class Peers:
         peer.acking = max(peer.acking, acked)
         if peer.parts_in_order == frame.parts:
             peer.acked, peer.whole = peer.acking, frame.sequence
-            self.changed |= frame.parts > 1 and bool(peer.newer_frames)  # its reports about others count from now on
+            self.changed |= frame.parts > 1 and bool(peer.newer_frames)  # the peer's relayed reports now count
 
     def _record_promise(self, peer: Peer, frame: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
-        """Record what the peer promises about its votes. Like an acknowledgement, it counts in complete frames only."""
+        """Record the peer's promise about its votes. A promise counts only once the frame is complete."""
         if entry is not None and entry.votes:
             self.changed |= peer.promises.hear(entry.votes, acked, self.sent.at_ms(acked) or 0)
         if peer.parts_in_order == frame.parts:
             peer.promises.pledged = peer.promises.pledging
 
     def _record_evidence(self, entry: wire.PeerEntry, at_ms: int) -> None:
-        """Record a member's report that another member is alive: it counts like a frame received here ([LIFE-2]).
+        """Record a relayed report that a member is alive. The report counts like a frame received here ([LIFE-2]).
 
         A broken path between two members then moves no group.
         """
@@ -272,7 +273,7 @@ class Peers:
                 self.revised = self.changed = True
 
     def _copy(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> Drop | None:
-        """Count another copy of a frame for its link only. A second copy on the same link is a replay ([LIFE-5])."""
+        """Record only the link on which a duplicate frame arrived. A duplicate on one link is a replay ([LIFE-5])."""
         newest, _ = peer.links.get(frame.link, (0, 0))
         if frame.sequence <= newest:
             return Drop.OLD
@@ -298,7 +299,7 @@ class Peers:
             ]
 
     def _admit(self, sender: MemberId, at_ms: int) -> Peer | None:
-        """Add a sender outside the configuration to the table. Returns None if it is full."""
+        """Add a sender outside the configuration to the table. Returns None if the table is full."""
         if len(self.table.keys() - self.members) >= STRANGERS_MAX:
             self._forget_strangers()
         if len(self.table.keys() - self.members) < STRANGERS_MAX:
@@ -371,7 +372,7 @@ class Peers:
         return all(self.table[m].alive for m in self.members)
 
     def largest_dead_ms(self, mine_ms: int) -> int:
-        """Return the largest dead interval of any member, including this node and dead ones."""
+        """Return the largest dead interval of any member, including this node and dead members."""
         return max(mine_ms, *(p.dead_ms for p in self.table.values()), 0)
 
     def entries(self, now: int, dead_ms: int, votes: int = 0) -> tuple[wire.PeerEntry, ...]:
@@ -399,7 +400,7 @@ class Peers:
         """Promise a living member not to vote against it for its dead interval after its newest frame.
 
         A member that does not know the current voters gets no vote, because a quorum of its outdated list need not
-        share a voter with a quorum of the current one ([QUORUM-12]).
+        share a voter with a quorum of the current list ([QUORUM-12]).
         """
         peer = self.table[entry.member]
         known = entry.member in self.members and peer.generation >= self.voters_since

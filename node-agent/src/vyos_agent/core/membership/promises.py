@@ -27,7 +27,7 @@ class Promises:
     previous_until_ms: int = 0
     """Until when this node's votes for the peer's previous incarnation are binding."""
     knows_me: bool = False
-    """Whether the peer has verified this incarnation of this node, so that it counts no vote of an earlier one."""
+    """Whether the peer has verified this node's incarnation, and therefore ignores votes of earlier incarnations."""
     free: bool = False
     """Whether no vote of a previous incarnation binds the peer."""
     joint: bool = False
@@ -37,13 +37,13 @@ class Promises:
     pledging: int = 0
     """The newest sequence that the peer has acknowledged with a promise, even in an incomplete frame."""
     grant_ms: int = 0
-    """Until when the peer has the vote of the witness, at least."""
+    """The earliest time at which the peer can lose the vote of the witness."""
 
     def hear(self, votes: int, acked: int, sent_ms: int) -> bool:
-        """Record the byte from a frame that acknowledges the sequence `acked`, sent at `sent_ms`.
+        """Record the `votes` byte from a frame that acknowledges the sequence `acked`, sent at `sent_ms`.
 
-        Returns whether a decision may depend on it. The grant is counted from `sent_ms`, which is earlier than the
-        peer's frame, so that no clocks are compared.
+        Returns whether a decision may depend on the change. The grant is counted from `sent_ms`, which is earlier than
+        the peer's frame, so that no clocks are compared.
         """
         if not votes & PROMISED:
             return False

@@ -7,12 +7,12 @@ from vyos_agent.core.model import NEVER_MS
 REPLY_GAP_MS = 10
 """The shortest time between two replies, however many are requested ([BELIEF-5], [SEND-3])."""
 RETRY_MS, RETRY_MAX_MS = 10, 200
-"""The first and the longest delay before a failed send is retried ([SEND-8]). The longest fits twice into what remains
-of an address's lifetime when it is renewed ([LEASE-4])."""
+"""The first and the longest delay before a failed send is retried ([SEND-8]). At least two retries fit into the
+lifetime that an address has left when its renewal is due ([LEASE-4])."""
 
 
 class SendSchedule:
-    """The times of this node's last frame and of its next ones."""
+    """When this node sent its last frame, and when the next frames are due."""
 
     def __init__(self, now: int) -> None:
         self.last_ms = self.next_ms = self.failing_since_ms = now

@@ -10,7 +10,7 @@ KEPT_MS = 70_000
 """How long sent sequences are remembered. This is longer than the largest age in a frame (65.5 s), so that an
 acknowledgement can be dated even after a long partition."""
 VOTE_DRIFT = 100
-"""Because clocks drift, an owner counts a vote for a shorter time than the voter keeps it: by 1 / VOTE_DRIFT."""
+"""To allow for clock drift, an owner shortens the duration of each vote by the fraction 1 / VOTE_DRIFT."""
 SPARE = 256
 """How many expired entries accumulate before they are deleted together."""
 
@@ -42,7 +42,6 @@ class SentLog:
         self._sequences[-1:] = [self.newest]
 
     def _index(self, sequence: int) -> int | None:
-        """Return the place of a sequence in the lists; None if it was sent too long ago, or never."""
         return bisect.bisect_left(self._sequences, sequence) if self._forgotten < sequence <= self.newest else None
 
     def at_ms(self, sequence: int) -> int | None:
@@ -55,7 +54,7 @@ class SentLog:
     def vote_end_ms(self, sequence: int) -> int:
         """Return when a vote that acknowledges this sequence expires ([QUORUM-4]); 0 if unknown.
 
-        The voter keeps it longer: for the frame's dead interval after it has received the frame.
+        The voter keeps its vote longer, for the frame's dead interval after it has received the frame.
         """
         index = self._index(sequence)
         if index is None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 BACKOFF_MS = 30_000
 """How long a member backs off after its first failure. The time doubles with each further failure ([MOVE-5])."""
 BACKOFF_MAX_MS = 3_600_000
-"""The longest backoff, and the time without a failure after which it starts at `BACKOFF_MS` again."""
+"""The longest backoff. After this much time without a failure, the backoff is reset to `BACKOFF_MS`."""
 RETRY_MS = 1_000
-"""The unit of the delay before claiming a released group: 2^n - 1 units after n earlier failures ([ELECT-10])."""
+"""After n earlier failures, a member waits 2^n - 1 times this long before it claims a released group ([ELECT-10])."""
 
 
 class FailureBackoff:

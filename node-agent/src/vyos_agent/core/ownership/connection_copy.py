@@ -1,7 +1,7 @@
 """What this member's frames say about its copy of a group's conntrack entries (docs/protocol.md, section 29).
 
 The copy falls behind as soon as the owner dies, long before the takeover. The other candidates must still know which
-member had a good one, so a loss counts only when the owner has been heard after it.
+member had a good copy, so a member reports that it is out of sync only once it hears the owner again.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ class ConnectionCopy:
 
     def __init__(self) -> None:
         self.in_sync = False
-        """Whether the copy is complete and current, or was when an owner was last heard."""
+        """Whether the copy is complete and current. The value is kept while the owner is silent."""
         self.missed = False
         """Whether this member has taken the group from another owner without being in sync."""
         self._lost_ms: int | None = None
@@ -25,7 +25,7 @@ class ConnectionCopy:
         return self._lost_ms is not None
 
     def update(self, view: GroupView, now: int, *, enabled: bool, current: bool) -> None:
-        """Record whether this member's conntrack entries are `current`. An owner's always are ([SYNC-1])."""
+        """Record whether this member's conntrack entries are `current`. An owner is always in sync ([SYNC-1])."""
         if current or not enabled:
             self.in_sync, self._lost_ms = enabled, None
         elif self.in_sync:
@@ -35,5 +35,5 @@ class ConnectionCopy:
                 self.in_sync, self._lost_ms = False, None
 
     def claimed(self, *, first: bool) -> None:
-        """Record that this member takes the group. `first` means that it knows of no owner before."""
+        """Record that this member takes the group. `first` is true for a first claim."""
         self.missed = not (first or self.in_sync)

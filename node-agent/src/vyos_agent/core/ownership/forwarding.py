@@ -1,8 +1,8 @@
 """Whether this member forwards the traffic of one group, as its standbys observe it (docs/protocol.md, section 30).
 
 Only an owner can be tested, and a failure does not show whether the owner or the provider is at fault. So each member
-remembers how its last ownership went, and states that as its `Handicap`. The ordinary ranking does the rest: a failing
-owner hands over to a member that has not been tried, and if there is none, to the one that passed last.
+remembers the results of its last ownership, and reports them as its `Handicap`. The ordinary ranking does the rest: a
+failing owner hands over to a member that has not been tried, and if there is none, to the member that last passed.
 """
 
 from __future__ import annotations
@@ -15,31 +15,31 @@ from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import OWNING, State
 
 RETRY_MS = 600_000
-"""How long a failing owner keeps a group for which all members have failed ([GATEWAY-4])."""
+"""How long an owner keeps a group after all members have failed its forwarding checks ([GATEWAY-4])."""
 RECOVERY_MS = 30_000
-"""How long an owner must pass until an outage is over. A provider that flaps faster causes no further moves."""
+"""An outage ends once an owner has passed its checks for this long, so a flapping provider causes no more moves."""
 
 
 class Forwarding:
-    """This member's record in the forwarding checks of one group."""
+    """This member's current and past results of the forwarding checks of one group."""
 
     def __init__(self) -> None:
         self.results: dict[str, bool | None] = {}
         """Whether this member passes each forwarding check; None on the owner until a standby has a result."""
         self.failed: frozenset[str] = frozenset()
-        """The checks whose last verdict on this member was a failure."""
+        """The forwarding checks that this member failed when it was last tested."""
         self.handicap = Handicap()
         self.passes = False
         """Whether this member is the owner, and passes all forwarding checks."""
         self.verdict: Verdict | None = None
-        """What this standby has observed of the owner."""
+        """The results of this standby's forwarding checks through the owner."""
         self.examination = Examination()
         self._circumstances: object = None
         self._tried = False
         """Whether this member has failed in the present outage, and must not be tried again yet."""
         self._passed_last = False
         self._at_fault = False
-        """Whether another member has passed where this one failed."""
+        """Whether another member has passed the forwarding checks that this member failed."""
         self._also_failed: set[MemberId] = set()
         """The other owners that have failed in the present outage."""
         self._unfit_peers: frozenset[MemberId] = frozenset()
@@ -64,7 +64,7 @@ class Forwarding:
             self.results, self.passes = {name: name not in self.failed for name in names}, False
         failures = sum(result is False for result in self.results.values())
         counted = failures if state in OWNING or self._tried else 0
-        # A member of 0.1 ignores handicaps, and would give the group back to an unfit one ([GATEWAY-6]).
+        # Release 0.1 ignores handicaps, and would give the group back to an unfit member ([GATEWAY-6]).
         peers = [s.entry for s in view.standings.values() if s.entry.state is not State.NONE and not s.peer.leaving]
         unfit = latest.unfit and all(entry.profile for entry in peers)
         self.handicap = Handicap(counted, counted > 0 and not self._passed_last, failures > 0, unfit)
@@ -107,7 +107,7 @@ class Forwarding:
         if now >= min(self._retry_ms, self._recovered_ms) or claim.owner in self._unfit_peers - known_unfit:
             self._tried = False
         if now >= self._recovered_ms:
-            if claim.owner in self._also_failed and not self._at_fault:  # it was the provider ([GATEWAY-5])
+            if claim.owner in self._also_failed and not self._at_fault:  # the provider had failed ([GATEWAY-5])
                 self._forget()
             self._at_fault = bool(self.failed)
             self._also_failed.clear()

@@ -34,7 +34,7 @@ from vyos_api.limits import EPOCH_MAX
 from vyos_api.states_and_reasons import OWNING, Force, Reason, Serving, State
 
 LINK_LOSS_WAIT_MS = 10
-"""How long an owner that lost a link waits for frames of other members: a rebooting switch disconnects them, too."""
+"""How long an owner waits for its peers' frames after losing a link. A switch reboot may have cut them off, too."""
 
 
 class ImpossibleTransitionError(RuntimeError):
@@ -43,7 +43,7 @@ class ImpossibleTransitionError(RuntimeError):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LinkLoss:
-    """The loss of a link: when it happened, and the newest sequence sent before."""
+    """When a link was lost, and the newest sequence that had been sent by then."""
 
     at_ms: int
     ack_floor: int
@@ -57,7 +57,7 @@ class GroupMachine:
         self.id = group_id(group)
         self.me = me
         self.rank = group.members.index(me) if me in group.members else -1
-        """This member's place in the order of preference; -1: it is not a member of the group."""
+        """This member's place in the order of preference; -1 if it is not a member of the group."""
         self.epoch = epoch
         """The epoch of this member's claim if it is the owner, and otherwise the highest known epoch."""
         self.current: states.StateData = states.Listening() if self.rank >= 0 else states.NotMember()
@@ -67,7 +67,7 @@ class GroupMachine:
         self.reason: Reason | None = None
         """Why the state changed at `since_ms`."""
 
-        # Used while this member owns the group. They outlive a claim, so `_enter` resets them only in part.
+        # Only an owner uses these objects. They outlive a claim, so `_enter` resets them only in part.
         self.move_policy = MovePolicy()
         self.status_claims = ReportedClaims()
         self.defence = AddressDefence()
@@ -83,13 +83,13 @@ class GroupMachine:
         self.backoff = FailureBackoff()
         """The backoff after a failure on this node. While it runs, this member takes over only from a dead owner."""
         self.declined: MemberId | None = None
-        """The owner whose handover to this member has failed. Its offer is rejected until it withdraws it."""
+        """The owner whose handover to this member has failed. Its offer is rejected until the offer is withdrawn."""
         self.force_active_until_ms: int | None = None
         """Until when this member asks the owner for the group, after `force active`."""
         self.signal = handover.SILENT
         """What this member's frame says about a handover."""
         self.offer: Offer | None = None
-        """The planned move to this member for which it prepares, or has prepared."""
+        """The offered handover for which this member is preparing or has prepared."""
         self.pending_config = PendingConfig(fresh_since_ms)
         self.relocated: dict[Address, Relocated] = {}
         """Addresses that belong to another group now. They are held until the owner of that group has them."""
@@ -216,7 +216,7 @@ class GroupMachine:
         return Claim(snap.node.me, self.epoch, max(0, self.rank), self.withholds_all(snap))
 
     def withholds_all(self, snap: GroupSnapshot) -> bool:
-        """Whether this owner withholds all addresses, so that it must lose against one that has them ([SETTLE-8]).
+        """Whether this owner withholds all addresses, and so loses against an owner that holds any ([SETTLE-8]).
 
         Always false during a handover, which the target must win, and with a quorum rule, where the votes decide.
         """
@@ -233,13 +233,13 @@ class GroupMachine:
         return self.rank >= 0 and snap.linked and not (barred or absent or unhealthy or snap.occupied)
 
     def candidate(self, snap: GroupSnapshot) -> bool:
-        """Whether this node should hold the group: it could, has not just failed, and is not cordoned ([ELECT-4])."""
+        """Whether this node is able to hold the group, is not backing off, and is not cordoned ([ELECT-4])."""
         return self.able(snap) and not self.backoff.active(snap.now) and not snap.node.config.standby
 
     def ready(self, snap: GroupSnapshot) -> bool:
         """Whether a planned move to this node may begin ([MOVE-3]).
 
-        A member without all results seems healthier than it may be, and would have to return the group.
+        A member with undecided checks or monitors seems healthier than it may be, and would have to return the group.
         """
         stopped = self.services.stopped(self.group.units)
         rested = self.state is State.STANDBY and snap.node.awake and snap.judged and stopped
@@ -278,7 +278,7 @@ class GroupMachine:
     # -- changes of state
 
     def listened(self, now: int) -> None:
-        """Stand by: this member knows who owns the group, and holds none of its addresses."""
+        """Become a standby, because this member knows who owns the group, and holds none of its addresses."""
         self._enter(states.Standby(), Reason.LISTENED if self.rank >= 0 else Reason.REMOVED, now)
 
     def adopt(self, adoption: lease.Adoption, snap: GroupSnapshot) -> None:
@@ -293,7 +293,7 @@ class GroupMachine:
         self._enter(states.Owner(states.Ownership()), Reason.ADOPTED, snap.now)
 
     def _probe_missing(self, snap: GroupSnapshot) -> None:
-        """Add the addresses that the kernel lacks only if no other host has them."""
+        """Schedule a conflict probe for the addresses that the kernel does not hold."""
         missing = (address.scoped for address in self.group.addresses if address not in snap.node.held)
         self.first_use.learn(frozenset(missing))
         self.first_use.begin(snap.now, first=False)
@@ -322,7 +322,7 @@ class GroupMachine:
         self._enter(states.Asking(owner.ownership, move), reason, snap.now, snap.name(target))
 
     def give(self, asking: states.Asking, snap: GroupSnapshot) -> None:
-        """Prepare to give the group to a target that is ready: stop announcements and services, shorten lifetimes."""
+        """Enter the state Giving, which stops announcements and host services, and shortens the address lifetimes."""
         asking.move.given_ms = snap.now
         self.announcements.cancel()
         self._enter(states.Giving(asking.ownership, asking.move), Reason.READY, snap.now, snap.name(asking.move.target))
@@ -341,14 +341,14 @@ class GroupMachine:
     def release(self, reason: Reason, now: int, peer: str | None = None) -> None:
         """Release the group. This member reports Standby only when the kernel holds none of the addresses."""
         if self.accepted is not None and reason in (Reason.ADD_FAILED, Reason.NO_QUORUM):
-            self.declined = self.accepted.giver  # it still sends GO, and another attempt would fail too ([HAND-16])
+            self.declined = self.accepted.giver  # the giver still sends GO, but a retry would fail ([HAND-16])
         self._enter(states.Yielding(), reason, now, peer)
         self.announcements.cancel()
         if reason is not Reason.REMOVED:
             self.relocated.clear()
 
     def released(self, now: int) -> None:
-        """Stand by: the kernel no longer holds any of the group's addresses."""
+        """Become a standby, because the kernel no longer holds any of the group's addresses."""
         self._enter(states.Standby(), self.reason or Reason.PEER_RELEASED, now)
 
     def sleep(self, now: int, reason: Reason, *, withdraw: bool = False) -> None:
@@ -366,7 +366,7 @@ class GroupMachine:
             self.current.withdrawn |= withdraw
 
     def resume(self, suspended: states.Suspended, snap: GroupSnapshot) -> None:
-        """Own the group again after a suspension. If a handover was under way, outbid the target's possible claim."""
+        """Own the group again after a suspension. If GO was sent, skip the epoch that the target may have claimed."""
         if snap.node.mute:  # a firewall may hide the frames of a new owner, but rarely its ARP replies
             self._probe_missing(snap)
         if suspended.sent_go:
@@ -404,7 +404,7 @@ class GroupMachine:
     # -- epochs
 
     def hint(self, epoch: int, other: MemberId | None, now: int) -> None:
-        """Learn an epoch from the status. `other` is the member that claimed it, if it is another one."""
+        """Learn an epoch from the status. `other` is the peer that claimed the epoch, if a peer did."""
         if other is not None:
             if epoch >= self.epoch:
                 self.status_claims.learn(other, epoch, now)
@@ -426,13 +426,13 @@ class GroupMachine:
     def _ask_for_votes(self, snap: GroupSnapshot) -> None:
         """Begin a claim that no vote supports yet, if votes are needed ([QUORUM-4]).
 
-        Earlier votes do not count, because their voters may have been freed since.
+        Earlier votes do not count, because their voters may no longer be bound by them.
         """
         if snap.node.quorum_needed:
             self.authority.begin(snap.node.sent.newest, snap.now)
 
     def _claim_above(self, snap: GroupSnapshot) -> None:
-        """Raise the epoch above every one that this member has learned from any source ([ELECT-9]).
+        """Raise the epoch above every epoch that this member has learned from any source ([ELECT-9]).
 
         An old owner that returns then loses the settlement.
         """
@@ -442,7 +442,7 @@ class GroupMachine:
     # -- observations
 
     def track_links(self, snap: GroupSnapshot) -> None:
-        """Record when this member became a candidate, and when it lost a link as owner, as frame sequences."""
+        """Record the sequence at which this member became a candidate, or lost a link while it was the owner."""
         if not self.candidate(snap):
             self.candidate_since = None
         elif self.candidate_since is None:
@@ -495,7 +495,7 @@ class GroupMachine:
             self.first_use.learn(withheld)
 
     def learn_added(self, snap: GroupSnapshot) -> None:
-        """Stop waiting for new addresses that the owner, which has the same configuration, holds already ([SKEW-2])."""
+        """Stop delaying new addresses once an owner with the same configuration holds them ([SKEW-2])."""
         claim = strongest(snap.view.claims) if self.pending_config.addresses and self.state not in OWNING else None
         owner = snap.view.direct(claim.owner) if claim is not None else None
         if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
@@ -536,7 +536,7 @@ class GroupMachine:
             self.release(Reason.ADD_FAILED, now)
 
     def served(self, reported: Serving, message: str, now: int) -> None:
-        """Record the state of the host services. A failure makes this member back off, even if they run later."""
+        """Record the state of the host services. A failure starts a backoff, even if the services recover."""
         self.services.report(reported, message)
         if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=self.services.failed()):
             self.backoff.fail(now)
@@ -601,5 +601,5 @@ class GroupMachine:
         }
 
     def release_relocated(self, address: Address) -> None:
-        """Give up an address that its new group's owner has, that took too long, or that the kernel rejected."""
+        """Give up a moved address because its new owner has it, the wait timed out, or the kernel rejected it."""
         del self.relocated[address]

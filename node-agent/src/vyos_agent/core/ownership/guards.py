@@ -31,7 +31,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     steps = 0
     while steps < STEPS_MAX and _has_moved(m, snap):
         steps += 1
-    if m.unserved and m.wanted:  # the kernel does not answer again if it holds the addresses for another group
+    if m.unserved and m.wanted:  # no kernel report follows if another group has already added the addresses
         m.record_kernel_result(node.held)
     m.learn_epoch(snap.view.epoch)
     m.learn_holders(snap)
@@ -73,8 +73,8 @@ def _listening(m: GroupMachine, listening: states.Listening, snap: GroupSnapshot
         return
     ready = snap.node.listened and m.pending_config.since_ms is None
     swept = _holds_none(m, snap, excluding=snap.node.relocated)
-    # Standby promises that this member holds nothing. An owner that is heard ends the wait for the other members,
-    # because that wait only prevents a claim beside an owner that has not been heard yet.
+    # The state Standby tells the peers that this member holds no address. Hearing an owner ends the wait for the other
+    # members, because the only purpose of that wait is to discover an existing owner.
     if swept and (ready or (snap.view.claims and snap.node.awake)):
         m.listened(snap.now)
 
@@ -84,7 +84,7 @@ def _adopt_or_leave(
 ) -> None:
     """Adopt the addresses of a previous incarnation, or let them be removed ([ADOPT-1] to [ADOPT-3]).
 
-    Peers that have not acknowledged this incarnation may be about to take over, so they must do that first.
+    Peers that have not acknowledged this incarnation may be about to take over, so adoption waits for them.
     """
     node = snap.node
     rival = ranking.strongest(snap.view.claims)
@@ -120,10 +120,10 @@ def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> N
     if standby.vacant_since_ms is None:
         standby.vacant_since_ms = snap.now
     place = m.owner_tracker.place(snap, since=m.candidate_since)
-    # All candidates notice the vacancy at once. Each waits until the claim of a better one could have arrived.
+    # All candidates notice the vacancy at once. Each waits until a better candidate's claim could have arrived.
     if snap.now - standby.vacant_since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
         return
-    # A claim that cannot get a quorum would only raise the epoch, and take votes from one that can.
+    # A claim that cannot get a quorum would only raise the epoch, and take votes from a claim that can.
     if m.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
         m.take_over(snap)
     else:
@@ -133,7 +133,7 @@ def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> N
 def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
         return
-    # The giver waits only for a limited time. A release lets it take the group back while it has the addresses.
+    # The previous owner's wait is limited. Release now, so that it can resume while it still has the addresses.
     if m.accepted is not None and snap.now >= m.accepted.add_by_ms and not m.holds_all(snap):
         if m.authority.open:
             m.failed(snap.now)
@@ -156,7 +156,7 @@ def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
 
 
 def _keep_epoch_ahead(m: GroupMachine, snap: GroupSnapshot) -> None:
-    """Raise the epoch above every known one ([EPOCH-2]), but let frames settle a conflict with a second owner.
+    """Raise the epoch above all known epochs ([EPOCH-2]), but let frames settle a conflict with a second owner.
 
     Otherwise the status, which accepts only the highest epoch, would name an old owner.
     """
@@ -202,7 +202,7 @@ def _giving(m: GroupMachine, giving: states.Giving, snap: GroupSnapshot) -> None
     elif move.go_ms is None:
         _before_go(m, giving, target, snap)
     elif move.not_taken(target, snap):
-        # GO allowed the target the next epoch. Skipping it defeats a claim that is still on its way ([HAND-10]).
+        # GO let the target claim the next epoch. Skip that epoch, so that a delayed claim loses ([HAND-10]).
         m.raise_epoch(max(m.epoch + 1, snap.view.epoch))
         m.keep(giving, snap, Reason.TAKEN_BACK)
 
@@ -213,7 +213,7 @@ def _before_go(m: GroupMachine, giving: states.Giving, target: Standing | None, 
     assert move.given_ms is not None
     stuck = m.services.cannot_stop()
     refused = move.reply(target, snap.node.me) is Handover.REFUSE
-    # Services that do not stop would run twice. A hard move goes on, because its target waits before it starts them.
+    # Services that do not stop would run twice. A hard move continues, because its target waits for them to stop.
     if _must_not_give(m, target, snap) or refused or (stuck and not move.hard):
         m.keep(giving, snap, Reason.CANCELLED)
     elif snap.now >= move.given_ms + handover.GO_DELAY_MS and (stuck or m.services.stopped(m.group.units)):
@@ -223,7 +223,7 @@ def _before_go(m: GroupMachine, giving: states.Giving, target: Standing | None, 
 def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot) -> bool:
     """Whether the target is not heard, or was removed from the group and does not know it yet ([HAND-18]).
 
-    The first could not report that it holds the addresses, and the second would have to give them away again.
+    An unheard target could not confirm that it holds the addresses. A removed target would have to give them back.
     """
     if target is None:
         return True
@@ -240,8 +240,8 @@ def _yielding(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
     """Return the addresses that may stay in the kernel although this member has released the group ([SKEW-12]).
 
-    They belong to other groups now. If the group was removed, a member with the old configuration would add them
-    for it, so this member reports Yielding while there may be such a member.
+    These addresses belong to other groups now. If the group was removed, a member with the old configuration would add
+    them for the removed group, so this member reports Yielding while there may be such a member.
     """
     groups = snap.node.config.groups
     if m.group in groups:
@@ -280,8 +280,8 @@ def _holds_none(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Ad
 def _is_unsettled(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether another member may still hold the addresses, so that no move can begin.
 
-    A move would then add a third holder ([HAND-11]). A hard reason waits only for the giver of the last handover, and
-    only for a short time, because this member may be about to stop.
+    A move would then add a third holder ([HAND-11]). A hard move waits only for the previous owner, and only for a
+    short time, because this member may be about to stop.
     """
     if m.move_policy.hard(m.group, m.me, snap) is not None:
         return m.accepted is not None and snap.now < m.accepted.hard_wait_until_ms
@@ -289,7 +289,7 @@ def _is_unsettled(m: GroupMachine, snap: GroupSnapshot) -> bool:
 
 
 def _has_no_quorum(m: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Release the group if no quorum supports this owner, because its voters are free to elect another ([QUORUM-5])."""
+    """Release the group if this owner has no quorum, because the voters may elect another owner ([QUORUM-5])."""
     if not m.authority.is_lost(snap.now):
         return False
     m.release(Reason.NO_QUORUM, snap.now)
@@ -332,7 +332,7 @@ def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
 def _may_take(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     """Whether the owner with the strongest claim gives the group to this member by a fresh GO ([HAND-6]).
 
-    After an old GO, the owner may have taken the group back. A weaker owner cannot give what another one holds.
+    After an old GO, the owner may have taken the group back. A weaker owner cannot give the group away.
     """
     strongest = ranking.strongest(snap.view.claims)
     return (
@@ -353,7 +353,7 @@ def _is_willing(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
 
 
 def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:
-    """End a new owner's waits when they succeed or time out: for its preparation ([HAND-21]), and for the giver."""
+    """End a new owner's waits for its preparation ([HAND-21]) and for the previous owner, on success or timeout."""
     if ownership.prepare_by_ms is not None and (snap.prepared or snap.now >= ownership.prepare_by_ms):
         ownership.prepare_by_ms = None
     accepted = ownership.accepted
@@ -362,7 +362,7 @@ def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:
 
 
 def _vote(m: GroupMachine, snap: GroupSnapshot) -> None:
-    """Support one claim, if the members vote: this member's own, that of its successor, or the strongest."""
+    """If the members vote, vote for this member's own claim, its handover target's claim, or the strongest claim."""
     if not snap.node.voting:
         return
     # After GO, the target may need this member's vote for its quorum.
@@ -402,7 +402,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
 
 
 def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
-    """Decide whether the host services must run. They start once the addresses are here and they run nowhere else."""
+    """Decide whether the host services must run. They start once the addresses are added and no peer runs a service."""
     others = (s.peer.id for s in snap.view.standings.values() if not s.entry.services_stopped)
     m.services.await_stop(snap.node.presumed_dead.union(others) if m.state in (State.OWNER, State.ASKING) else ())
     if m.state in (State.OWNER, State.ASKING):

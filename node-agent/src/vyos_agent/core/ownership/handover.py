@@ -31,8 +31,8 @@ RESEND_MS = 50
 OVERLAP_MS = 20
 """How long the old owner keeps its addresses after the new owner reported them ([HAND-8])."""
 LEAVING_REPLY_MS = 2_000
-"""How long a leaving member waits for a reply before it asks the next target. Its time is short, and the unanswered
-request has changed nothing."""
+"""How long a leaving member waits for a reply before it asks the next target. The member must exit soon, and an
+unanswered request is safe to abandon."""
 PREPARE_LIMIT_MS = 5_000
 """How long a group waits for a member to prepare ([HAND-20], [HAND-21]). It leaves 3 s of a leaving member's time
 (`lifecycle.STOP_LIMIT_MS`) for the rest of the handover."""
@@ -99,14 +99,14 @@ class PlannedMove:
     """How long the reply to ASK may take: the handover timeout, or less if this member leaves."""
     asked_ms: int
     ack_floor: int
-    """The newest sequence sent before the pending ASK or GO. A reply must acknowledge a later one ([HAND-4])."""
+    """The newest sequence sent before the pending ASK or GO. A reply must acknowledge a later frame ([HAND-4])."""
     preparing_ms: int | None = None
     """When the target last replied PREPARING."""
     given_ms: int | None = None
     """When the target replied READY. Since then this member stops its services and shortens the lifetimes."""
     go_ms: int | None = None
     proof: int | None = None
-    """The newest sequence sent when GO timed out. A target that acknowledges a later one can no longer claim."""
+    """The newest sequence sent when GO timed out. A target that acknowledges a later frame can no longer claim."""
     claimed_ms: int | None = None
     """When the target's claim was heard. It owns the group, and its kernel adds the addresses."""
     taken_ms: int | None = None
@@ -114,7 +114,7 @@ class PlannedMove:
 
     @property
     def signal(self) -> HandoverSignal:
-        """What the owner's frames say."""
+        """The handover signal in the owner's frames."""
         kind = Handover.ASK if self.go_ms is None else Handover.GO
         return HandoverSignal(kind, self.target, CAUSES[self.reason], self.hard)
 
@@ -133,13 +133,13 @@ class PlannedMove:
 
     @property
     def reply_by_ms(self) -> int:
-        """When the move is cancelled unless the target replies. Each PREPARING starts the time again."""
+        """When the move is cancelled unless the target replies. Each PREPARING reply restarts the timeout."""
         return (self.preparing_ms or self.asked_ms) + self.reply_ms
 
     def await_preparation(self, target: Standing, now: int) -> Handover:
         """Wait for a target that is preparing. Returns the reply to act on ([HAND-20]).
 
-        After the timeout, that is READY if this owner must give the group away, and REFUSE otherwise.
+        After the timeout, the result is READY if this owner must give the group away, and REFUSE otherwise.
         """
         self.preparing_ms = max(self.asked_ms, target.peer.last_ms)
         if now < self.asked_ms + PREPARE_LIMIT_MS:
@@ -150,7 +150,7 @@ class PlannedMove:
         """Wait for a ready target to get the conntrack entries. Returns the reply to act on ([SYNC-3]).
 
         After the timeout, a failback is cancelled and other moves proceed. A user's request does not wait, because the
-        daemon has already waited for it.
+        daemon has already waited for the entries.
         """
         if self.reason is not Reason.HANDOVER_REQUESTED and self.await_preparation(target, now) is Handover.PREPARING:
             return Handover.PREPARING
@@ -161,11 +161,10 @@ class PlannedMove:
         self.go_ms, self.ack_floor = snap.now, snap.node.sent.newest
 
     def track_claim(self, epoch: int, snap: GroupSnapshot) -> bool:
-        """Whether the target claims the group above this owner's epoch.
+        """Whether the target claims the group with a higher epoch than this owner's.
 
         The target replies READY again when its kernel holds the addresses. Until then, this member keeps them, because
-        otherwise no member would hold them. A target that is not heard directly gets twice the time after which it
-        would have released the group.
+        otherwise no member would hold them. Without that reply, the wait ends after twice the handover timeout.
         """
         claims = any(c.owner == self.target and c.epoch > epoch for c in snap.view.claims)
         if claims and self.claimed_ms is None:
@@ -234,22 +233,21 @@ def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> li
 
 
 def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
-    """Whether a member is a ready candidate that is heard directly, with the generation of this node.
+    """Whether a member is a ready candidate that is heard directly, and has the same generation as this node.
 
-    With another configuration, it might hold other addresses, or return the group at once.
+    With another configuration, the member might hold other addresses, or return the group at once.
     """
     return _could_take(standing) and standing.peer.generation == snap.node.config.generation
 
 
 def successor(group: Group, snap: GroupSnapshot, *, tried: Iterable[MemberId]) -> Standing | None:
-    """Return the best other member of the group that could take it now, with any configuration."""
+    """Return the best other member of the group that could take it now, regardless of its generation."""
     able = [s for m, s in snap.view.standings.items() if m in member_ids(group) and m not in tried and _could_take(s)]
     ranked = _ranked([s.candidate for s in able])
     return snap.view.standings[ranked[0].member] if ranked else None
 
 
 def _could_take(standing: Standing) -> bool:
-    """Whether a member is a candidate that is heard directly and reports that it is ready."""
     entry = standing.entry
     return (
         standing.direct
@@ -275,7 +273,7 @@ def wanting(snap: GroupSnapshot) -> Standing | None:
 
 
 def _preferred(candidates: list[ranking.Candidate], snap: GroupSnapshot) -> list[ranking.Candidate]:
-    """Rank the targets, but put those last whose port may be blocked ([MOVE-13])."""
+    """Rank the targets. A target whose switch port may be blocked comes last ([MOVE-13])."""
     return sorted(_ranked(candidates), key=lambda c: not snap.on_lans(c.member))
 
 
@@ -308,7 +306,7 @@ def accept(snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:
 
 
 def asker(snap: GroupSnapshot) -> Standing | None:
-    """Return the owner that offers or gives the group to this member; of several, the one with the strongest claim."""
+    """Return the owner that sends ASK or GO to this member. If several owners do, the strongest claim wins."""
     asking = [
         s
         for s in snap.view.standings.values()
@@ -318,7 +316,7 @@ def asker(snap: GroupSnapshot) -> Standing | None:
 
 
 def refusal_of_unknown(snap: GroupSnapshot) -> HandoverSignal:
-    """Return REFUSE for a member that sends this one an unknown signal, so that it need not wait; otherwise SILENT."""
+    """Return REFUSE if a peer sends this member an unknown signal, so that the peer need not wait; otherwise SILENT."""
     for s in snap.view.standings.values():
         if s.direct and s.entry.target == snap.node.me and s.entry.handover is Handover.UNKNOWN:
             return HandoverSignal(Handover.REFUSE, s.peer.id, Cause.UNSUPPORTED)
@@ -328,7 +326,7 @@ def refusal_of_unknown(snap: GroupSnapshot) -> HandoverSignal:
 def go_is_fresh(giver: Standing, sent: SentLog, keepalive_ms: int, now: int) -> bool:
     """Whether the owner's newest frame says GO, and acknowledges a frame that this member sent within V ([HAND-6]).
 
-    The acknowledgement dates the GO by this member's own clock. After V, the owner may take the group back.
+    The acknowledgement shows the age of GO on this member's own clock. After the timeout V, the owner may resume.
     """
     sent_ms = sent.at_ms(giver.peer.acked)
     fresh_ms = timeout_ms(keepalive_ms, giver.peer.keepalive_ms)

@@ -17,7 +17,7 @@ class Services:
         self.reported: Serving | None = None
         self.message = ""
         self.awaited: frozenset[MemberId] = frozenset()
-        """The members that must stop the services before this one starts them."""
+        """The members that must stop the services before this member starts them."""
 
     @property
     def shown(self) -> object:
@@ -29,7 +29,7 @@ class Services:
         self.reported, self.message = reported, message
 
     def await_stop(self, members: Iterable[MemberId]) -> None:
-        """Set the members that must stop the services before this one starts them."""
+        """Set the members that must stop the services before this member starts them."""
         self.awaited = frozenset(members)
 
     def want(self, wanted: bool | None) -> None:

@@ -29,8 +29,8 @@ FAVORED_MS = 5_000
 _CONFIGURED = frozenset({Reason.MAINTENANCE, Reason.REMOVED})
 
 YIELDED_MS = 2_000
-"""How long an owner that must release the group waits for a member that has just given it away and will soon stand by
-([HAND-17]). This owner may be leaving, so it waits no longer than for a reply (`handover.LEAVING_REPLY_MS`)."""
+"""How long an owner that must release the group waits for the previous owner to become a standby ([HAND-17]). This
+owner may be leaving, so the wait equals the reply timeout `handover.LEAVING_REPLY_MS`."""
 _STANDS_BY_SOON = frozenset({State.GIVING, State.YIELDING})
 
 
@@ -56,14 +56,14 @@ class MovePolicy:
         """The backoff after a move that failed halfway. Only a user's request and hard reasons ignore it."""
         self._tried: set[MemberId] = set()
         self._refused = FailureBackoff()
-        """The backoff before members that did not take the group after a service failure are asked again."""
+        """The backoff before this owner retries the targets that declined the group after a service failure."""
         self._kept = False
-        """Whether it was recorded that the group stays here despite a failed service."""
+        """Whether the decision to keep the group despite a failed service has been recorded."""
         self._monitors = BetterMembers()
         self._ranks = BetterMembers()
         self._due_ms: list[int] = []
         self._alone_ms: int | None = None
-        """Since when the only possible target is still releasing the group."""
+        """Since when the only possible target has been releasing the group."""
 
     def restart(self) -> None:
         """Forget everything, because this member began or ceased to own the group."""
@@ -74,9 +74,9 @@ class MovePolicy:
         self._restart_watches()
 
     def ended(self, move: handover.PlannedMove, now: int, *, needed: bool) -> None:
-        """Record that a move ended, and this member still owns the group. `needed` means it is still due."""
+        """Record that a move ended without a new owner. `needed` is true if the reason for the move still applies."""
         if move.hard and not needed:
-            self._tried.clear()  # the next reason begins with all targets
+            self._tried.clear()  # the next move may try all targets again
         elif move.hard:
             self._tried.add(move.target)
             self._refused.fail(now)
@@ -86,7 +86,7 @@ class MovePolicy:
         self._restart_watches()
 
     def record_services(self, *, running: bool, failed: bool) -> bool:
-        """Record the state of the host services. Returns whether it is a new failure."""
+        """Record the state of the host services. Returns whether they have just failed."""
         new = failed and not self.failed_here
         self.failed_here = (self.failed_here or failed) and not running
         return new
@@ -132,7 +132,8 @@ class MovePolicy:
     def _successor_has_config(self, group: Group, snap: GroupSnapshot) -> bool:
         """Whether the best successor has the new configuration, or has had a dead interval to get it ([MOVE-10]).
 
-        Without this wait, the group would go to the first member that gets it, and stay there if autoFailback is off.
+        Without this wait, the group would go to the first member that is updated, and stay there if autoFailback is
+        off.
         """
         limit_ms = snap.node.configured_ms + snap.node.config.dead_ms
         self._due_ms.append(limit_ms)
@@ -183,7 +184,7 @@ class MovePolicy:
                 wait_ms = min(wait_ms, CARRIER_MS) if snap.check_lag_ms is None else wait_ms + snap.check_lag_ms
             in_sync = candidate.in_sync or group.connection_sync is None
             forwards_better = candidate.handicap < snap.mine.handicap
-            if forwards_better:  # clients are cut off, and no other member can be about to notice the same
+            if forwards_better:  # move soon, because clients are cut off and only an owner is tested
                 lost, wait_ms = Reason.CHECK_FAILED, min(wait_ms, CARRIER_MS)
             for_service = not (passes_more or forwards_better) and candidate.monitors == snap.mine.monitors
             if for_service:  # [CHECK-9]
@@ -228,7 +229,7 @@ class MovePolicy:
 
 
 def _may_be_on_lans(candidate: Candidate, snap: GroupSnapshot) -> bool:
-    """Whether a member is heard on the LANs of the addresses, or by unicast, because they may drop all multicast."""
+    """Whether a member is heard on the addresses' LANs. Unicast counts too, because a LAN may drop all multicast."""
     links, peer = snap.node.config.interfaces, snap.view.standings[candidate.member].peer
     return snap.on_lans(candidate.member) or (UNICAST in links and peer.is_heard_on(links.index(UNICAST)))
 

@@ -18,12 +18,12 @@ class PendingConfig:
         """`since_ms` is when the group was added while this member was running; None if it is not new."""
         self.since_ms = since_ms
         self.addresses: dict[Address, int] = {}
-        """The new addresses, and since when each one waits."""
+        """When each new address began to wait."""
         self.contested: set[Address] = set()
         """The new addresses that wait without a timeout, because a newer configuration restores their old group."""
 
     def learn(self, known: Iterable[Address], now_named: Iterable[Address], now: int | None) -> None:
-        """Apply a change of the group's addresses. Added ones are new if `now` is given.
+        """Apply a change of the group's addresses. Added addresses must wait if `now` is given.
 
         An address whose prefix, broadcast or interface changes is not new, because no other member can hold it
         ([SKEW-11]).

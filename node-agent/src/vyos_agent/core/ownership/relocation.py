@@ -16,8 +16,8 @@ from vyos_agent.core.ownership import handover
 from vyos_api.agent.node_config import Address
 
 UNNUMBERED_MS = 500
-"""How long the other owner may take to load a new configuration that has the generation of the old one. Manifest files
-often state no generation, and loading one is slow on a busy router."""
+"""How long the other owner may take to load a new configuration whose generation is unchanged. Manifest files often
+state no generation, and loading a file is slow on a busy router."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -28,7 +28,7 @@ class Relocated:
     """The new group."""
     since_ms: int
     generation: int
-    """The generation of the configuration that moved it. The new owner may not have a newer one yet."""
+    """The generation that moved the address. The new owner need not have any later generation."""
     numbered: bool
     """Whether the edit that moved the address has increased the generation."""
     there_ms: int | None = None

@@ -41,7 +41,7 @@ class Ownership:
     """The data that lasts from a claim to the release, through the states Owner, Asking, Giving and Suspended."""
 
     accepted: AcceptedHandover | None = None
-    """The handover by which this member got the group, until the previous owner has released it."""
+    """The handover by which this member got the group, or None once the previous owner has released the group."""
     prepare_by_ms: int | None = None
     """Until when adding the addresses is delayed, because this member took over before it was prepared."""
     acquiring: bool = True

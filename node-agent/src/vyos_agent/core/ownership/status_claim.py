@@ -14,11 +14,11 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
 
 HEARD_KEEPALIVES = 2
-"""After this many of its keepalives, a member that is heard has stated its role in every group ([SKEW-3])."""
+"""A living member has reported its state in every group after this many of its keepalive intervals ([SKEW-3])."""
 AWARE_DEADS = 16
-"""How many dead intervals an owner waits before it raises its epoch above that of a silent member that knew of its
-claim. That member's claim is the newer one, and most partitions end within this time. The wait must end, because the
-member may have died during the partition."""
+"""How many dead intervals an owner waits before it raises its epoch above the epoch of a silent member that knew of the
+owner's claim. That member's claim is the newer one, and most partitions end within this time. The wait must end,
+because the member may have died during the partition."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class ReportedClaim:
     owner: MemberId
     epoch: int
     at_ms: int
-    """When this node learned of it."""
+    """When this node learned of the claim."""
 
 
 class ReportedClaims:
@@ -44,11 +44,11 @@ class ReportedClaims:
         return 0 if self.pending is None else self.pending.epoch
 
     def restart(self) -> None:
-        """Forget which members know of this member's claim, because it began or ceased to own the group."""
+        """Forget which members know of this member's claim, because this member acquired or released the group."""
         self._aware = frozenset()
 
     def learn(self, owner: MemberId, epoch: int, now: int) -> None:
-        """Record a claim of another member. A repeated or lower one changes nothing."""
+        """Record a claim of another member. A repeated or lower claim changes nothing."""
         pending = self.pending
         if pending is None or epoch > pending.epoch or (epoch == pending.epoch and owner != pending.owner):
             self.pending = ReportedClaim(owner, epoch, now)
@@ -58,10 +58,10 @@ class ReportedClaims:
         self._aware |= {member for member, s in snap.view.standings.items() if s.entry.epoch >= epoch}
 
     def to_outbid(self, snap: GroupSnapshot, epoch: int) -> int | None:
-        """Return the epoch above which this owner must raise its own now; None if there is none.
+        """Return the epoch that this owner's epoch must now exceed; None if there is none.
 
-        If the other claim is heard in frames, those settle it. A member that is heard without a claim, or that has been
-        silent for long enough, no longer claims the group.
+        If the other claim is heard in frames, the frames settle the conflict. A member that is heard without a claim,
+        or that has been silent for long enough, no longer claims the group.
         """
         pending = self.pending
         if pending is None or pending.epoch < epoch:
@@ -72,7 +72,7 @@ class ReportedClaims:
         if not self._is_heard_without_claim(pending, snap) and snap.now < self._wait_end_ms(pending, snap):
             return None
         self.pending = None
-        self._aware |= {pending.owner}  # if it raises its epoch above this owner's again, it is alive
+        self._aware |= {pending.owner}  # if that member raises its epoch again, it is alive
         return pending.epoch
 
     def due_ms(self, snap: GroupSnapshot) -> list[int]:

@@ -23,7 +23,7 @@ class Releasable(msgspec.Struct, frozen=True):
 
 
 def releasable(groups: Iterable[tuple[GroupMachine, GroupSnapshot]]) -> Releasable:
-    """Return what the guardian may release. A group without a candidate would only lose its holder ([GUARD-4])."""
+    """Return what the guardian may release. Groups that no candidate could take over are kept ([GUARD-4])."""
     released: dict[GroupId, str] = {}
     kept: set[Address] = set()
     for machine, snap in groups:

@@ -36,11 +36,11 @@ class OwnerTracker:
         return Reason.PEER_DEAD if self.last.owner in snap.node.dead else Reason.PEER_RELEASED
 
     def place(self, snap: GroupSnapshot, *, since: int | None) -> int:
-        """Return how many other members would claim the group before this one.
+        """Return how many other members would claim the group before this member.
 
         `since` is the newest sequence sent before this member became a candidate. A member that has not acknowledged a
-        later one may have become a candidate at the same moment, for example because a shared switch recovered
-        ([ELECT-12], [ELECT-13]). It is None if this member is not a candidate, and comes after all candidates.
+        later sequence may have become a candidate at the same moment, for example because a shared switch recovered
+        ([ELECT-12], [ELECT-13]). `since` is None if this member is not a candidate. It then comes after all candidates.
         """
         others = list(snap.view.candidates + snap.view.silent + (snap.view.coming if self.last is None else ()))
         silent = [

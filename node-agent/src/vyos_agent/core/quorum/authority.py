@@ -21,7 +21,7 @@ class Authority:
         self.pending = False
         """Whether this is a new claim that has no quorum yet."""
         self.votes_ms: dict[MemberId, int] = {}
-        """When each vote expires. Its voter keeps it until then."""
+        """When each vote expires. The voter is bound at least until then."""
         self._since_ms = 0
         self._open = True
 

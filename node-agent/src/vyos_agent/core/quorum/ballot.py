@@ -1,4 +1,4 @@
-"""This member's vote in one group. It supports one claim at a time."""
+"""This member's vote in one group. A member supports one claim at a time."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class Ballot:
         self._peer: Peer | None = None
 
     def binds(self, now: int) -> bool:
-        """Whether this member must neither support another claim nor make one ([QUORUM-3]).
+        """Whether this member must neither support another claim nor claim the group ([QUORUM-3]).
 
-        The claimant counts the vote, and so may hold the addresses, until it expires or the claimant reports a release.
+        The claimant may hold the addresses until the vote expires or the claimant reports a release.
         """
         if self._peer is None:
             return False
@@ -50,13 +50,13 @@ class Ballot:
     def cast(self, snap: GroupSnapshot, *, successor: MemberId | None) -> None:
         """Support the strongest claim that is heard, unless an earlier vote binds this member.
 
-        `successor` is the member to which this one gives the group. If it is set, only its claim can be supported.
+        `successor` is the target of this member's handover. If it is set, only the target's claim can be supported.
         """
         claims = {
             member: Claim(member, standing.entry.epoch, standing.entry.rank)
             for member, standing in snap.view.standings.items()
             if standing.entry.state in OWNING and member in snap.node.names and successor in (None, member)
-            if snap.now < self._end_ms(standing.peer)  # else only others hear it, and its entry is out of date
+            if snap.now < self._end_ms(standing.peer)  # skip the outdated entry of a peer that only others hear
         }
         bound = self._peer if self.binds(snap.now) else None
         if bound is not None:

@@ -1,4 +1,4 @@
-"""The vote of the Kubernetes API: when this member asks for it, and until when it has it.
+"""Request the vote of the Kubernetes API, and track when a granted vote expires.
 
 The reply comes through kube-sync. A grant starts when the request was sent, so that no clocks are compared.
 """
@@ -63,7 +63,7 @@ class WitnessVote:
         return AskWitness(self._question.request, w_ms, config.generation)
 
     def answered(self, event: WitnessAnswered, now: int) -> None:
-        """Record the witness's reply. A reply to an earlier request is ignored: its grant may be over ([QUORUM-11])."""
+        """Record the witness's reply. Replies to older requests are ignored, as they may have expired ([QUORUM-11])."""
         question = self._question
         if question is None or event.request != question.request:
             return
