@@ -42,7 +42,7 @@ COMMAND = r"^[a-zA-Z0-9][-a-zA-Z0-9_.]*$"
 """The name of a file in the hooks directory. It cannot refer to a file outside that directory."""
 HTTP_PATH = r"^/[!-~]*$"
 HTTP_HOST = r"^[-a-zA-Z0-9_.:\[\]]+$"
-"""The path and the Host header of a request. Without spaces and control characters, they cannot inject a header."""
+"""Patterns for the path and the Host header. Both forbid spaces and control characters, to prevent header injection."""
 TcpPort = Annotated[int, Meta(ge=1, le=65_535)]
 MAIN_TABLE = 254
 """RT_TABLE_MAIN in linux/rtnetlink.h."""

@@ -18,7 +18,7 @@ from vyos_api.states_and_reasons import FailoverReason
 EXAMPLES_MAX = 1_000
 """How many connections are tracked for each group and reason. The problem is reported until all of them have ended."""
 RECOUNT_S = 30.0
-"""How long a message stays as it is, because each new message is a write to the status."""
+"""The minimum time between updates of a problem's message, because each update writes to the status."""
 
 Cause = tuple[GroupKey, FailoverReason]
 

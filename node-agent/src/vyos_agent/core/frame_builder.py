@@ -27,7 +27,7 @@ def frame(
     votes: int = 0,
     consent: wire.Consent = wire.Consent.NONE,
 ) -> tuple[Send, int]:
-    """Return the datagrams for each heartbeat interface, and their newest sequence.
+    """Return the datagrams for each heartbeat interface, and their newest sequence number.
 
     With `former`, use old links too. `votes` is what the sender promises to living members (`membership.promises`).
     """

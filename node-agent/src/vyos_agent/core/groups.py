@@ -219,7 +219,7 @@ class Groups:
         return msgspec.structs.replace(mine, handicap=machine.forwarding.handicap)
 
     def _of_peers(self, name: str) -> set[tuple[MemberId, bool, bytes]]:
-        """Return which other members are in sync, and their profiles, according to the last snapshot."""
+        """Return (peer, in sync, profile) from the last snapshot, for each peer that is in sync or has a profile."""
         standings = self._snapshots[name].view.standings.items() if name in self._snapshots else ()
         return {(m, s.entry.in_sync, s.entry.profile) for m, s in standings if s.entry.in_sync or s.entry.profile}
 

@@ -70,7 +70,7 @@ class Sleep:
     since_ms: int
     until_ms: int
     ack_floor: int
-    """The newest sequence sent before the stall."""
+    """The newest sequence number sent before the stall."""
 
 
 class StallGuard:

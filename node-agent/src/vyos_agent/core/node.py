@@ -48,7 +48,7 @@ from vyos_api.states_and_reasons import Reason, State
 
 SEQUENCE_MAX = wire.LOW_32 - 256
 """The number of frames after which a node restarts with a new incarnation (16 months at 100 frames a second). Peer
-lists contain only the low half of a sequence, so a replay from before an overflow would count as fresh."""
+lists contain only the low half of a sequence number, so a replay from before an overflow would count as fresh."""
 
 
 class Node:

@@ -69,7 +69,7 @@ class QuorumRule:
         self._free = False
         """Whether no vote of a previous incarnation binds this member ([QUORUM-6])."""
         self._lost = 0
-        """The newest sequence sent before a group was last released for lack of votes."""
+        """This node's sequence number when it last released a group for lack of votes."""
         self._asked_ms = now
         self._asked = 0
         self._due_ms = NEVER_MS

@@ -40,7 +40,7 @@ LOW_32 = 0xFFFFFFFF
 
 _HEADER = struct.Struct("!4s8B16sIQQIIQ4B")
 _LEAVE_HEADER = struct.Struct("!6sB33sQ19sB")
-"""The header, split into the fields that a leave frame changes (flags, sequence, options) and the other bytes."""
+"""The header, split into the fields that a leave frame changes (flags, sequence number, options) and the rest."""
 _PEER = struct.Struct("!IQIHBB")
 _GROUP = struct.Struct("!I7sBBBBBHBBII7sB")
 _OPTION = struct.Struct("!BB")
@@ -54,8 +54,8 @@ CACHED_FRAMES = 512
 """How many complete lists of group entries, and how many keys, are cached: two for each of 256 clusters."""
 
 LEAVE_AHEAD = 128
-"""How far the sequence of a prepared leave frame is ahead of the frame from which it was built. If the sender is still
-running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
+"""How far the sequence number of a prepared leave frame is ahead of the frame from which it was built. If the sender is
+still running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
 _LEAVING, _REPLY_REQUESTED = 1, 2
 _CONSENT_SHIFT = 2
@@ -118,7 +118,7 @@ class PeerEntry(msgspec.Struct, frozen=True):
     member: MemberId
     incarnation: int
     sequence: int
-    """The low 32 bits of the acknowledged sequence."""
+    """The low 32 bits of the acknowledged sequence number."""
     age_ms: int
     """The time since the acknowledged frame arrived, rounded up; at most AGE_MS_MAX."""
     state: PeerState
@@ -193,7 +193,7 @@ class Frame(msgspec.Struct, frozen=True):
 
 
 def split(frame: Frame) -> tuple[Frame, ...]:
-    """Split a frame into parts: the peers in order, then the groups. Each part has a sequence of its own ([WIRE-9]).
+    """Split a frame into parts: the peers in order, then the groups. Each has its own sequence number ([WIRE-9]).
 
     A group's options stay with its entry, so that a lost part cannot make them appear absent.
     """

@@ -95,7 +95,7 @@ def config_of(labels: Mapping[str, str], data: Mapping[str, str], node: str) -> 
 
 
 def keys_of(config: PartialNodeConfig, data: Mapping[str, str], private_key: bytes) -> Keys | str:
-    """Return the KeySet in a ConfigMap, or why it cannot be used. The text never quotes secret data."""
+    """Return the KeySet in a ConfigMap, or why it cannot be used. The reason never quotes secret data."""
     if names.SEALED_KEYS_KEY not in data:
         return "the operator has not added the heartbeat keys to its ConfigMap yet"
     try:
@@ -157,7 +157,7 @@ def configure_fields(
 
 
 def _read(key: str, text: str | bytes, kind: type[T]) -> T | str:
-    """Return a NodeConfig or KeySet, or why it cannot be used. The text never quotes its content."""
+    """Return a NodeConfig or KeySet, or why it cannot be used. The reason never quotes `text`."""
     try:
         raw = json.loads(text)
         return msgspec.structs.replace(msgspec.convert(raw, kind), raw=raw)

@@ -322,7 +322,7 @@ class Store:
         }
 
     def _labeled(self, bodies: Iterable[Body]) -> list[load_balancer.Service]:
-        """Return this load balancer's Services with their namespace labels. Skip a Service if these are not cached."""
+        """Return this load balancer's Services with their namespace labels. Skip those in uncached namespaces."""
         services = (body["service"] for body in bodies if body["service"] is not None)
         pairs = (
             (service, _labels(self._objects[resources.NAMESPACES].get(("", service.namespace)))) for service in services

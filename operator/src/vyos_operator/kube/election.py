@@ -57,7 +57,7 @@ class _Lock(LeaseLock):
 
 
 class Election:
-    """The participation of this process in the election. `identity` must be unique among running operators."""
+    """Competes for the leader's Lease. `identity` must be unique among running operators."""
 
     def __init__(self, api: client.ApiClient, namespace: str, identity: str) -> None:
         self._identity = identity
@@ -118,7 +118,7 @@ class Election:
     async def _release(self) -> None:
         """Give up the Lease, so that another operator takes it at its next attempt.
 
-        A standby also checks the Lease, because its last attempt may have acquired it before it was cancelled.
+        A standby checks too, because a cancelled attempt may still have acquired the Lease.
         """
         was_leading, self._until_s = self.leading, -math.inf
         try:

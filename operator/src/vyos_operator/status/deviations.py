@@ -98,7 +98,7 @@ def reported_by_all(
 
 
 def occupied_addresses(group: Group, reported: Iterable[MemberDeviation]) -> list[MemberDeviation]:
-    """Return which members have an address of the group configured permanently."""
+    """Return the reports that an address of the group is configured permanently on a member."""
     occupied = [deviation for deviation in reported if (deviation.kind, deviation.state) == OCCUPIED]
     return [deviation for deviation in occupied if any(spec_fields.is_same(a, deviation.name) for a in group.addresses)]
 

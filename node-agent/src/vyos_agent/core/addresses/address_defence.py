@@ -36,7 +36,7 @@ class AddressDefence:
         self.moved_in = False
         """An edit has moved an address here from another group, whose owner may still have it."""
         self.ack_floor: int | None = None
-        """The newest sequence sent before this owner held a moved address. The peers must acknowledge a later frame."""
+        """This node's sequence number when it first held a moved address. The peers must acknowledge a later frame."""
 
     def restart(self) -> None:
         """Forget the competing claims, because this member has acquired or released the group."""
@@ -65,7 +65,7 @@ class AddressDefence:
         self._seen_lives = lives
 
     def follow_edit(self, snap: GroupSnapshot, announcements: AnnouncementTimer, *, complete: bool) -> None:
-        """Announce again when a moved address's old holder removes it. `complete` is true if no address is missing."""
+        """Announce a moved address again once the old owner has removed it. `complete` means no address is missing."""
         if not (self.moved_in and complete):
             self.ack_floor = None
         elif self.ack_floor is None:

@@ -86,7 +86,7 @@ class PathChange:
             self.due_ms = NEVER_MS
 
     def sent(self, first: int, last: int, now: int, *, proof: bool) -> None:
-        """Record sent sequences. `proof` means that they were sent to the new links only."""
+        """Record sent frames. `proof` means that they were sent to the new links only."""
         if proof:
             self._proofs.append((first, last))
             self._proof_ms, self.due_ms = now, NEVER_MS

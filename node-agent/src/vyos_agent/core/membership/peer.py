@@ -24,7 +24,7 @@ class LastFrame(msgspec.Struct, frozen=True):
     sequence: int
     at_ms: int
     acked: int
-    """The sequence of this node that the frame acknowledges; 0 if it acknowledges no frame of this incarnation."""
+    """The sequence number of this node that the frame acknowledges; 0 if it acknowledges none of this incarnation."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class RelayedFrame:
     at_ms: int
     """When the report was received."""
     sequence: int
-    """The sequence of the frame with the report. Its group entries may follow in a later part of that frame."""
+    """The sequence number of the frame with the report. Its group entries may follow in a later part of that frame."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -67,23 +67,23 @@ class Peer:
     presumed_dead_until_ms: int = FOREVER_AGO
     """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""
     ack_floor: int = 0
-    """This node's sequence when the peer died or restarted. A fresh frame must acknowledge a later sequence."""
+    """This node's sequence number when the peer died or restarted. A fresh frame must acknowledge a later one."""
     listed: LastFrame | None = None
     """The newest frame of the peer's last verified incarnation."""
     acked: int = 0
-    """The newest sequence that the peer has acknowledged in a frame whose parts have all arrived."""
+    """The newest sequence number that the peer has acknowledged in a frame whose parts have all arrived."""
     acking: int = 0
-    """The newest sequence that the peer has acknowledged, even in a frame whose other parts are missing."""
+    """The newest sequence number that the peer has acknowledged, even in an incomplete frame."""
     ack_clock: tuple[int, int] = (0, 0)
-    """The newest sequence that the peer has acknowledged, and when it was sent. Used to date the peer's frames."""
+    """The newest sequence number that the peer has acknowledged, and when it was sent, to date the peer's frames."""
     sent_ms: int = FOREVER_AGO
     """The earliest time, by this node's clock, at which the peer can have sent its newest frame."""
     reconnects: int = 0
     """How often the peer has begun to hear this node again after a pause."""
     groups: dict[GroupId, wire.GroupEntry] = dataclasses.field(default_factory=dict)
     named_in: dict[GroupId, int] = dataclasses.field(default_factory=dict)
-    """The sequence of the newest part that named each group. A member that was removed from a group no longer names it,
-    so its last entry is out of date."""
+    """The sequence number of the newest part that named each group. A member that was removed from a group no longer
+    names it, so its last entry is out of date."""
     relayed_alive_ms: int = FOREVER_AGO
     """When a third member last received a frame from this incarnation of the peer, according to relayed reports."""
     parts: int = 1
@@ -91,19 +91,19 @@ class Peer:
     parts_in_order: int = 0
     """How many parts of the peer's newest frame have arrived without a gap."""
     whole: int = 0
-    """The sequence of the last part of the peer's newest complete frame."""
+    """The sequence number of the last part of the peer's newest complete frame."""
     newer_frames: dict[MemberId, RelayedFrame] = dataclasses.field(default_factory=dict)
     """The peer's reports about the members that it has heard more recently than this node has."""
     old_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """Until when the peer may still have the addresses of each group that it owned before its restart."""
     links: dict[int, tuple[int, int]] = dataclasses.field(default_factory=dict)
-    """The sequence and arrival time of the peer's newest frame on each link. Frames sent on other links are ignored."""
+    """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
     """The source address of the peer's newest valid frame, by interface. The key None stands for unicast."""
     heard_on: frozenset[int] = frozenset()
     """The links on which the peer was heard within its dead interval."""
     fit_since: int = 0
-    """The sequence with which the peer last became a candidate for a group, for example after a link came up."""
+    """The sequence number with which the peer last became a candidate for a group, for example after a link came up."""
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
     """The newest frame of each other incarnation of the peer that has not been verified, and may be a replay."""
     promises: Promises = dataclasses.field(default_factory=Promises)
@@ -119,7 +119,7 @@ class Peer:
         return link in self.heard_on and self.links[link][0] >= self.fit_since
 
     def names(self, group: GroupId, sequence: int | None = None) -> bool:
-        """Whether the member names a group in the frame with this sequence, by default its newest complete one.
+        """Whether the member names a group in the frame with this sequence number, by default its newest complete one.
 
         `groups` keeps the last entry of a removed group.
         """
@@ -140,6 +140,6 @@ def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:
 
 
 def ahead(low: int, sequence: int) -> int:
-    """Return how far the 32-bit sequence `low` is ahead of `sequence`. The result is negative if `low` is behind."""
+    """Return how far the 32-bit sequence number `low` is ahead of `sequence`; negative if it is behind."""
     forward = (low - sequence) & wire.LOW_32
     return forward if forward < HALF else forward - (wire.LOW_32 + 1)

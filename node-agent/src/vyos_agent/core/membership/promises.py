@@ -33,14 +33,14 @@ class Promises:
     joint: bool = False
     """Whether the peer still needs a quorum of an old list of voters, too."""
     pledged: int = 0
-    """The newest sequence that the peer has acknowledged with a promise, in a frame whose parts have all arrived."""
+    """The newest sequence number that the peer has acknowledged with a promise, in a complete frame."""
     pledging: int = 0
-    """The newest sequence that the peer has acknowledged with a promise, even in an incomplete frame."""
+    """The newest sequence number that the peer has acknowledged with a promise, even in an incomplete frame."""
     grant_ms: int = 0
     """The earliest time at which the peer can lose the vote of the witness."""
 
     def hear(self, votes: int, acked: int, sent_ms: int) -> bool:
-        """Record the `votes` byte from a frame that acknowledges the sequence `acked`, sent at `sent_ms`.
+        """Record the `votes` byte from a frame that acknowledges the sequence number `acked`, sent at `sent_ms`.
 
         Returns whether a decision may depend on the change. The grant is counted from `sent_ms`, which is earlier than
         the peer's frame, so that no clocks are compared.

@@ -7,7 +7,7 @@ import bisect
 from vyos_agent.core import wire
 
 KEPT_MS = 70_000
-"""How long sent sequences are remembered. This is longer than the largest age in a frame (65.5 s), so that an
+"""How long sent sequence numbers are remembered. This is longer than the largest age in a frame (65.5 s), so that an
 acknowledgement can be dated even after a long partition."""
 VOTE_DRIFT = 100
 """To allow for clock drift, an owner shortens the duration of each vote by the fraction 1 / VOTE_DRIFT."""
@@ -16,7 +16,7 @@ SPARE = 256
 
 
 class SentLog:
-    """The time at which this node sent each sequence. It shows how old an acknowledgement is."""
+    """The time at which this node sent each frame. It shows how old an acknowledgement is."""
 
     def __init__(self) -> None:
         self.newest = 0
@@ -26,7 +26,7 @@ class SentLog:
         self._dead_ms: list[int] = []
 
     def sent(self, newest: int, now: int, dead_ms: int = 0) -> None:
-        """Record that all sequences up to `newest` were sent now, in frames with this dead interval."""
+        """Record that all sequence numbers up to `newest` were sent now, in frames with this dead interval."""
         self.newest = newest
         self._sequences.append(newest)
         self._sent_ms.append(now)
@@ -37,7 +37,7 @@ class SentLog:
             del self._sequences[:old], self._sent_ms[:old], self._dead_ms[:old]
 
     def skip(self, count: int) -> None:
-        """Skip `count` sequences, because the guardian has used some of them for its leave frame."""
+        """Skip `count` sequence numbers, because the guardian has used some of them for its leave frame."""
         self.newest += count
         self._sequences[-1:] = [self.newest]
 
@@ -45,14 +45,14 @@ class SentLog:
         return bisect.bisect_left(self._sequences, sequence) if self._forgotten < sequence <= self.newest else None
 
     def at_ms(self, sequence: int) -> int | None:
-        """Return when a sequence was sent; None if that was too long ago, or never."""
+        """Return when a frame was sent; None if that was too long ago, or never."""
         if sequence == self.newest and self._sent_ms:
             return self._sent_ms[-1]
         index = self._index(sequence)
         return None if index is None else self._sent_ms[index]
 
     def vote_end_ms(self, sequence: int) -> int:
-        """Return when a vote that acknowledges this sequence expires ([QUORUM-4]); 0 if unknown.
+        """Return when a vote that acknowledges this sequence number expires ([QUORUM-4]); 0 if unknown.
 
         The voter keeps its vote longer, for the frame's dead interval after it has received the frame.
         """
@@ -63,6 +63,6 @@ class SentLog:
         return self._sent_ms[index] + dead_ms - dead_ms // VOTE_DRIFT
 
     def whole(self, low: int) -> int | None:
-        """Return the full sequence for these low 32 bits; None if this incarnation sent no such frame."""
+        """Return the full sequence number for these low 32 bits; None if this incarnation sent no such frame."""
         sequence = self.newest - ((self.newest - low) & wire.LOW_32)
         return sequence if sequence > 0 else None

@@ -43,7 +43,7 @@ class ImpossibleTransitionError(RuntimeError):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LinkLoss:
-    """When a link was lost, and the newest sequence that had been sent by then."""
+    """When a link was lost, and the newest sequence number that had been sent by then."""
 
     at_ms: int
     ack_floor: int
@@ -94,7 +94,7 @@ class GroupMachine:
         self.relocated: dict[Address, Relocated] = {}
         """Addresses that belong to another group now. They are held until the owner of that group has them."""
         self.candidate_since: int | None = None
-        """The newest sequence sent before this member became a candidate; None if it is not a candidate."""
+        """The newest sequence number sent before this member became a candidate; None if it is not a candidate."""
         self.link_loss: LinkLoss | None = None
         """The loss of a link that the group's addresses need, while this member owns the group."""
         self.ballot = Ballot(self.id)
@@ -442,7 +442,7 @@ class GroupMachine:
     # -- observations
 
     def track_links(self, snap: GroupSnapshot) -> None:
-        """Record the sequence at which this member became a candidate, or lost a link while it was the owner."""
+        """Record the sequence number at which this member became a candidate, or lost a link as the owner."""
         if not self.candidate(snap):
             self.candidate_since = None
         elif self.candidate_since is None:
@@ -478,8 +478,8 @@ class GroupMachine:
     def learn_holders(self, snap: GroupSnapshot) -> None:
         """Learn from another owner's frames which addresses no member has held ([ELECT-18]).
 
-        An owner that is known only from reports, or that numbers the addresses by another configuration, is assumed to
-        hold all of them.
+        An owner that is not heard directly is assumed to hold all addresses. So is one with another generation of the
+        configuration, because it may list them in a different order.
         """
         rival = strongest(snap.view.claims)
         if rival is None:

@@ -40,8 +40,8 @@ GO_DELAY_MS = 20
 """How long the owner waits before it sends GO, so that the kernel has shortened the addresses' lifetimes."""
 
 ALWAYS_RELEASED = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.CHECK_FAILED})
-"""Reasons for which an owner releases the group if there is no target. For all others it keeps the group. (If a failed
-check only demotes the owner, the move always has a target.)"""
+"""Reasons for which an owner releases the group even if no member can take it. A check that only demotes the owner
+never causes such a release, because it starts a move only if there is a target."""
 
 CAUSES = {
     Reason.HANDOVER_REQUESTED: Cause.REQUESTED,
@@ -99,14 +99,14 @@ class PlannedMove:
     """How long the reply to ASK may take: the handover timeout, or less if this member leaves."""
     asked_ms: int
     ack_floor: int
-    """The newest sequence sent before the pending ASK or GO. A reply must acknowledge a later frame ([HAND-4])."""
+    """This node's sequence number before the pending ASK or GO. A reply must acknowledge a later frame ([HAND-4])."""
     preparing_ms: int | None = None
     """When the target last replied PREPARING."""
     given_ms: int | None = None
     """When the target replied READY. Since then this member stops its services and shortens the lifetimes."""
     go_ms: int | None = None
     proof: int | None = None
-    """The newest sequence sent when GO timed out. A target that acknowledges a later frame can no longer claim."""
+    """This node's sequence number when GO timed out. A target that acknowledges a later frame can no longer claim."""
     claimed_ms: int | None = None
     """When the target's claim was heard. It owns the group, and its kernel adds the addresses."""
     taken_ms: int | None = None

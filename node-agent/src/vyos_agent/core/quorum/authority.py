@@ -17,7 +17,7 @@ class Authority:
     def __init__(self) -> None:
         self.until_ms = NEVER_MS
         self.floor = 0
-        """The newest sequence sent before the claim. Only later acknowledgements are votes for it."""
+        """The newest sequence number sent before the claim. Only later acknowledgements are votes for it."""
         self.pending = False
         """Whether this is a new claim that has no quorum yet."""
         self.votes_ms: dict[MemberId, int] = {}

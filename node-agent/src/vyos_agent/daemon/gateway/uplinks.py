@@ -66,7 +66,7 @@ class Uplinks:
                 yield GatewayProblem(FailoverReason.UPLINK_IN_USE, name, message)
 
     def device(self, uplink: Uplink) -> str:
-        """Return the name of an uplink's macvlan, or its own name if it has none."""
+        """Return the name of the uplink's macvlan if that exists, and otherwise the uplink's interface."""
         return uplink.macvlan.name if uplink.macvlan and self._links.get(uplink.macvlan.name) else uplink.interface
 
     def _assigned(self, group: Group) -> list[tuple[Uplink, KernelAddress]]:

@@ -98,7 +98,7 @@ class ServiceLease:
             await self._end(lease)
 
     async def _make(self, lease: str, units: tuple[str, ...], life: int) -> None:
-        """Create the lease. If it exists from before a restart, renew it, because it may be about to expire."""
+        """Create the lease. A lease from before a restart may be about to expire, and is renewed instead."""
         stopper = f"vyos-cluster-stop-{self._name}-{_digest(*units, str(life))}.service"
         for attempt in range(TRIES):
             try:

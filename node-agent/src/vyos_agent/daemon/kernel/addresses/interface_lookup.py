@@ -1,7 +1,7 @@
 """Find the interface for a shared address that has none configured. The most specific matching subnet decides.
 
-The lookup is repeated whenever one of the node's own addresses is added or removed. A shared address keeps its
-interface until another subnet contains it, so a late DHCP renewal does not move it.
+The lookup is repeated whenever one of the node's own addresses is added or removed. A shared address changes
+interface only when another subnet matches, so a late DHCP renewal does not move it.
 """
 
 from __future__ import annotations
