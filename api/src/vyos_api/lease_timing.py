@@ -43,7 +43,7 @@ def lifetime_ms(*, dead_ms: int, keepalive_ms: int) -> int:
 
 
 def lost_frames(*, dead_ms: int, keepalive_ms: int) -> int:
-    """Return how many of an owner's last frames may be lost before a kill can leave two holders ([LEASE-7]).
+    """Return how many final frames of a killed owner may be lost without two members holding an address ([LEASE-7]).
 
     A negative result means that a kill can leave two holders even if no frame is lost.
     """

@@ -8,7 +8,7 @@ limit, the API server rejects all of it, so its writers must cut their entries t
 from __future__ import annotations
 
 GROUP_NAME = 63
-"""`vyos-cluster-group-<group>` must fit into the 128 bytes of a field manager's name."""
+"""The longest group name. `vyos-cluster-group-<group>` must fit into the 128 bytes of a field manager's name."""
 NODE_NAME = 253
 """The API server's limit for node names (RFC 1123 subdomain)."""
 INTERFACE_NAME = 127
@@ -18,7 +18,7 @@ ADDRESS_TEXT = 45
 """INET6_ADDRSTRLEN without the terminating NUL."""
 DURATION_TEXT = 20
 SECRET_BYTES = 1024
-"""A Secret can hold up to 1 MiB, but a value longer than this is probably a file and not a passphrase."""
+"""The maximum size of a pre-shared secret. A longer value is probably a file and not a passphrase."""
 
 INTERFACES = 8
 GROUPS = 32
@@ -27,7 +27,7 @@ SERVICES = 32
 MONITORS = 16
 ROUTES = 32
 RULES = 16
-"""With 32 groups, the default priorities of all rules are lower than that of the main table."""
+"""The maximum number of rules per group. Even with 32 groups, they come before the main table's rule by default."""
 NETWORKS = 32
 NETWORK_TEXT = 49
 """The length of the longest address, followed by "/128"."""
@@ -67,7 +67,7 @@ DEAD_MS_MAX = 60_000
 EPOCH_MAX = 2**53 - 1
 """The largest integer that all JSON readers represent exactly (RFC 8259 section 6)."""
 OWNERS_TEXT = 256
-"""status.owners is a summary for `kubectl get`. The operator cuts longer text."""
+"""The maximum length of status.owners, the summary for `kubectl get`. The operator cuts longer text."""
 DEVIATIONS = 256
 """The maximum number of deviations in one node's entry. The agent omits the rest."""
 DEVIATION_TEXT = 256

@@ -70,7 +70,7 @@ LEASE_MANAGER = "vyos-cluster-witness"
 
 SHORT_HEAD = 52
 SHORT_HASH = 10
-"""A shortened name has 52 characters, '-' and 10 hex digits, which is the longest label value."""
+"""The number of hash digits in a shortened name. With a prefix of 52 characters and '-', they fill a label value."""
 
 
 def short(node: str) -> str:

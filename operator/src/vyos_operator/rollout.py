@@ -150,7 +150,7 @@ def _of_group(group: Group, down: Mapping[str, list[str]], world: World, health:
 
 
 def _untested(group: Group, world: World, health: Health, status: Status) -> set[str]:
-    """Return the members whose restart in this rollout may hide a failed forwarding check. A move tests them again."""
+    """Return the members whose forwarding is untested since this rollout restarted them. Only a move tests it."""
     pods = {member: pod for member, pod in world.pods.items() if member in group.members}
     waiting = {member for member, pod in pods.items() if pod.outdated and pod.protection is Protection.PEER_UNTESTED}
     failing = {d.member for d in health.deviations if d.state == FailoverReason.FORWARDING_FAILED}

@@ -26,11 +26,11 @@ VERSION = 1
 KEY_BYTES = 32
 """Length of a heartbeat key: one SHA-256 output. RFC 2104 section 3 advises at least the length of the hash."""
 KEY_ID_MAX = 255
-"""The key ID is one byte in the header of a frame."""
+"""The highest key ID, because the ID is one byte in the header of a frame."""
 KEYS_MAX = 4
 """Maximum number of keys. A rotation needs two keys, and overlapping rotations need more."""
 UID_TEXT = 64
-"""Kubernetes' UIDs have 36 characters. The UID is part of an abstract unix socket's name, which has at most 107."""
+"""The maximum length of a UID (36 in Kubernetes). It must fit into a unix socket's name of 107 characters."""
 
 Number = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 Positive = Annotated[int, Meta(ge=1, le=2**32 - 1)]

@@ -41,7 +41,7 @@ PLAIN_NAME = r"^[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?$"
 """The name of a group or of a check."""
 _DATA_KEY = r"^[-._a-zA-Z0-9]+$"
 _SITE_SCOPE = r"^[fF][fF][0-9a-fA-F][2-5]:"
-"""RFC 4291 section 2.7: the fourth digit is the scope, and 5 is site-local. Linux sends nothing to scope 1."""
+"""Matches IPv6 multicast scopes 2 (link) to 5 (site), see RFC 4291 section 2.7. Linux sends nothing to scope 1."""
 
 
 def invalid(*problems: tuple[tuple[int | str, ...], str]) -> ValidationError:

@@ -34,7 +34,7 @@ cluster."""
 REPLY_TIMEOUT_S = 5.0
 """The timeout for a reply of the daemon, including POLL_MS. After it, `watch` stops showing the stale state."""
 PIPE_WIDTH = 100_000
-"""A pipe has no width. Rich assumes 80 columns, and would wrap long rows."""
+"""The line width for output to a pipe. Rich would otherwise assume 80 columns, and wrap long rows."""
 
 
 @selects_target

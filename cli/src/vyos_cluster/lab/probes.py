@@ -18,7 +18,7 @@ from vyos_cluster.output.diagnostics import CommandError
 
 INTERVAL_S = 0.1
 SILENT_S = 0.35
-"""Three lost probes in a row count as an outage. A single probe may be lost by chance."""
+"""The silence that counts as an outage: three lost probes in a row. A single probe may be lost by chance."""
 CONNECTIONS = 1_000
 SETTLE_S = 1.0
 """How long after a move the connections are checked."""

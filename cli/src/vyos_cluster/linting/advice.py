@@ -220,7 +220,7 @@ def _uplinks(at: str, group: Group) -> Iterator[Advice]:
 
 
 def _owner_only(at: str, group: Group) -> Iterator[Advice]:
-    """Advise against monitors and checks that only the owner can pass, because no standby could then outrank it."""
+    """Advise against monitors and checks that pass only on the owner, because no standby could outrank the owner."""
     networks = [ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False) for a in group.addresses]
     for j, text in enumerate(group.monitors):
         if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in networks):

@@ -78,7 +78,7 @@ def _routing(
         if item.value in kept:
             continue
         if missing := [node for node, items in by_node.items() if item.value not in (i.value for _, i in items)]:
-            why = f"all members have the same {field}, and this line differs on {', '.join(missing)}"
+            why = f"all members must have the same {field}, but this line differs on {', '.join(missing)}"
         elif other := next((entry for entry in preceding if item.value in entry.get(field, [])), None):
             why = f"only one group can have this line, and {other['name']} has it"
         elif len(kept) == most:

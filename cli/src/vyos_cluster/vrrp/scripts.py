@@ -51,7 +51,7 @@ def host_services(group: VrrpGroup, groups: Sequence[VrrpGroup], room: int, repo
 
 
 def hooks(group: VrrpGroup, name: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> None:
-    """Add the scripts that no host service replaces to the hooks. `name` and `units` describe the converted group."""
+    """Turn the scripts of the group `name` into hooks, unless its host services (`units`) replace them."""
     rest = [(n, s) for n, s in _scripts(group) if not _replaced(s, units)]
     for node in group.order:
         files.add_scripts(name, node, [script for on, script in rest if on == node])

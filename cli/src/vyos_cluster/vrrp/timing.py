@@ -11,7 +11,7 @@ from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.model import ConversionReport, Router, Setting
 
 KEEPALIVE_MOST_MS = 7_000
-"""With a longer interval, the dead interval of VRRP would exceed the 30 s that the API allows."""
+"""The longest keepalive interval. Above it, the dead interval of VRRP would exceed the 30 s that the API allows."""
 DEAD_STEP_MS = 100
 """The dead interval is rounded up to a multiple of this."""
 INTERVAL_UNDER_MS = durations.parse_ms(limits.INTERVAL_UNDER)

@@ -77,7 +77,7 @@ def _conntrack_sync(spec: Spec) -> Lines:
 
 
 def _controlling(spec: Spec) -> int | None:
-    """Return the index of the group that conntrack-sync must follow to reproduce the spec's connection sync, if any."""
+    """Return the index of the group for conntrack-sync to follow; None if no choice matches the spec."""
     syncs = [g.connection_sync and g.connection_sync.model_dump(mode="json", exclude_none=True) for g in spec.groups]
     groups: list[dict[str, Any]] = [{"name": group.name, "services": group.services} for group in spec.groups]
     for index, sync in enumerate(syncs):

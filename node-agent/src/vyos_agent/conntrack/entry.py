@@ -17,7 +17,7 @@ NEW, GET, DELETE, GET_STATISTICS = 0x100, 0x101, 0x102, 0x105
 REQUEST, EXCLUSIVE, CREATE = 0x1, 0x200, 0x400
 
 PASS_S = 3_600
-"""The normal interval between complete copies. They are needed because traffic extends timeouts without an event."""
+"""The normal interval between complete copies. They repeat because traffic extends timeouts without an event."""
 LIFETIME_S = 7_440
 """The minimum timeout of a copied long-lived entry. It outlasts the next complete copy, even a late one."""
 ESTABLISHED_MIN_S = PASS_S + 7_440

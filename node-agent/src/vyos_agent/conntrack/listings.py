@@ -18,7 +18,7 @@ FRAME_S = 0.02
 
 
 class Listings:
-    """Coordinates this process's dumps with the daemon. Overlapping dumps share one request to disarm."""
+    """Asks the daemon to disarm fast takeover during conntrack dumps. Overlapping dumps share one request."""
 
     def __init__(self, changed: asyncio.Event) -> None:
         """Setting the event `changed` makes this process send a report to the daemon."""
@@ -35,7 +35,7 @@ class Listings:
 
     @property
     def may_begin(self) -> bool:
-        """Whether an announced dump may begin."""
+        """Whether the daemon permits the requested dump to begin."""
         return not self._must_disarm or self._disarmed.is_set()
 
     def apply_config(self, config: SyncConfig) -> None:
@@ -61,7 +61,7 @@ class Listings:
 
     @contextlib.asynccontextmanager
     async def dump(self) -> AsyncIterator[Iterator[list[bytes]]]:
-        """Announce a dump, wait until it may begin, and provide the parts of `table.dump`."""
+        """Wait until fast takeover is disarmed, and then provide the batches of `table.dump`."""
         with self.announced(), contextlib.closing(table.dump()) as parts:
             if not self.may_begin:
                 await self._disarmed.wait()

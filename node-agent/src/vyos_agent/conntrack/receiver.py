@@ -27,7 +27,7 @@ PING_S = 0.5
 LAG_MAX_S = 1.0
 """The maximum lag behind the owner at which a standby still counts as in sync."""
 RETRY_MS, RETRY_MAX_MS = 10, 1_000
-"""The first attempt often fails, because a new owner's sync process learns of the move a moment later."""
+"""The first and longest retry delay. A first attempt often fails, as the new owner's sync process may not be ready."""
 GRACE_S, EXPLAIN_AGAIN_S = 2.0, 30.0
 """The delay before a connection failure is reported, and the minimum time before the reported reason changes. The
 owner's sync process may still be starting, and each new reason causes a write to the status."""

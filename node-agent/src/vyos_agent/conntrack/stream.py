@@ -43,7 +43,7 @@ LINGER_S = 2.0
 SOCKET_BYTES = 1 << 18
 """The size of each socket buffer. The buffers count towards the container's memory, and add to the lag."""
 HOP_LIMIT = 255
-"""A SYN that arrives with this TTL was not forwarded, so it comes from a member and not from its pods (RFC 5082)."""
+"""The TTL of a SYN that was not forwarded. It shows that a member sent the SYN, and not one of its pods (RFC 5082)."""
 _HEAD = struct.Struct("!BI")
 
 T = TypeVar("T")

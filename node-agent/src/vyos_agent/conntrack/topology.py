@@ -62,7 +62,7 @@ class Topology:
 
     @functools.cached_property
     def listed(self) -> set[tuple[GroupKey, int]]:
-        """The pairs of group and address length for which connectionSync.networks explicitly lists client networks."""
+        """The groups that list client networks in connectionSync.networks, as (group, address length) pairs."""
         return {
             (key, network.max_prefixlen // 8)
             for key, group in self._config.groups.items()

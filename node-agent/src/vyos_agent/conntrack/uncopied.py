@@ -145,7 +145,7 @@ class Uncopied:
         return context.classifier.networks.group(address) is None
 
     def _client_group(self, host: bytes) -> GroupKey | None:
-        """Return the group with connection sync that serves a host, unless the user has left that host out."""
+        """Return the synced group that serves a host; None if there is none, or if the user has excluded the host."""
         context = self._context
         if key := context.classifier.networks.group(host):
             return key

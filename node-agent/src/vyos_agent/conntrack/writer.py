@@ -104,7 +104,7 @@ class Writer:
         )
 
     def _may_carry(self, local: Entry | None) -> bool:
-        """Return whether this standby may need a local entry for traffic that passes it."""
+        """Return whether traffic through this standby may depend on a local entry."""
         return local is not None and not (
             self._context.classifier.has_shared_snat(local.ends) or local.is_closed or self._is_unused(local)
         )

@@ -229,7 +229,7 @@ class EchoesStopped:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Listing:
-    """This node is about to list its conntrack table, or has finished. Both members disarm meanwhile ([FAST-4]).
+    """This node is about to list its conntrack table, or has finished. Fast takeover is off meanwhile ([FAST-4]).
 
     A standby must report it too, because a listing also delays the echo replies that its own kernel receives.
     """

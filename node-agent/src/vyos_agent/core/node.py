@@ -133,13 +133,13 @@ class Node:
 
     @property
     def run_by_ms(self) -> int:
-        """When the guardian must release the addresses if this process has not run until then ([GUARD-5])."""
+        """The deadline for this process to run again. After it, the guardian releases the addresses ([GUARD-5])."""
         by_ms, lease_end_ms = self._schedule.last_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
 
     @property
     def former_links_unused(self) -> bool:
-        """Whether no member needs the old links any longer, so that they can be closed ([SKEW-9])."""
+        """Whether all members have stopped using the old links, so that these can be closed ([SKEW-9])."""
         return self._path_change.over
 
     @property

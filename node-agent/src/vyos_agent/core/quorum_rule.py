@@ -65,9 +65,9 @@ class QuorumRule:
         self._informed: set[MemberId] = set()
         """The previous voters that have the new list of voters. They vote only for members that have the new list."""
         self._informed_ms: int | None = None
-        """Since when `_informed` is a quorum of the old voters."""
+        """When the members in `_informed` became a quorum of the old voters."""
         self._free = False
-        """Whether no vote of a previous incarnation binds this member ([QUORUM-6])."""
+        """Whether this member is free of all votes that it cast before its restart ([QUORUM-6])."""
         self._lost = 0
         """This node's sequence number when it last released a group for lack of votes."""
         self._asked_ms = now
@@ -120,7 +120,7 @@ class QuorumRule:
         return (self.in_force, self._free, self._previous) != before
 
     def _is_settled(self, previous: Electorate, peers: Peers, config: Config, now: int) -> bool:
-        """Whether a member that does not know the current voters can no longer get a quorum of the old voters.
+        """Whether the change of voters is complete, so that no member can get a quorum with the old list.
 
         The witness grants its vote only to members with the newest configuration, and an earlier grant expires. A
         member that has left without the current list may return with the old list.
@@ -302,7 +302,7 @@ class QuorumRule:
 
 
 def _is_known(peers: Peers) -> bool:
-    """Whether votes of this member's previous incarnation can only support the claims that it supports now.
+    """Whether the votes that this member cast before its restart cannot conflict with its current votes.
 
     This is the case if all other members have verified this incarnation, and at most one of them claims each group
     ([QUORUM-6]).

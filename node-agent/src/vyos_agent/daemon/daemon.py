@@ -183,7 +183,7 @@ class Daemon:
             await self.configure(DesiredClusters(self._saved, ()))
 
     def _with_saved(self, request: DesiredClusters) -> DesiredClusters:
-        """Add the saved clusters that the first request confirms but does not configure, and forget the others."""
+        """Add saved clusters to the first request if it names them without a configuration. Forget the others."""
         saved, self._saved = self._saved, ()
         known = {entry.uid for entry in request.unchanged} | {entry.uid for entry in request.rejected}
         listed = {entry.uid for entry in request.clusters}

@@ -21,7 +21,7 @@ INTERVAL_S = 5.0
 THROTTLED_MS = 600_000
 """How long CPU throttling is still reported after it was last seen, because throttling comes in bursts."""
 SHORT_DEAD_MS = 1_000
-"""Shorter dead intervals need real-time scheduling: on a busy node, a process may wait 500 ms for a CPU."""
+"""The dead interval below which real-time scheduling is needed. On a busy node, a process may wait 500 ms for a CPU."""
 
 
 class SelfCheck:

@@ -29,7 +29,7 @@ TITLE = "vyos-cluster"
 VERSION = 1
 CONFIG, EPOCHS, ENDPOINTS, GROUPS = ".config", ".epochs", ".endpoints", ".groups"
 RETIRED = ".adopted"
-"""Suffix of the file that says that Kubernetes has taken a cluster over from a manifest. It is never deleted."""
+"""Suffix of the marker file for a cluster that Kubernetes has taken over from a manifest. It is never deleted."""
 POD = "pod"
 FILE_MAX = 4 << 20
 """Maximum size of a state file in bytes. The largest configuration is smaller."""

@@ -141,7 +141,7 @@ class Configurer:
         return ASK_AGAIN_MS if orphans else IDLE_MS
 
     def _forget_gone(self, configs: Mapping[str, object], known: Mapping[str, desired.Known]) -> None:
-        """Forget that clusters were deleted if the daemon has released them, or if they have a ConfigMap again."""
+        """Clear the "deleted" mark of clusters that the daemon has released, or that have a ConfigMap again."""
         self._gone &= {(c, k.uid) for c, k in known.items() if getattr(configs.get(c), "uid", None) != k.uid}
 
     def _log_problems(self, problems: Mapping[str, str]) -> None:

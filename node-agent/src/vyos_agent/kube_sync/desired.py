@@ -134,7 +134,7 @@ def desired(
 
 
 def _unchanged(cluster: str, uid: str) -> ClusterRequest:
-    """Return a cluster that the daemon must keep running, although its configuration is not known here."""
+    """Return a request to keep a cluster running unchanged, because its configuration is not known here."""
     return ClusterRequest(PartialNodeConfig(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
 
 

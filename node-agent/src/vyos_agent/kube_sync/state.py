@@ -18,7 +18,7 @@ from vyos_api.states_and_reasons import State
 
 RETRY_MS = 200
 RETRY_MAX_MS = 1500
-"""The longest retry delay. With one connection attempt and two requests, the status is current 5 s after an outage."""
+"""The longest retry delay. It leaves time to reconnect and update the status within 5 s after an outage ends."""
 
 
 def retry_delays(max_ms: int = RETRY_MAX_MS) -> Backoff:

@@ -18,7 +18,7 @@ from pyroute2 import netlink
 from pyroute2.netlink import nlmsg, nlmsgerr
 
 RECEIVE_BYTES = 1 << 16
-"""The kernel puts at most 32 KiB into one datagram of a dump (netlink_dump in af_netlink.c)."""
+"""The buffer size for one datagram. The kernel sends at most 32 KiB at a time (netlink_dump in af_netlink.c)."""
 BATCH_MAX = 64
 """The maximum number of requests in one datagram. Their error replies must fit into the default receive buffer."""
 SEQUENCE_MAX = 1 << 31

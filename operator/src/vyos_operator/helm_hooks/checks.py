@@ -23,7 +23,7 @@ from vyos_operator.kube.workqueue import Retry
 DEPLOYMENTS = ResourceKind("apps/v1", "Deployment", "deployments", namespaced=True)
 DAEMON_SETS = ResourceKind("apps/v1", "DaemonSet", "daemonsets", namespaced=True)
 WAIT_S = 60
-"""Long enough for the operator and the agents to start if the images are present. Helm waits for five minutes."""
+"""How long the operator and the agents may take to start if the images are present. Helm waits for five minutes."""
 POLL_S = 1.0
 
 Body = dict[str, Any]

@@ -47,7 +47,7 @@ class WorkQueue:
         self._timers: dict[str, asyncio.TimerHandle] = {}
         """The timer of each name that is scheduled for later."""
         self._due: set[str] = set()
-        """Names that the next free worker takes, or that are due again while a worker has them."""
+        """The names that are due. Each waits for a free worker, or for its current worker to finish."""
         self._ready: asyncio.Queue[str] = asyncio.Queue()
         """The due names that wait for a free worker."""
         self._busy: set[str] = set()

@@ -179,7 +179,7 @@ def unknown_nodes(world: World, spec: Spec) -> Finding | None:
 
 
 def nodes_without_agent(world: World, spec: Spec, reported: Collection[str]) -> Finding | None:
-    """Find members without an agent that have never reported. A member that loses its agent later is Degraded."""
+    """Find members that have no agent and have never reported. If an agent is lost later, Degraded reports it."""
     absent = agent_pods.absences(spec.members, world)
     podless = (agent_pods.NO_POD, agent_pods.NO_DAEMON_SET)
     without_agent = [member for member, absence in absent.items() if absence in podless and member not in reported]

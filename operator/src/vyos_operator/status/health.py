@@ -23,7 +23,7 @@ READY = OWNING | {State.STANDBY}
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Disagreement:
-    """A live member that sees a different owner of a group than status.groups names."""
+    """A live member that disagrees with status.groups about the owner of a group."""
 
     group: str
     member: str
@@ -41,7 +41,7 @@ class Health:
     unknown: tuple[str, ...]
     """Members whose status entry is ignored, because their agent does not run or its Lease has expired."""
     not_reporting: tuple[str, ...]
-    """Members that cannot report but may still own groups, because no peer has lost their heartbeats."""
+    """Members that cannot report. They may still own groups, because no peer has lost their heartbeats."""
     living: frozenset[str]
     """Members that have reported, are not `ignored`, and that no live member reports as dead."""
     stale: Mapping[str, str]
@@ -55,7 +55,7 @@ class Health:
     ready: frozenset[str]
     """Members that own, or could take over, each of their groups."""
     split: dict[str, tuple[str, ...]]
-    """Groups with more than one live owner that do not all hear each other."""
+    """Groups with several live owners, some of which do not hear each other."""
     ownerless: dict[str, str]
     """Groups without an owner, with a sentence that gives the reason."""
     disagreements: tuple[Disagreement, ...]

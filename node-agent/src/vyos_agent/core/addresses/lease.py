@@ -15,13 +15,13 @@ from vyos_api.agent.node_config import Address
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUIET_LIFETIME_MS, QUIET_RENEWAL_MS, TOP_UP_MS, lifetime_ms
 
 FRAMES_REMEMBERED = 3
-"""The lifetime uses the shortest dead interval of this many recent frames, as a peer may have lost two ([LEASE-2])."""
+"""How many recent frames limit the lifetime by their dead interval. A peer may have lost the last two ([LEASE-2])."""
 RENEWAL_GAP_MAX_MS = 250
-"""Renewals are skipped for at most a quarter of the shortest lifetime, which leaves a margin for a stall."""
+"""The longest time for which renewals are skipped: a quarter of the shortest lifetime, to allow for a stall."""
 
 
 def next_renewal_ms(config: Config, life_ms: int, now: int) -> int:
-    """Return until when a renewal with this lifetime need not be repeated.
+    """Return when the next renewal is needed, for addresses that get this lifetime now.
 
     All clusters of a node have the same clock, so their quiet addresses are due at the same moments ([LEASE-11]). With
     very short intervals, even the shortest lifetime lasts much longer than the peers wait ([LEASE-10]).
@@ -42,7 +42,7 @@ class AddressLease:
         """Until when an address may be added or renewed. With a quorum rule, even the shortest lifetime must end before
         the votes expire."""
         self.fresh_until_ms = 0
-        """Until when the last renewal need not be repeated; 0 if the next renewal is needed."""
+        """When the next renewal is needed; 0 if it is needed now."""
         self.top_up_ms = 0
         """When the addresses must be renewed if no frame is sent before; 0 means never."""
         self._expiry_ms = self._frame_ms = 0
@@ -97,7 +97,7 @@ class Adoption:
         self.addresses = frozenset(left_ms)
         self.end_ms = now + min(left_ms.values())
         self.owned = max(left_ms.values()) > LIFETIME_MIN_MS
-        """Whether the lifetimes show that the previous incarnation was not in a handover when it ended."""
+        """Whether the previous incarnation ended outside a handover, judging by the remaining lifetimes."""
 
     @property
     def due_ms(self) -> int:

@@ -18,7 +18,7 @@ import msgspec
 from vyos_agent.core.model import NAMES_MAX, Handicap, MemberId
 
 STAGGER_MS = 50
-"""Candidate i waits i x (keepalive + this), so that a better candidate's frame can arrive ([ELECT-6])."""
+"""The margin for a better candidate's frame to arrive. Candidate i waits i x (keepalive + margin) ([ELECT-6])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

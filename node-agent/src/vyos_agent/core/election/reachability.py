@@ -32,7 +32,7 @@ class Contact:
         self._lost_ms: int | None = None
         """When the last working link failed; None if a member was heard since."""
         self._wait_until_ms = 0
-        """Until when claims wait after a link has recovered; 0 if they do not wait."""
+        """The earliest time for a claim after a link has recovered; 0 if claims need not wait."""
         self._had_peers = False
         """Whether a member was living when the links failed. It may have taken over since."""
         self._own_fault = False

@@ -158,7 +158,7 @@ class GroupView:
 
     @property
     def blocked_until_ms(self) -> int | None:
-        """Until when no member may claim the group, if no more frames arrive."""
+        """The earliest time at which any member may claim the group, if no more frames arrive."""
         blocked = (self.releasing_until_ms, self.unknown_until_ms)
         return max((b for b in blocked if b is not None), default=None)
 

@@ -100,5 +100,5 @@ class PathChange:
         return any(at_ms > self._since_ms for link, (_, at_ms) in peer.links.items() if link not in self._links)
 
     def _is_unconfirmed(self, peer: Peer) -> bool:
-        """Whether this incarnation of the peer has not proved yet that it hears the new links."""
+        """Whether this incarnation of the peer has yet to prove that it hears the new links."""
         return self._proved.get(peer.id) != peer.incarnation

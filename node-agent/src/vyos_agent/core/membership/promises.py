@@ -11,7 +11,7 @@ import dataclasses
 PROMISED = 0x80
 """The sender votes, and keeps each vote for the peer's dead interval ([QUORUM-3])."""
 FREE = 0x40
-"""No vote of a previous incarnation binds the sender ([QUORUM-6])."""
+"""The sender is free of all votes that it cast before its restart ([QUORUM-6])."""
 JOINT = 0x20
 """The list of voters has changed, and the sender still needs a quorum of the old list, too ([QUORUM-12])."""
 GRANT_S = 0x1F
@@ -29,7 +29,7 @@ class Promises:
     knows_me: bool = False
     """Whether the peer has verified this node's incarnation, and therefore ignores votes of earlier incarnations."""
     free: bool = False
-    """Whether no vote of a previous incarnation binds the peer."""
+    """Whether the peer is free of all votes that it cast before its restart."""
     joint: bool = False
     """Whether the peer still needs a quorum of an old list of voters, too."""
     pledged: int = 0

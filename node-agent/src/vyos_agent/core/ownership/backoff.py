@@ -16,10 +16,10 @@ class FailureBackoff:
     def __init__(self) -> None:
         self.until_ms = 0
         self.retry_ms = 0
-        """Until when this member does not claim a group that another member has released."""
+        """The earliest time at which this member may claim the group after another member has released it."""
         self.reclaim_ms = 0
-        """Until when this member does not claim a group that it has released itself. This delay does not grow, because
-        the group has no owner meanwhile."""
+        """The earliest time at which this member may claim the group again after releasing it. This delay does not
+        grow, because the group has no owner meanwhile."""
         self._failures = 0
 
     def active(self, now: int) -> bool:

@@ -296,7 +296,7 @@ class AcceptedHandover:
     add_by_ms: int
     """When the kernel must hold the addresses. After that this member releases the group, and the giver keeps it."""
     hard_wait_until_ms: int
-    """Until when even an urgent move waits for the previous owner to release the group."""
+    """The deadline for the previous owner to release the group. Until then, even an urgent move waits."""
 
 
 def accept(snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:

@@ -63,7 +63,7 @@ class MovePolicy:
         self._ranks = BetterMembers()
         self._due_ms: list[int] = []
         self._alone_ms: int | None = None
-        """Since when the only possible target has been releasing the group."""
+        """When this owner began to wait for its only possible target, which is still releasing the group."""
 
     def restart(self) -> None:
         """Forget everything, because this member began or ceased to own the group."""
@@ -156,7 +156,7 @@ class MovePolicy:
         return _to_best(Reason.SERVICE_FAILED, targets)
 
     def _target_comes_soon(self, snap: GroupSnapshot) -> bool:
-        """Whether a member that has just given this group away will soon stand by and can take it back."""
+        """Whether the previous owner will soon be a standby, and can then take the group back."""
         coming = any(
             s.direct
             and not s.peer.leaving

@@ -43,7 +43,7 @@ class Ownership:
     accepted: AcceptedHandover | None = None
     """The handover by which this member got the group, or None once the previous owner has released the group."""
     prepare_by_ms: int | None = None
-    """Until when adding the addresses is delayed, because this member took over before it was prepared."""
+    """When the addresses are added at the latest, if this member took over before it was prepared."""
     acquiring: bool = True
     """Whether the effect `Acquired` is still due for the claim, or for an address that was added since."""
 

@@ -16,14 +16,14 @@ from vyos_agent.core.model import MemberId
 HEARD_KEEPALIVES = 2
 """A living member has reported its state in every group after this many of its keepalive intervals ([SKEW-3])."""
 AWARE_DEADS = 16
-"""How many dead intervals an owner waits before it raises its epoch above the epoch of a silent member that knew of the
+"""How many dead intervals an owner waits before it outbids the epoch of a silent member, if that member knew of the
 owner's claim. That member's claim is the newer one, and most partitions end within this time. The wait must end,
 because the member may have died during the partition."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ReportedClaim:
-    """Another member's claim from the status, with an epoch that is not below the highest one known from frames."""
+    """Another member's claim from the status. Its epoch is at least as high as any epoch known from frames."""
 
     owner: MemberId
     epoch: int

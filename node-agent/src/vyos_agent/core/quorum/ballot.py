@@ -23,7 +23,7 @@ class Ballot:
         self._peer: Peer | None = None
 
     def binds(self, now: int) -> bool:
-        """Whether this member must neither support another claim nor claim the group ([QUORUM-3]).
+        """Whether the last vote still forbids this member to vote for another claim, or to claim ([QUORUM-3]).
 
         The claimant may hold the addresses until the vote expires or the claimant reports a release.
         """

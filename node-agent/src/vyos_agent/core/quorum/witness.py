@@ -39,7 +39,7 @@ class WitnessRequest:
 
 
 class WitnessVote:
-    """This member's requests to the witness, and its grant."""
+    """Tracks this member's requests for the witness's vote, and how long it has that vote."""
 
     def __init__(self, incarnation: int) -> None:
         self.until_ms = 0

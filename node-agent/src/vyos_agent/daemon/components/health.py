@@ -32,7 +32,7 @@ class HealthComponent(Component):
         self._monitors = monitors.open(member.desired.config.cluster, lambda results: member.turn(Monitored(results)))
         self._all_checks = checks
         self._checks: ClusterChecks | None = None
-        """None until a check is configured, because checks need a thread."""
+        """The cluster's health checks. None until one is configured, because they need a thread."""
         self._results: Results = {}
         self._problems: Problems = {}
         self._links = links

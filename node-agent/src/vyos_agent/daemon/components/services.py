@@ -20,7 +20,7 @@ class ServiceComponent(Component):
         self._member = member
         name = member.desired.config.cluster
         self.units = services.open(name, member.turn, member.crashed, member.deviations_changed)
-        """The cluster renews the leases of these services after each heartbeat that it sends."""
+        """The host services. The cluster renews their leases after each heartbeat that it sends."""
 
     def configure(self) -> list[Served]:
         return self.units.configure(self._member.desired.core)

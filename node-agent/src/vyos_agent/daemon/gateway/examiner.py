@@ -43,7 +43,7 @@ GRACE_MS = {
 }
 """How long a problem must last before it is reported, and before it lowers the rank of an owner."""
 _OWN_FAULTS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
-"""The problems that are still reported while the member used for the comparison is down."""
+"""The problems that stay reported even while the peer to compare with is down."""
 _UNKNOWN = Inspection(Profile())
 """The result after an internal error."""
 

@@ -83,7 +83,7 @@ class ClusterChecks:
         self._cluster = cluster
         self._on_result: Callable[[Results, Problems], None] | None = on_result
         self._scheduled: dict[Key, ScheduledCheck] = {}
-        """Used only in the thread of the checks."""
+        """The scheduled checks. Only the thread of the checks uses them."""
 
     # -- called in the heartbeat thread
 

@@ -20,7 +20,7 @@ for command in 'nft list ruleset' iptables-legacy-save ip6tables-legacy-save; do
     $command 2>&1
 done | head -c 8000000 >"$1"
 """
-"""The output is limited, because it counts towards the memory of the daemon's container."""
+"""Writes the firewall rules to a file, whose size is limited because it counts towards the container's memory."""
 NO_SYSTEMD = "the node's systemd cannot be reached: set agents.hostServices.enabled, or run nft list ruleset there"
 
 

@@ -48,7 +48,7 @@ class UnitTimeouts:
     """Timeouts in seconds."""
 
     start_s: float = 60.0
-    """Shorter than systemd's default of 90 s (DefaultTimeoutStartSec), so that a standby can take over earlier."""
+    """The timeout for starting a unit. It is below systemd's default of 90 s, so that a standby takes over earlier."""
     stop_s: float = 30.0
     """After this time the unit's processes are killed, because the next owner waits."""
     kill_s: float = 5.0

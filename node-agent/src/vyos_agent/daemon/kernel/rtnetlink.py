@@ -64,7 +64,7 @@ class Link:
     name: str
     """The primary name, even if the interface was looked up by an alternative one."""
     mac: bytes
-    """Empty if the interface has no Ethernet header."""
+    """The MAC address; empty if the interface has no Ethernet header."""
     type: int
     """ARPHRD_*: 1 is Ethernet."""
     up: bool

@@ -35,7 +35,7 @@ SO_TIMESTAMPNS_NEW = 64
 IP_PKTINFO, IP_MULTICAST_ALL, IPV6_MULTICAST_ALL = 8, 49, 29
 """Missing in Python's socket module; from asm-generic/socket.h, linux/in.h and linux/in6.h."""
 UDP_HEADER = 8
-"""A filter of a UDP socket sees the UDP header first (udp_queue_rcv_one_skb in net/ipv4/udp.c)."""
+"""The size of the UDP header, which a socket filter sees before the payload (udp_queue_rcv_one_skb in udp.c)."""
 
 _ARRIVAL = operator.attrgetter("at_ms")
 

@@ -43,7 +43,7 @@ _SOCKET_OPTIONS = (
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 3),
     (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3),
 )
-"""Keepalives end a watch after 14 s if its peer has disappeared."""
+"""TCP keepalive settings that end a watch 14 s after the API server has disappeared."""
 
 VyosCluster = create_global_resource(names.GROUP, names.VERSION, names.KIND, names.PLURAL)
 

@@ -80,7 +80,7 @@ class PreparedRelease:
             self._write()
 
     def keep_uplinks(self, indexes: Set[int]) -> None:
-        """Set the uplinks that the guardian leaves up even without a kept address, from the next `prepare` on."""
+        """Set the uplinks that the guardian always leaves up. This applies from the next `prepare` on."""
         with self._lock:
             if indexes != self._kept_uplinks:
                 self._kept_uplinks = indexes

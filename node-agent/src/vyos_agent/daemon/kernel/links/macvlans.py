@@ -154,7 +154,7 @@ class Macvlans:
                 kernel.change([link_requests.up_or_down(index, up=False)])
 
     def remove_unwanted(self, kernel: Kernel) -> None:
-        """Delete the macvlans that `prepare` was not asked for, once they are down."""
+        """Delete the macvlans that are down and no longer wanted."""
         self._remove(kernel, {link.index for name, link in self._links.items() if name not in self._wanted} - self._up)
 
     def link_locals(self, puts: Mapping[Address, Put], wanted: Collection[Address]) -> list[Put]:
@@ -228,7 +228,7 @@ def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
 
 
 def _mark_updates(parent: Link, existing: Iterable[Link]) -> list[bytes]:
-    """Return the requests that record in the macvlans' aliases which parent sysctls the administrator has changed."""
+    """Return the requests that save the administrator's changes of the parent's sysctls in the macvlans' aliases."""
     later = {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
     return [
         encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_IFALIAS", updated.alias)])

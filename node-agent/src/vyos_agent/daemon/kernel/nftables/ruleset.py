@@ -56,7 +56,7 @@ class TableState(NamedTuple):
     """The properties of a table that reveal whether it was replaced, flushed, or loaded twice."""
 
     handle: int
-    """A table that is created again has another handle."""
+    """The kernel's ID of the table. It changes when the table is created again."""
     rules: int
 
 
