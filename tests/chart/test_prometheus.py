@@ -62,6 +62,7 @@ def test_metrics_pages_have_all_documented_and_used_metrics(running: Stack) -> N
     # no monitors, no checks, no quorum rule, no failures
     unused = {s.name for s in (metrics.MONITOR, metrics.CHECK, metrics.QUORUM, metrics.UNSENT, metrics.API_ERRORS)}
     unused |= {metrics.VOTES.name, metrics.NEEDED.name, metrics.SYNC_PROBLEM.name, metrics.PROBLEM.name}
+    unused.add(metrics.UPLINK_ADDRESSES.name)
     unused |= {s.name for s in (metrics.GATEWAY_PROBLEM, metrics.ARMING, metrics.FALSE_TAKEOVERS, metrics.SILENCES)}
     for name, labels in documented.items():
         sample = next((s for s in (name, f"{name}_count") if s in exported), None)

@@ -243,8 +243,9 @@ def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -
             if macvlan.interface in named and not any(fnmatch.filter(siblings, pattern) for pattern in named):
                 chains.append(chain)
         if chains:
-            message = f'rules for {macvlan.interface} miss {macvlan.name} on {me}: write "{macvlan.interface}*" in '
-            yield GatewayProblem(FailoverReason.VIRTUAL_MAC_UNMATCHED, macvlan.interface, message + _listed(chains))
+            hint = f'write "{macvlan.interface}*" in {_listed(chains)}'
+            message = f"the firewall rules for {macvlan.interface} do not match {macvlan.name} on {me}: {hint}"
+            yield GatewayProblem(FailoverReason.VIRTUAL_MAC_UNMATCHED, macvlan.interface, message)
 
 
 def _listed(names: list[str]) -> str:
