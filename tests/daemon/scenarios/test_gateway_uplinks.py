@@ -11,7 +11,7 @@ import pytest
 
 from testbed import netns
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
-from testbed.lan.routers import START_S, Router
+from testbed.lan.routers import START_S, Router, lan
 from testbed.lan.waiting import wait
 from testbed.product import ROOT
 from vyos_agent.daemon.gateway.forwarding_check import DIAL_S
@@ -158,7 +158,21 @@ def test_lease_that_overlaps_the_lan_is_rejected_by_the_script_or_reported(route
     owner, script = routers.routers[0], str(ROOT / "examples/dhcp/wan-dhcp-script")
     for ip, mask in (("192.168.0.70", 26), ("192.168.9.9", 16), (CHANGED, 24)):
         lease = (f"interface={MACVLAN}", f"ip={ip}", f"mask={mask}", f"staticroutes=0.0.0.0/0 {SERVER}")
-        owner.exec("env", *lease, script, "bound")
+        owner.exec("env", f"RUNTIME_DIRECTORY={owner.directory}", *lease, script, "bound")
         assert (SERVER in owner.ip("route", "show", "default")) == (ip == CHANGED)
     assign(owner, "192.168.0.70")
     wait(lambda: "UplinkOverlaps" in reasons(owner), "the report", START_S)
+
+
+@pytest.mark.parametrize(
+    ("lease_s", "event", "is_resumed"), [(3_600, "deconfig", True), (3_600, "nak", False), (5, "deconfig", False)]
+)
+def test_script_resumes_only_a_valid_lease(tmp_path: Path, lease_s: int, event: str, is_resumed: bool) -> None:
+    with lan(tmp_path, "r1") as network:
+        router, script = network["r1"], str(ROOT / "examples/dhcp/wan-dhcp-script")
+        client = ("env", f"RUNTIME_DIRECTORY={tmp_path}", "interface=eth0")
+        router.exec(*client, f"ip={OUTSIDE}", "mask=24", f"router={SERVER}", f"lease={lease_s}", script, "bound")
+        router.exec(*client, script, event)
+        assert not router.ip("-4", "address", "show", "dev", "eth0")
+        router.exec(*client, script, "leasefail")
+        assert (SERVER in router.ip("route", "show", "default")) == is_resumed
