@@ -135,6 +135,12 @@ chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (
 	@$(TESTBED) deps
 	@$(RUN) hack.chaos --minutes $${MINUTES:-10} $${SEED:+--seed $$SEED}
 
+.PHONY: matrix
+matrix: setup ## cause each fault of a router pair, or ROWS, and judge the clients' traffic (testbed/matrix/README.md)
+	@$(TESTBED) deps
+	@set -f; $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \
+	  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD; } | sha256sum | cut -c1-8)
+
 .PHONY: mutants
 mutants: setup ## remove each safeguard of the core, and check that a test fails
 	$(RUN) hack.mutants --jobs $$(nproc)

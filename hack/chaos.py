@@ -5,7 +5,8 @@ datagram. A fault must interrupt the traffic no longer than docs/concepts.md say
 agree on one owner, and report no problem. Three of four rounds have a route and connection sync. There, TCP
 connections must survive every event: old ones, those that are opened during it, and those to a pod on each router. Half
 have a virtual MAC, and a client that ignores announcements. Half of the pairs have `fastTakeover`. Each third seed
-draws an administrator's mistakes instead (`chaos_mistakes`). Run it as root, on an otherwise idle machine.
+draws an administrator's mistakes instead (`chaos_mistakes`), and each sixth one faults of the matrix (testbed/matrix).
+Run it as root, on an otherwise idle machine.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ from testbed.lan import disturbances
 from testbed.lan.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
+from testbed.matrix import faults, runner, trial
+from testbed.matrix.systems import SYSTEMS
 from testbed.programs import packages
 from vyos_agent.daemon.components.lan import TEACH_S
 from vyos_cluster.lab.traffic import Connections
@@ -562,6 +565,21 @@ def _round(seed: str, events: list[str], end_s: float, drawn: collections.Counte
     return True
 
 
+def _matrix_round(seed: str, drawn: collections.Counter[str]) -> bool:
+    """Run two random faults of the matrix on a random system. Returns whether the row is right."""
+    rng = random.Random(seed)
+    system = rng.choice([name for name, kind in SYSTEMS.items() if kind.has_status])
+    ((_, row),) = rng.sample(runner.select([f"{system}=random"], seed), 1)
+    print(f"chaos: round {seed}: {system}={faults.name(row)}", flush=True)
+    drawn.update(map(str, row))
+    logs = Path("build/chaos", seed)
+    outcome = runner.run(system, row, logs)
+    if not outcome.marks or trial.is_left_open(row, outcome, has_cable=SYSTEMS[system].has_cable):
+        return True
+    print(f"chaos: FAILED: {outcome}; the logs are in {logs}")
+    return False
+
+
 def main() -> int:
     """Run rounds for the given time, and print how often each event was drawn."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -576,6 +594,8 @@ def main() -> int:
     while time.monotonic() < end_s:
         if seed % 3 == 0 and not arguments.events:
             passed = chaos_mistakes.play(str(seed), end_s, drawn)
+        elif seed % 6 == 1 and not arguments.events:
+            passed = _matrix_round(str(seed), drawn)
         else:  # only a partition tests the merge of two owners' connections, so it is drawn twice as often
             passed = _round(str(seed), arguments.events or [*EVENTS, "standby_isolated"], end_s, drawn)
         failed += [] if passed else [seed]
@@ -583,7 +603,7 @@ def main() -> int:
     for name, definition in EVENTS.items():
         print(f"{drawn[name]:5}  {'harmless' if definition.harmless else 'fault':9} {name.replace('_', ' ')}")
     for name in sorted(drawn.keys() - EVENTS.keys()):
-        print(f"{drawn[name]:5}  {'harmless' if name in chaos_mistakes.HARMLESS else 'mistake':9} {name}")
+        print(f"{drawn[name]:5}  {'harmless' if name in chaos_mistakes.HARMLESS else 'fault':9} {name}")
     for failure in failed:
         print(f"chaos: round {failure} failed; to repeat it: make chaos SEED={failure} MINUTES=3")
     return int(bool(failed))

@@ -39,9 +39,9 @@ def reconnect(routers: Gateway) -> None:
     netns.run(*routers.lan.inside("nft", "delete table bridge cut"))
 
 
-def lose_frames(routers: Gateway) -> None:
-    """Let all switches drop LOSS_PERCENT of the frames from now on, at random."""
-    chain = f"type filter hook forward priority 0; numgen random mod 100 < {LOSS_PERCENT} drop;"
+def lose_frames(routers: Gateway, percent: int = LOSS_PERCENT) -> None:
+    """Let all switches drop a share of the frames from now on, at random."""
+    chain = f"type filter hook forward priority 0; numgen random mod 100 < {percent} drop;"
     netns.run(*routers.lan.inside("nft", f"table bridge loss {{ chain c {{ {chain} }}; }}"))
 
 

@@ -1,0 +1,1 @@
+"""`make matrix`: every fault of a router pair, judged by its clients (README.md in this directory)."""

@@ -1,0 +1,90 @@
+"""Run rows of the matrix in real time, on several idle sites side by side. A second run resumes the first."""
+
+from __future__ import annotations
+
+import argparse
+import collections
+import os
+import secrets
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import msgspec
+
+from testbed.matrix import faults, trial
+from testbed.matrix.faults import Row
+from testbed.matrix.runner import run, select
+from testbed.matrix.systems import SYSTEMS
+from testbed.matrix.trial import Outcome
+from testbed.programs import packages
+from testbed.shell import TestbedError
+
+EVERYTHING = (
+    "gateway,plain,keepalived=singles",
+    "ipv6,virtual-mac,fast,three,second-lan=ports",
+    "gateway=hard",
+    "gateway=traps",
+    "gateway=random",
+)
+SITES_PER_CPU = 7
+"""A site at rest needs about 3 % of a processor."""
+
+
+def judge(system: str, row: Row, results: Path) -> Outcome | None:
+    """Print and return the outcome of a row, and run it unless it has one. None if it could not be run."""
+    path = results / system / faults.name(row) / "outcome.json"
+    try:
+        if not path.exists():
+            path.write_bytes(msgspec.json.encode(run(system, row, path.parent)))
+    except (AssertionError, OSError, TestbedError) as error:
+        print(f"error {system} {faults.name(row)}: {error}", flush=True)
+        return None
+    outcome = msgspec.json.decode(path.read_bytes(), type=Outcome)
+    ending = f"green within {outcome.green_s:g} s" if outcome.green_s is not None else f"still {outcome.still_reported}"
+    print(
+        f"{','.join(outcome.marks) or 'right'} {system} {faults.name(row)}: lost {outcome.lost_s} s, "
+        f"held by {'+'.join(outcome.holders) or 'nobody'}, reported {' '.join(outcome.reported) or 'nothing'}; "
+        f"the repair lost {outcome.repair_lost_s} s, {ending}",
+        flush=True,
+    )
+    return outcome
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("rows", nargs="*", default=EVERYTHING, metavar="[SYSTEM,...=]ROWS")
+    parser.add_argument("--results", type=Path, required=True, help="a directory; rows that it has are not run again")
+    parser.add_argument("--sites", type=int, default=SITES_PER_CPU * len(os.sched_getaffinity(0)))
+    options = parser.parse_args()
+    options.results.mkdir(parents=True, exist_ok=True)
+    if not (seed := options.results / "seed").exists():
+        seed.write_text(str(secrets.randbelow(10**9)))
+    try:
+        selected = select(options.rows, seed.read_text())
+    except ValueError as error:
+        parser.error(str(error))
+    if any(system == "keepalived" for system, _ in selected):
+        packages.install(["keepalived"])
+    with ThreadPoolExecutor(options.sites) as threads:
+        outcomes = list(threads.map(lambda job: judge(job[0], job[1], options.results), selected))
+    verdicts: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
+    for (system, row), outcome in zip(selected, outcomes, strict=True):
+        verdicts[system][_verdict(system, row, outcome)] += 1
+    for system, counts in verdicts.items():
+        summary = ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common())
+        print(f"{system}: {summary}; logs are in {options.results / system}")
+    return int(None in outcomes or any(counts["wrong"] for name, counts in verdicts.items() if name != "keepalived"))
+
+
+def _verdict(system: str, row: Row, outcome: Outcome | None) -> str:
+    if outcome is None:
+        return "not run"
+    if not outcome.marks:
+        return "right"
+    is_open = SYSTEMS[system].has_status and trial.is_left_open(row, outcome, has_cable=SYSTEMS[system].has_cable)
+    return "left open" if is_open else "wrong"
+
+
+if __name__ == "__main__":
+    sys.exit(main())

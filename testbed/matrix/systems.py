@@ -1,0 +1,180 @@
+"""The configurations that the matrix tries. Each prepares the routers, starts them, and says what they report."""
+
+from __future__ import annotations
+
+import functools
+
+import msgspec
+
+from testbed.lan import wiring
+from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway
+from testbed.lan.mistakes import FAR, RULES
+from testbed.lan.routers import Router
+from testbed.matrix import status
+from testbed.matrix.faults import PAIR, Fault
+from vyos_agent.daemon.config import standalone_config
+from vyos_api.agent.control_protocol import Report
+
+
+class Recommended:
+    """examples/gateway.yaml, with its firewall."""
+
+    members: tuple[str, ...] = PAIR
+    shared, destination, target = INSIDE, FAR, "198.51.100.9"
+    """The clients' gateway, what they ping, and what the check pings."""
+    limit_s = 15
+    keeps_connections = has_status = has_cable = True
+
+    def __init__(self, routers: Gateway) -> None:
+        self.routers, self.group = routers, routers.spec["groups"][0]
+
+    @staticmethod
+    def has_part(fault: Fault) -> bool:
+        """Return whether this system uses what the fault breaks."""
+        return True
+
+    def prepare(self) -> None:
+        self.group["routes"] = [{"to": "0.0.0.0/0", "via": SERVER}]
+        self.group["connectionSync"] = {}
+        self.group["checks"] = [
+            {"name": "uplink", "link": {"interface": "eth1"}},
+            {"name": "internet", "forwarding": {"addresses": [self.target]}},
+        ]
+        self.routers.server.ip("route", "del", "default")
+        for address in (self.destination, self.target):
+            self.routers.server.ip("address", "add", address, "dev", "lo")
+        for router in self.routers.routers:
+            router.ip("address", "flush", "dev", "eth1", "scope", "global")
+            router.ip("route", "add", "default", "via", INSIDE, "metric", "1000")
+            router.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=1")
+            router.exec("nft", RULES)
+
+    def start(self, router: Router) -> None:
+        self.routers.start(router)
+
+    def reports(self, running: list[Router]) -> set[str]:
+        """Return what is not green."""
+        reports = []
+        for router in running:
+            reply = router.ask("report")
+            assert reply is not None, f"{router.name} does not reply"
+            reports.append(msgspec.convert(reply["report"], Report))
+        return self._status.problems(reports)
+
+    @functools.cached_property
+    def _status(self) -> status.Collector:
+        return status.Collector(standalone_config.load(self.routers.routers[0].directory / "cluster.yaml", "r1").config)
+
+
+class Plain(Recommended):
+    """One link and one address, which the clients ping."""
+
+    destination = INSIDE
+    keeps_connections = has_cable = False
+
+    @staticmethod
+    def has_part(fault: Fault) -> bool:
+        return fault.part.endswith("lan") or (fault.part in PAIR and fault.kind != "no-forward")
+
+    def prepare(self) -> None:
+        self.routers.spec["interfaces"] = ["eth0"]
+        self.group["services"] = [f"{INSIDE}/24/eth0"]
+
+
+class Ipv6(Recommended):
+    """The gateway without shared IPv4 addresses."""
+
+    shared, destination, target = "fd00::1", "2001:db8:9::1", "2001:db8:9::9"
+
+    def prepare(self) -> None:
+        super().prepare()
+        self.routers.spec["mcastGroup"] = "ff02::4:2"
+        self.group["services"] = [f"{self.shared}/64/eth0", "fd01::1/64/eth1"]
+        self.group["routes"] = [{"to": "::/0", "via": "fd01::14"}]
+        self.routers.server.ip("route", "add", "fd00::/64", "via", "fd01::1")
+
+
+class VirtualMac(Recommended):
+    def prepare(self) -> None:
+        super().prepare()
+        self.group["virtualMAC"] = {"vrid": 51}
+
+
+class Fast(Recommended):
+    def prepare(self) -> None:
+        super().prepare()
+        self.routers.spec["fastTakeover"] = {"timeout": "300ms"}
+
+
+class Three(Recommended):
+    """Three members. A switch takes the place of the direct cable."""
+
+    members = (*PAIR, "r3")
+
+
+class SecondLan(Recommended):
+    """The clients' LAN has neither heartbeats nor a check. Both are on another LAN, eth3."""
+
+    limit_s = 60
+
+    def prepare(self) -> None:
+        super().prepare()
+        switch = self.routers.lan.place
+        wiring.add_bridge(switch, "br3")
+        for router in self.routers.routers:
+            own = self.routers.own_address(router, 3)
+            wiring.connect(router.place, "eth3", own, switch=switch, bridge="br3", port=f"p3-{router.name}")
+        self.routers.links = range(4)
+        self.routers.spec["interfaces"] = ["eth3", "eth2"]
+        self.group["services"].insert(0, "192.168.3.1/24/eth3")
+
+
+class Keepalived(Recommended):
+    """One instance on the LAN, which tracks the uplink. It runs without conntrackd."""
+
+    keeps_connections = has_status = False
+
+    @staticmethod
+    def has_part(fault: Fault) -> bool:
+        return fault.part != "cable"
+
+    def start(self, router: Router) -> None:
+        priority = 120 if router.name == "r1" else 100
+        (router.directory / "use-file").write_text(
+            f"""vrrp_instance gateway {{
+              interface eth0
+              virtual_router_id 51
+              priority {priority}
+              advert_int 1
+              track_interface {{
+                eth1
+              }}
+              virtual_ipaddress {{
+                {INSIDE}/32 dev eth0
+                {OUTSIDE}/24 dev eth1
+              }}
+              virtual_routes {{
+                0.0.0.0/0 via {SERVER} dev eth1
+              }}
+            }}
+            """
+        )
+        for stale in ("pid", "vrrp_pid"):
+            (router.directory / stale).unlink(missing_ok=True)
+        files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
+        self.routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", "--log-console", *files)
+
+    def reports(self, running: list[Router]) -> set[str]:
+        return set()
+
+
+SYSTEMS: dict[str, type[Recommended]] = {
+    "gateway": Recommended,
+    "plain": Plain,
+    "ipv6": Ipv6,
+    "virtual-mac": VirtualMac,
+    "fast": Fast,
+    "three": Three,
+    "second-lan": SecondLan,
+    "keepalived": Keepalived,
+}
