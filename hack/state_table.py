@@ -47,7 +47,7 @@ ROWS = (
     _row("Listening -> Owner: adopted addresses, all heard peers acknowledge", L, OWN, R.ADOPTED),
     _row("Listening -> Standby: all members believed, or initDead over", L, S, R.LISTENED),
     _row("Standby -> Owner: GO for me, fresh, candidate", S, OWN, R.HANDOVER_REQUESTED, R.MONITORS_LOST, R.MAINTENANCE,
-         R.CHECK_FAILED, R.CORDONED, R.FAILBACK, R.HANDED_OVER, R.PEER_LEFT, R.SERVICE_FAILED),
+         R.CHECK_FAILED, R.PORT_FAILED, R.CORDONED, R.FAILBACK, R.HANDED_OVER, R.PEER_LEFT, R.SERVICE_FAILED),
     _row("Standby -> Owner: no living owner, candidate i has waited (it is dead)", S, OWN, R.PEER_DEAD),
     _row("Standby -> Owner: no living owner, candidate i has waited (the first claim)", S, OWN, R.FIRST_CLAIM),
     _row("Standby -> Owner: no living owner, candidate i has waited (it released)", S, OWN, R.PEER_RELEASED),

@@ -16,11 +16,11 @@ import pytest
 
 from daemon.support import values
 from testbed.lan.waiting import until
+from vyos_agent.core.election.damping import CALM_MS, DOUBLINGS_MAX, Damping
 from vyos_agent.core.events import Results
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health import scheduled_check as scheduled_module
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
-from vyos_agent.daemon.health.verdict import CALM_MS, DOUBLINGS_MAX, CheckVerdict
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import Hooks
 from vyos_agent.daemon.host.services import HostServices
@@ -32,7 +32,7 @@ LOCAL = "127.0.0.1"
 # -- verdicts
 
 
-def feed(verdict: CheckVerdict, results: str, at_ms: int = 0) -> str:
+def feed(verdict: Damping, results: str, at_ms: int = 0) -> str:
     """Feed results ("+" for success), and return the verdict after each."""
     verdicts = ""
     for result in results:
@@ -52,11 +52,11 @@ def feed(verdict: CheckVerdict, results: str, at_ms: int = 0) -> str:
     ],
 )
 def test_consecutive_results_change_the_verdict(results: str, verdicts: str) -> None:
-    assert feed(CheckVerdict(fall=3, rise=2), results) == verdicts
+    assert feed(Damping(fall=3, rise=2), results) == verdicts
 
 
 def test_flapping_check_needs_more_successes_each_time() -> None:
-    verdict, needed = CheckVerdict(fall=1, rise=2), []
+    verdict, needed = Damping(fall=1, rise=2), []
     feed(verdict, "+-")
     for _ in range(DOUBLINGS_MAX + 3):
         count = 0

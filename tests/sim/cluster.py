@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
@@ -20,7 +20,7 @@ UNITS = ("named.service", "ssh.service")
 
 
 def cluster(
-    members: str = "ab",
+    members: Sequence[str] = "ab",
     *,
     groups: Iterable[Group] | None = None,
     seed: int = 1,

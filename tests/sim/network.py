@@ -79,6 +79,10 @@ class Network:
         """(host, interface) without a carrier."""
         self.mute: set[tuple[str, str]] = set()
         """(host, interface) that accepts frames but cannot send them, without an address of the multicast family."""
+        self.port_loss: dict[tuple[str, str], tuple[float, float]] = {}
+        """The shares of sent and of received frames that (host, interface) loses, although it has a carrier."""
+        self.no_multicast: set[tuple[str, str]] = set()
+        """(host, interface) that passes only unicast frames."""
         self.dropping_icmp: set[str] = set()
         self.refusing_icmp: set[str] = set()
         """The hosts whose firewall drops incoming ICMP, and those on which sending it fails."""
@@ -118,7 +122,7 @@ class Network:
             pair = self.pairs[source, target]
             pair.lost_ms = pair.was_cut_ms = now
             return
-        if weather.loss and rng.random() < weather.loss:
+        if self._loses(source, target, interface, broadcast=True):
             self.pairs[source, target].lost_ms = now
             return
         delay_ms = rng.randint(*self.delay_ms) + self.queued_ms[source]
@@ -142,7 +146,7 @@ class Network:
 
     def carry_echo(self, source: str, target: str, interface: str, arrive: Callable[[], None]) -> None:
         """Call `arrive` when an echo request or a reply reaches its target, unless it is lost."""
-        if self.blocked(source, target, interface) or self._rng.random() < self.weather.loss:
+        if self.blocked(source, target, interface) or self._loses(source, target, interface, broadcast=False):
             self.pairs[source, target].lost_ms = self.echo_lost_ms = self._world.now
         elif target in self.dropping_icmp:
             self.echo_lost_ms = self._world.now
@@ -174,6 +178,19 @@ class Network:
             or not self.deaf.isdisjoint({(source, interface), (target, interface)})
             or not self.mute.isdisjoint({(source, interface), (target, interface)})
         )
+
+    def passes(self, source: str, target: str, interface: str, *, broadcast: bool = False) -> bool:
+        """Draw whether a frame that is no heartbeat gets from one port to another."""
+        is_cut = not self.carries(source, target, interface) or (source, target, interface) in self.cut_on
+        return not (is_cut or self._loses(source, target, interface, broadcast=broadcast))
+
+    def _loses(self, source: str, target: str, interface: str, *, broadcast: bool) -> bool:
+        """Draw whether the weather, the port of the sender or that of the receiver loses a frame."""
+        if broadcast and not self.no_multicast.isdisjoint({(source, interface), (target, interface)}):
+            return True
+        sent, _ = self.port_loss.get((source, interface), (0, 0))
+        _, received = self.port_loss.get((target, interface), (0, 0))
+        return any(share and self._rng.random() < share for share in (self.weather.loss, sent, received))
 
     def hears(self, target: str, source: str) -> bool:
         """Return whether some LAN carries frames from source to target."""

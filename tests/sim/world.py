@@ -19,6 +19,7 @@ from sim.checks.quiet_times import NEVER, QuietTimes
 from sim.clients import Clients
 from sim.machine.host import Host
 from sim.machine.surroundings import ASK_MS
+from sim.neighbors import Neighbors
 from sim.network import Network
 from sim.witness import Witness
 from vyos_agent.core.addresses.first_use import ASK_AGAIN_MAX_MS
@@ -56,6 +57,8 @@ class World:
         """The hosts that have dropped the requests of a forwarding check."""
         self.not_forwarding: set[str] = set()
         """The hosts on which forwarding is turned off."""
+        self.path: Callable[[str], bool] = lambda owner: True
+        """Draws whether a ping that an owner forwards gets a reply."""
         self.strangers: set[Address] = set()
         """Addresses that a host outside the cluster has."""
         self.refused_ms: dict[Address, int] = {}
@@ -70,6 +73,7 @@ class World:
         """Configurations with other intervals or another quorum rule, and until when they may still have an effect."""
         self.interfaces: tuple[str, ...] = ()
         self.network = Network(self, seed, delay_ms)
+        self.neighbors = Neighbors(self)
         self.history = History(self)
         self.witness = Witness(self, seed)
         self.quiet = QuietTimes(self)
@@ -282,6 +286,8 @@ class World:
         if self.invariants is not None:
             self.invariants.announced(host, addresses)
         self.clients.announced(host.name, addresses)
+        for address in addresses:
+            self.neighbors.announced(host, address)
         if self.clients.flips:
             self.changed()
 
@@ -375,19 +381,17 @@ class World:
         """Return the hosts that answer ARP requests for the address."""
         return {name for name, addresses in self.held.items() if address in addresses}
 
-    def taken(self, asker: Host, addresses: Iterable[Address], living: Collection[str]) -> frozenset[Address]:
-        """Return which of the addresses another host has, as `asker` finds out. The `living` members do not count."""
-        names = frozenset(
-            address
-            for address in addresses
-            if address in self.strangers
-            or any(
-                self.network.carries(name, asker.name, address.interface)
-                for name in self.holders(address).difference(living, [asker.name])
-            )
-        )
-        self.refused_ms |= dict.fromkeys(names, self.now)
-        return names
+    def taken(self, asker: Host, addresses: Iterable[Address], living: Collection[str]) -> dict[Address, str | None]:
+        """Return who has each address that `asker` finds in use: a member that is not `living`, or None if foreign."""
+        taken: dict[Address, str | None] = {}
+        for address in addresses:
+            for name in sorted(self.holders(address).difference(living, [asker.name])):
+                if self.network.carries(name, asker.name, address.interface):
+                    taken[address] = name
+            if address in self.strangers:
+                taken[address] = None
+        self.refused_ms |= dict.fromkeys(taken, self.now)
+        return taken
 
     def is_withheld(self, address: Address) -> bool:
         """Return whether an owner may lack an address, because another host has it or had it a moment ago."""

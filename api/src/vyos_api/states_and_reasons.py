@@ -109,6 +109,8 @@ class FailoverReason(enum.StrEnum):
     OWNER_UNHEALTHY = "OwnerUnhealthy"
     NO_STANDBY = "NoStandby"
     STANDBY_UNHEALTHY = "StandbyUnhealthy"
+    PORT_FAILED = "PortFailed"
+    HEARTBEATS_LOST = "HeartbeatsLost"
     NOT_RUNNING = "NotRunning"
     KERNEL_UNSUPPORTED = "KernelUnsupported"
     CONFIGURATION_DIFFERS = "ConfigurationDiffers"
@@ -140,6 +142,7 @@ UNABLE_TO_FORWARD = frozenset(
     {
         FailoverReason.NOT_FORWARDING,
         FailoverReason.NO_NAT,
+        FailoverReason.PORT_FAILED,
         FailoverReason.UPLINK_DOWN,
         FailoverReason.NEXT_HOP_UNREACHABLE,
         FailoverReason.FORWARDING_FAILED,
@@ -232,6 +235,7 @@ class DegradedReason(enum.StrEnum):
     SERVICE_TRIGGERED = "ServiceTriggered"
     ADDRESS_FAILED = "AddressFailed"
     ROUTING_FAILED = "RoutingFailed"
+    HEARTBEATS_LOST = "HeartbeatsLost"
     MULTICAST_LOST = "MulticastLost"
     NO_QUORUM = "NoQuorum"
     FENCE_FAILED = "FenceFailed"
@@ -397,6 +401,17 @@ class Force(enum.StrEnum):
     """Give the group to the best other member."""
 
 
+class LinkProblem(enum.StrEnum):
+    """What is wrong between two members on an interface that has a carrier."""
+
+    SILENT = "Silent"
+    LOSSY = "Lossy"
+    ONE_WAY = "OneWay"
+    """The other member is heard, and says that it receives nothing."""
+    UNREACHABLE = "Unreachable"
+    """On an interface without heartbeats, the owner rarely or never replies for a shared address."""
+
+
 class DeviationKind(enum.StrEnum):
     """The kind of a deviation. A report lists them in this order."""
 
@@ -406,6 +421,8 @@ class DeviationKind(enum.StrEnum):
     """The heartbeats of another member arrive by unicast only."""
     INTERFACE = "Interface"
     """A heartbeat interface cannot send or receive."""
+    LINK = "Link"
+    """Frames of a living member are missing on one interface. The state is a LinkProblem."""
     HEARTBEAT = "Heartbeat"
     """No heartbeat link works."""
     QUORUM = "Quorum"
@@ -486,6 +503,10 @@ class Reason(_Explained):
     )
     ADOPTED = "Adopted", "This member owned the group before it restarted, and still has the addresses."
     HANDOVER_REQUESTED = "HandoverRequested", "A user requested the move (`force active`, `force standby`)."
+    PORT_FAILED = (
+        "PortFailed",
+        "A port of the owner has no carrier, or reaches its neighbors worse than that of another member.",
+    )
     MONITORS_LOST = "MonitorsLost", "Another member reaches more of the monitors."
     CHECK_FAILED = "CheckFailed", "A health check of the group fails on its owner."
     MAINTENANCE = "Maintenance", "The owner is in maintenance for the group."

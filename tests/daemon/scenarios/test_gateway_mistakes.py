@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from testbed import netns
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, pair, talk
 from testbed.lan.mistakes import (
     FAR,
@@ -155,15 +156,15 @@ def test_mistake_during_an_outage_of_another_check_is_not_taken_for_a_repair(tmp
 
 
 @long
-def test_standby_in_the_wrong_lan_moves_nothing(tmp_path: Path) -> None:
+def test_replies_that_wait_in_a_full_buffer_move_nothing(tmp_path: Path) -> None:
     with example(tmp_path) as routers:
-        r2 = routers.routers[1]
-        routers.port(r2, "blocked")
-        await_report(routers, "ForwardingUnknown", "r2")
-        time.sleep(10)
-        routers.port(r2, "forwarding")
-        await_green(routers)
-        assert not routers.claims(r2)
+        shaper = "qdisc add dev p1-server root tbf rate 2mbit burst 4k latency 3s"
+        netns.run(*routers.lan.inside("tc", *shaper.split()))
+        # 360 packets in flight keep the queue 2 s long.
+        routers.run(routers.client, "ping", "-q", "-A", "-l", "360", "-s", "1400", "-w", "25", FAR)
+        time.sleep(20)
+        assert not client_works(routers, 1), "the queue is shorter than the check's timeout"
+        assert not routers.claims(routers.routers[1])
 
 
 @long

@@ -20,7 +20,7 @@ from testbed.lan.mistakes import FAR, REPORT_S, await_green, await_report, examp
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
-from vyos_agent.daemon.gateway.next_hop import RETRY_S
+from vyos_agent.core.ownership.backoff import BACKOFF_MS
 from vyos_agent.daemon.lan.announcer import ARP, ARP_REQUEST, ETH_P_ARP
 from vyos_agent.daemon.lan.listener import ETHERNET
 
@@ -143,7 +143,17 @@ def test_group_returns_after_a_failed_trial_and_the_standby_is_tried_again(tmp_p
         wait(lambda: routers.claims(r2), "the trial", REPORT_S)
         wait(lambda: len(routers.claims(r1)) == 2, "the return", REPORT_S)
         routers.port(r2, "forwarding", 1)
-        routers.settle(r2, RETRY_S + REPORT_S)
+        routers.settle(r2, BACKOFF_MS / 1000 + REPORT_S)
+
+
+@long
+@pytest.mark.rule("PORT-1")
+def test_provider_that_replies_for_the_shared_address_does_not_hide_a_dead_uplink(tmp_path: Path) -> None:
+    with example(tmp_path, checks=[]) as routers:
+        r1, r2 = routers.routers
+        routers.server.ip("address", "add", f"{OUTSIDE}/32", "dev", "lo")  # its kernel now replies, as a proxy does
+        routers.port(r1, "blocked", 1)
+        wait(lambda: routers.claims(r2), "the move", REPORT_S)
 
 
 @long

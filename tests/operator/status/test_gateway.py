@@ -37,6 +37,12 @@ def test_only_connection_sync_needs_a_copy() -> None:
     assert planned(("Interface", "eth0", "Down"), fields={})[0]["FailoverReady"]["reason"] == "StandbyUnhealthy"
 
 
+@pytest.mark.parametrize(("interface", "reason"), [("eth0", "HeartbeatsLost"), ("eth2", "Ready")])
+def test_lost_heartbeats_endanger_a_failover_only_on_an_interface_of_the_group(interface: str, reason: str) -> None:
+    conditions, _ = planned(("Link", interface, "Silent", "", "text", "node2"), fields={})
+    assert (conditions["FailoverReady"]["reason"], conditions["Degraded"]["reason"]) == (reason, "HeartbeatsLost")
+
+
 def test_owner_without_a_verdict_is_not_green_and_a_failed_standby_has_one_reason() -> None:
     fields = GATEWAY | {"checks": [{"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]}
     assert planned(fields=fields)[0]["FailoverReady"]["status"] == "Unknown"

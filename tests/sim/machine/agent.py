@@ -27,6 +27,7 @@ from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.system import System
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import PreparedDatagram, ReleasePlans
+from vyos_api.agent.control_protocol import Report
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -69,6 +70,12 @@ class Agent:
         """Give the core an event for which the control socket would be needed."""
         self.call(lambda: self._runner.turn(event) if self._runner is not None else None)
 
+    def report(self) -> Report:
+        """Return the report of a daemon that runs."""
+        task = self.process.loop.create_task(self.daemon.report(None, 0))
+        self.process.loop.run()
+        return typing.cast(Report, task.result())
+
     def _start(self) -> None:
         host = self._host
         client: typing.Any = functools.partial(systemd.Connection, self.process)
@@ -100,6 +107,7 @@ class Agent:
             "lock": lambda name: io.BytesIO(),
             "announcer": lambda links: surroundings.Lan(host),
             "prober": lambda links, addresses: surroundings.Lan(host),
+            "neighborhood": lambda *arguments: surroundings.Lan(host),
             "monitors": lambda: self.monitors,
             "checks": lambda *arguments: self.checks,
             "ping_thread": functools.partial(echoes.PingThread, host),

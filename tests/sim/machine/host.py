@@ -87,6 +87,9 @@ class Host:
         """Of the newest configuration that has come."""
         self.name = name or config.me
         """Name of the machine. By mistake, two machines may have the same member name."""
+        self.mac = self.name.encode().ljust(6)[:6]
+        self.on_used: Callable[[events.AddressUsed], None] = lambda event: None
+        """Passes another member's announcement to the daemon."""
         self.rng = random.Random(f"host {self.name} {seed}")
         self.clock = Clock(world)
         self.kernel, self.systemd = Kernel(self), Systemd(self)

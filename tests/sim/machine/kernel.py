@@ -110,7 +110,8 @@ class Kernel:
     def link(self, name: str | None) -> Link | None:
         if name not in INTERFACES:
             return None
-        return Link(INTERFACES.index(name), name, bytes(6), ARPHRD_ETHER, self.carrier.get(name, True), promotes=True)
+        is_up = self.carrier.get(name, True)
+        return Link(INTERFACES.index(name), name, self._host.mac, ARPHRD_ETHER, is_up, promotes=True)
 
     def entries(self) -> list[KernelAddress]:
         """Return all addresses as netlink reports them, with whole seconds of their lifetimes."""

@@ -8,12 +8,13 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Mapping
 from types import SimpleNamespace
 
-from vyos_agent.core.events import Results
+from vyos_agent.core.effects import AskNeighbors
+from vyos_agent.core.events import NeighborsReplied, Results
 from vyos_agent.daemon.components.fence import NFT
 from vyos_agent.daemon.gateway import profile
-from vyos_agent.daemon.gateway.client import OwnerSilent
+from vyos_agent.daemon.gateway.client import WAITS, OwnerSilent
 from vyos_agent.daemon.lan.address_record import AddressRecord
-from vyos_agent.daemon.lan.prober import ReplyFilter
+from vyos_agent.daemon.lan.prober import ClusterProbes, ReplyFilter
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.sync_protocol import ClusterSyncConfig, GroupKey, GroupState, GroupSyncConfig, MergeResult
@@ -25,7 +26,7 @@ if typing.TYPE_CHECKING:
 
 ASK_MS = 300
 """How long the LAN is asked whether another host has an address."""
-MEMBER_MAC, STRANGER_MAC = bytes(6), b"strang"
+STRANGER_MAC = b"strang"
 NFT_MS = (5, 40)
 COPY_MS = 300
 """How long the first copy of the connections takes."""
@@ -224,15 +225,15 @@ class Inspector:
         return self
 
     async def run(self, probe: object, macs: Mapping[Address, bytes], timeout_s: float) -> bool:
-        world, me = self._host.world, self._host.name
+        world, network, me = self._host.world, self._host.world.network, self._host.name
         gateway, owner = next(((address, mac.decode()) for address, mac in macs.items()), (None, ""))
-        replies = (
-            gateway in world.held.get(owner, ()) and world.network.hears(me, owner) and world.network.hears(owner, me)
-        )
-        if replies and owner not in world.dropping | world.not_forwarding:
+        has_gateway = gateway is not None and gateway in world.held.get(owner, ())
+        lan = (gateway.interface or "") if gateway else ""
+        replies = [has_gateway and network.passes(me, owner, lan) and network.passes(owner, me, lan) for _ in WAITS]
+        if owner not in world.dropping | world.not_forwarding and any(reply and world.path(owner) for reply in replies):
             return True
         await asyncio.sleep(timeout_s)
-        if not replies:
+        if not any(replies[1:]):
             if me in world.have_dropped:  # it may have handed over to this owner ([GATEWAY-1])
                 world.have_dropped.add(owner)
             raise OwnerSilent("the owner does not reply")
@@ -263,11 +264,16 @@ class Lan:
         world.asks_lan(self._host, addresses)
         await asyncio.sleep(ASK_MS / 1000)
         taken = world.taken(self._host, addresses, living)
-        macs = {address: STRANGER_MAC if address in world.strangers else MEMBER_MAC for address in taken}
+        macs = {address: STRANGER_MAC if name is None else world.hosts[name].mac for address, name in taken.items()}
         return {address: mac for address, mac in macs.items() if counts(address, mac, False)}
 
-    def set(self, probes: object, roles: object) -> None:
-        pass
+    async def ask(
+        self, request: AskNeighbors, shared: object, members: object, served: Callable[[], Collection[Address]]
+    ) -> NeighborsReplied:
+        return await self._host.world.neighbors.ask(self._host, request, served)
+
+    def set(self, probes: ClusterProbes, roles: object) -> None:
+        self._host.on_used = probes.on_used
 
     def report(self, probes: object, strangers: object) -> None:
         pass

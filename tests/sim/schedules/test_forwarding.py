@@ -94,6 +94,13 @@ def test_member_that_cannot_forward_owns_the_group_only_while_it_is_alone() -> N
     assert drop(world, "", 10_000) == "a"
 
 
+@pytest.mark.rule("GATEWAY-3")
+def test_failed_check_does_not_move_the_group_to_a_member_that_is_known_to_be_broken() -> None:
+    world = gateway()
+    world.not_forwarding = {"b"}
+    assert drop(world, "", 10_000) + drop(world, "ab", MINUTE_MS) == ""
+
+
 @pytest.mark.slow
 def test_random_faults_with_forwarding_checks() -> None:
     scenario = Scenario.drawn(f"1{FORWARDING}any")

@@ -104,6 +104,18 @@ class AskLan:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class AskNeighbors:
+    """Ask for these packed addresses once, by ARP or neighbor discovery. The result is `NeighborsReplied`."""
+
+    interface: str
+    owner: bytes
+    """A shared address that another member holds, or b"". It may be asked for without a sender address."""
+    hosts: tuple[bytes, ...] = ()
+    search: bool = False
+    """Whether the result must list other neighbors that could be asked."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Persist:
     """Write these epochs to disk soon, without delaying a frame or an address."""
 
@@ -155,6 +167,7 @@ Effect = (
     | Announce
     | AnnounceAgain
     | AskLan
+    | AskNeighbors
     | Persist
     | Decided
     | Stopped

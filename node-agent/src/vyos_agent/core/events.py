@@ -100,6 +100,32 @@ class ConflictEnded:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class NeighborsReplied:
+    """The result of `AskNeighbors`. Hosts are packed addresses, and no member is among them."""
+
+    interface: str
+    replied: Mapping[bytes, bool | None]
+    """Whether each host has replied; None if this node cannot ask it."""
+    heard: bool = False
+    """Whether a broadcast request of a member, or for a shared address, has arrived since the last round."""
+    active: tuple[bytes, ...] = ()
+    """The neighbors to which the kernel is sending."""
+    asking: tuple[bytes, ...] = ()
+    """The neighbors that have just asked for a shared address."""
+    idle: tuple[bytes, ...] = ()
+    """The other neighbors that the kernel knows."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class AddressUsed:
+    """Another host has sent an ARP request or an announcement from a shared address. It may be forged."""
+
+    address: Address
+    mac: bytes
+    is_announcement: bool
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Monitored:
     """Whether each monitor is reachable, by address. A monitor without a result is missing."""
 
@@ -250,6 +276,8 @@ Notification = (
     | LinkChanged
     | Occupied
     | LanAnswered
+    | NeighborsReplied
+    | AddressUsed
     | ConflictEnded
     | Monitored
     | Checked

@@ -162,7 +162,7 @@ class FastTakeover:
         if self.echoes is not Arming.ARMED:
             return self.echoes
         able = [(machine, snap) for machine, snap in standby if machine.able(snap)]
-        if not able or any(snap.mine.handicap.unfit or snap.mine.handicap.suspect for _, snap in able):
+        if not able or any(snap.mine.handicap.unfit or snap.down or snap.damaged for _, snap in able):
             return Arming.STANDBY_UNHEALTHY
         if any(machine.group.connection_sync and not machine.copy.in_sync for machine, _ in able):
             return Arming.NOT_IN_SYNC

@@ -24,6 +24,7 @@ def frame(
     leaving: bool,
     reply_requested: bool,
     node: wire.NodeOptions,
+    cut_off: bool = False,
     former: bool = True,
     votes: int = 0,
     consent: wire.Consent = wire.Consent.NONE,
@@ -46,6 +47,9 @@ def frame(
         groups=tuple(entries),
         consent=consent,
         node=node,
+        compares_ports=True,
+        cut_off=cut_off,
+        changes_path=bool(config.former),
     )
     parts = wire.split(whole)
     sealed = tuple([wire.seal(part, config.cluster_id, config.keyring) for part in parts])

@@ -14,7 +14,7 @@ from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, view
 from vyos_agent.core.events import Examination, Hint
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, LinkName, MemberId, wire_id
+from vyos_agent.core.model import NEVER_MS, Config, Damage, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
@@ -180,7 +180,8 @@ class Groups:
                 healthy=self._health.checks.healthy(machine.group),
                 prepared=name not in self._health.unprepared,
                 check_lag_ms=self._health.checks.lag_ms(machine.group),
-                linked=self._health.linked(machine.group),
+                down=self._health.down(machine.group),
+                damaged=frozenset(name for name, port in self._health.ports_of(machine.group).items() if port.damage),
                 occupied=self._health.occupies(machine.group),
                 address_links=node.config.address_links(machine.group),
             )
@@ -215,8 +216,13 @@ class Groups:
         group, rank = machine.group, max(0, machine.rank)
         mine = self._health.standing(node.me, rank, group, in_sync=machine.copy.in_sync)
         claim, examination = Claim(node.me, machine.epoch, rank), self._health.gateways.get(group.name, Examination())
+        damage = self._health.damage(group)
+        is_doubted = any(port.is_doubted for port in self._health.ports_of(group).values())
+        machine.forwarding.record_cause(group, node.now, is_present=bool(damage) or is_doubted or examination.unfit)
         machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, examination)
-        return msgspec.structs.replace(mine, handicap=machine.forwarding.handicap)
+        handicap = machine.forwarding.handicap
+        damage = min(damage + handicap.damage, Damage.USELESS) if reported.compares_damage else Damage.NONE
+        return msgspec.structs.replace(mine, handicap=handicap._replace(damage=damage))
 
     def _of_peers(self, name: str) -> set[tuple[MemberId, bool, bytes]]:
         """Return (peer, in sync, profile) from the last snapshot, for each peer that is in sync or has a profile."""

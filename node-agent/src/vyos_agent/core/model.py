@@ -166,9 +166,87 @@ class Config:
         return tuple(sorted({m for g in self.groups for m in g.members}))
 
 
-class Handicap(NamedTuple):
-    """A member's forwarding problems, for ranking. The lower tuple is better; failed checks outweigh settings."""
+class Damage(enum.IntEnum):
+    """What is known to be broken on a member. Its frames state the sum for each group ([PORT-4])."""
 
+    NONE = 0
+    PARTIAL = 1
+    """A port gets far fewer replies than that of another member."""
+    TOTAL = 4
+    """A port gets no replies at all, or has no carrier."""
+    OUTDONE = 64
+    """The member fails the forwarding checks that a member with damaged ports has passed. That outweighs the ports."""
+    UNFIT = 128
+    """The member lacks NAT, IP forwarding or a next hop."""
+    USELESS = 255
+    """All of the member's uplinks are dead, or all of its LANs."""
+
+
+class Doubt(enum.IntEnum):
+    """How many frames of other members are missing on a port ([PORT-1]). Frames contain these numbers."""
+
+    NONE = 0
+    SOME = 1
+    MANY = 2
+    ALONE = 3
+    """No member is heard on any link."""
+
+
+HISTORY, MANY_MISSED = 12, 7
+"""How many requests to a host are remembered, and how many must fail. At 10 % loss, the chance is 1 in 20,000."""
+
+
+class Replies(NamedTuple):
+    """How one host has replied to a member's latest requests."""
+
+    address: bytes
+    asked: int = 0
+    """The number of requests, at most HISTORY."""
+    replied: int = 0
+    """One bit for each request, the lowest for the newest."""
+
+    @property
+    def missed(self) -> int:
+        """The number of requests without a reply."""
+        return self.asked - self.replied.bit_count()
+
+    @property
+    def share(self) -> float:
+        """The share of the requests that got a reply. There must be one request."""
+        return self.replied.bit_count() / self.asked
+
+    @property
+    def fails(self) -> bool:
+        """Whether more replies are missing than chance explains."""
+        return self.missed >= MANY_MISSED
+
+    def after(self, replied: bool | None) -> Replies:
+        """Return the record after another request. None means that this member can no longer ask the host."""
+        if replied is None:
+            return Replies(self.address)
+        return Replies(self.address, min(self.asked + 1, HISTORY), (self.replied << 1 | replied) % (1 << HISTORY))
+
+
+class PortReport(NamedTuple):
+    """What a member states about one of its ports while that is in doubt ([PORT-2])."""
+
+    port: int
+    """The `wire_id` of a shared address on the port."""
+    doubt: int
+    """The member's own `Doubt`."""
+    leads: bool = False
+    """Whether the member names the neighbors that all must ask."""
+    isolated: bool = False
+    """Whether the members have never reached each other on this port."""
+    replies: tuple[Replies, ...] = ()
+    proposed: tuple[bytes, ...] = ()
+    """Other neighbors that the member knows, if those in `replies` reply to nobody."""
+
+
+class Handicap(NamedTuple):
+    """A member's forwarding problems, for ranking. The lower tuple is better; facts outweigh failed checks."""
+
+    damage: int = Damage.NONE
     failures: int = 0
     """How many forwarding checks the member has failed in the present outage."""
     not_last: bool = False
@@ -209,6 +287,7 @@ class Cause(enum.IntEnum):
     there, or it is in maintenance, cordoned or leaving."""
     UNSUPPORTED = 12
     """The sender declines because it does not know the handover signal that it received."""
+    PORT_FAILED = 13
 
 
 class Ending(enum.StrEnum):

@@ -41,6 +41,8 @@ from vyos_agent.core.model import (
     wire_id,
 )
 from vyos_agent.core.ownership.handover import RESEND_MS
+from vyos_agent.core.ports.cut_off import CutOff
+from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
 from vyos_api.agent.node_config import Address, Group
@@ -67,6 +69,8 @@ class Node:
         self._health = LocalHealth()
         self._peers = Peers(self._me, incarnation)
         self._contact = Contact(now)
+        self._ports = Ports(self._peers, self._health, now)
+        self._cut_off = CutOff(self._ports, self._health)
 
         # What this node decides, and when.
         self._groups = Groups(self._health, epochs)
@@ -76,7 +80,8 @@ class Node:
 
         # What this node sends and holds.
         self._schedule = SendSchedule(now)
-        self._options = wire.NodeOptions()
+        self._macs: tuple[bytes, ...] = ()
+        self._stated_ports: object = ((), False)
         self._path_change = PathChange()
         self._address_plan = AddressPlan()
 
@@ -152,6 +157,11 @@ class Node:
         """Whether no other living member of the configuration could take this node's groups."""
         return not any(p.id in self._peers.members and not p.leaving for p in self._peers.living())
 
+    @property
+    def wants_address_use(self) -> bool:
+        """Whether the event `AddressUsed` can have an effect now."""
+        return self._cut_off.listens
+
     def state(self, group: str) -> State:
         """Return this member's state in a group."""
         machine = self._groups.get(group)
@@ -183,6 +193,13 @@ class Node:
             groups=reports.groups(self._groups.pairs(), held),
             peers=reports.peers(self.config, self._peers),
             links=self._health.links(self.config),
+            link_problems={
+                (link, self._names[member]): problem
+                for (link, member), problem in self._ports.problems.items()
+                if member in self._names
+            },
+            damaged_ports={group.name: self._damaged_ports(group) for group in self.config.my_groups},
+            cut_off=self._cut_off.is_cut_off,
             mute=self._contact.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
             checks={g.name: self._checks(g) for g in self.config.my_groups if g.checks or g.has_objects},
@@ -194,6 +211,11 @@ class Node:
         """Return whether the fast takeover is armed, and which member must be pinged."""
         fast = self._fast_takeover
         return FastTakeoverReport(fast.state, self._names.get(fast.pinged or NOBODY), fast.false_takeover)
+
+    def _damaged_ports(self, group: Group) -> tuple[str, ...]:
+        ports = {name: port for name, port in self._health.ports_of(group).items() if name and self._health.up(name)}
+        deaf = self._ports.heartbeat_lans if group.name in self._cut_off.view.held_back else ()
+        return tuple(name for name, port in ports.items() if port.damage or name in deaf)
 
     def _checks(self, group: Group) -> dict[str, bool | None]:
         machine = self._groups.get(group.name)
@@ -209,6 +231,12 @@ class Node:
                     self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
                 for datagram in event.frames:
                     self._receive(datagram)
+                return False
+            case events.NeighborsReplied():
+                self._ports.record(event, now)
+                return False
+            case events.AddressUsed():
+                self._cut_off.record(event, self.config, now)
                 return False
             case events.EchoesMissed():
                 return False
@@ -228,14 +256,16 @@ class Node:
                 if up and not self._health.up(interface):
                     self._address_plan.repeats.begin([interface], self.config, now)
                 self._health.record_link(interface, up=up, carries=carries)
+                self._ports.review_soon()
                 self._record_carrier(now)
             case events.ConflictEnded(address):
                 self._address_plan.repeats.begin([address.interface], self.config, now)
             case events.Occupied(addresses):
                 self._health.occupied = addresses
             case events.LanAnswered(asked, taken):
+                unasked = {address for address in asked if not self._health.up(address.interface)}
                 for machine in self._groups.all:
-                    machine.record_probe(asked, taken)
+                    machine.record_probe(asked, taken | unasked)
                     machine.record_kernel_result(self._address_plan.held or frozenset())
             case events.Monitored(reachable):
                 self._health.monitors = dict(reachable)
@@ -323,11 +353,12 @@ class Node:
                 machine.record_leftovers(held.left_ms, now, quiet=self.config.quiet)
             for address in held.failed.keys() & machine.relocated.keys():
                 machine.release_relocated(address)
-            if not held.failed.keys().isdisjoint(machine.wanted):
-                machine.failed(now)
-            elif not (held.added | (held.addresses - before)).isdisjoint(machine.announced):
+            if rejected := held.failed.keys() & machine.wanted:
+                machine.record_rejected(rejected, self._health.down(machine.group), now)
+            if not (held.added | (held.addresses - before)).isdisjoint(machine.announced):
                 machine.addresses_added(now, self.config.announce_count)
-                if machine.accepted is None:  # what caused a takeover may also have disturbed the switches
+                # What caused a takeover, or broke a port, may also have disturbed the switches.
+                if machine.accepted is None or machine.reason is Reason.PORT_FAILED:
                     interfaces = (address.interface for address in machine.announced)
                     self._address_plan.repeats.begin(interfaces, self.config, now)
 
@@ -346,6 +377,7 @@ class Node:
         self._path_change.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}
         self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
+        self._ports.configure(config, now)
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
         numbered = config.generation > before.generation
         held = self._address_plan.maybe_held or ()
@@ -390,11 +422,27 @@ class Node:
         self.revision += contact_changed
         if self._stall_guard.isolated(now, self.config.dead_ms):
             changed |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
+        if self._stall_guard.awake and self._review_ports(now):
+            self.revision += 1
+            changed = True
         changed |= self._fast_takeover.review(self.config, now)
         if self._graceful_leave.is_over_time(now):
             self._groups.stop(now, at_once=True)
             changed = True
         return changed or contact_changed
+
+    def _review_ports(self, now: int) -> bool:
+        """Returns whether a decision may depend on the result."""
+        doubted = [name for name, port in self._health.ports.items() if port.is_doubted]
+        changed = self._ports.update(self.config, self._groups.summary, now)
+        for name in doubted:
+            if name in self._health.ports and not self._health.ports[name].is_doubted:
+                self._address_plan.repeats.begin([name], self.config, now)  # it may have lost announcements, too
+        changed |= self._cut_off.update(self.config, now)
+        before, self._stated_ports = self._stated_ports, (self._ports.reports, self._cut_off.is_cut_off)
+        if self._stated_ports != before and self._ports.heard:
+            self._schedule.request_reply(now)
+        return changed
 
     def _update_fast_takeover(self, now: int) -> bool:
         """Arm or disarm the fast takeover. Returns whether the peer must be notified at once."""
@@ -448,6 +496,7 @@ class Node:
             relocated=self.relocated,
             mute=self._contact.mute,
             presumed_dead=self._fast_takeover.presumed_dead,
+            cut_off=self._cut_off.view,
             voting=self._quorum.votes,
             quorum_needed=self._quorum.in_force,
             quorum_possible=self._quorum.possible(self._peers, now),
@@ -459,7 +508,7 @@ class Node:
     def _decide(self, now: int, out: list[Effect]) -> bool:
         """Make the decisions of all groups. Returns whether a frame must be sent at once."""
         self._peers.changed = False
-        self._options = wire.NodeOptions(macs=self._health.macs(self.config))
+        self._macs = self._health.macs(self.config)
         self._address_plan.repeats.track_peers(self._peers, self.config, now)
         outcome = self._groups.decide(self._snapshot(now), self._peers)
         out.extend(outcome.decided)
@@ -467,6 +516,8 @@ class Node:
         if any(d.reason is Reason.NO_QUORUM for d in outcome.decided):
             self._quorum.record_loss(self._peers)
         self.revision += outcome.moved
+        if outcome.moved and self._stall_guard.awake:  # the requests depend on who holds the addresses
+            self._ports.review_soon()
         if outcome.soon:
             self._schedule.request_reply(now)
         asked = self._groups.ask_lan(now)
@@ -502,7 +553,8 @@ class Node:
             self._peers,
             self._groups.entries.values(),
             now,
-            node=self._options,
+            node=wire.NodeOptions(self._macs, self._ports.reports),
+            cut_off=self._cut_off.is_cut_off,
             leaving=self._graceful_leave.begun,
             reply_requested=reply_requested,
             former=self._path_change.uses_old_links and not self._path_change.proving,
@@ -565,6 +617,10 @@ class Node:
         elif 0 < lease.top_up_ms <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
             out += self._address_plan.renewal(self._groups, self.config, now)
         out += self._address_plan.announcements(self._groups, self.config, now)
+        if self._stall_guard.awake:
+            out += self._ports.requests(now)
+        if self._cut_off.is_due(now):
+            out += self._cut_off.announcements(self._groups.all, self.served(now), self.config, now)
         if decided:
             out += self._groups.changed_requests()
         if self._graceful_leave.begun:
@@ -593,6 +649,8 @@ class Node:
         due += self._groups.summary.announce_ms
         due += self._address_plan.repeats.due_ms()
         due += self._stall_guard.due_ms(self.config.dead_ms)
+        due += self._ports.due_ms()
+        due += self._cut_off.due_ms()
         due += self._graceful_leave.due_ms()
         due += self._fast_takeover.due_ms()
         due += self._quorum.due_ms(self.config)

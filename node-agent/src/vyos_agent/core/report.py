@@ -17,7 +17,7 @@ from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.agent.control_protocol import CandidateReport, HandoverReport
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Arming, Liveness, Reason, Serving, State
+from vyos_api.states_and_reasons import OWNING, Arming, LinkProblem, Liveness, Reason, Serving, State
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -97,6 +97,12 @@ class NodeReport:
     """Whether each monitor is reachable; None if not known yet."""
     checks: Mapping[str, Mapping[str, bool | None]] = dataclasses.field(default_factory=dict)
     """Whether each check passes on this node, by group; None if not known yet."""
+    link_problems: Mapping[tuple[str, str], LinkProblem] = dataclasses.field(default_factory=dict)
+    """The heartbeat links that lose the frames of a living peer, by interface and peer."""
+    damaged_ports: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
+    """The interfaces that get far fewer replies from their neighbors than those of another member, by group."""
+    cut_off: bool = False
+    """Whether this member hears neither a peer nor a neighbor."""
     mute: bool = False
     """Whether no heartbeat link can carry a frame. If so, this member makes no first claim."""
     quorum: QuorumReport | None = None

@@ -23,7 +23,18 @@ import struct
 
 import msgspec
 
-from vyos_agent.core.model import NOBODY, Cause, Drop, GroupId, Handicap, Keyring, MemberId, Verdict
+from vyos_agent.core.model import (
+    NOBODY,
+    Cause,
+    Drop,
+    GroupId,
+    Handicap,
+    Keyring,
+    MemberId,
+    PortReport,
+    Replies,
+    Verdict,
+)
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX
 from vyos_api.states_and_reasons import State
 
@@ -61,17 +72,20 @@ LEAVE_AHEAD = 128
 """How far the sequence number of a prepared leave frame is ahead of the frame from which it was built. If the sender is
 still running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
-_LEAVING, _REPLY_REQUESTED = 1, 2
+_LEAVING, _REPLY_REQUESTED, _COMPARES_PORTS, _CUT_OFF, _CHANGES_PATH = 1, 2, 16, 32, 64
 _CONSENT_SHIFT = 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _WITHHOLDS_ALL, _CLAIM_WITHHOLDS_ALL = 1, 2, 4, 8, 16, 32, 64
 _IN_SYNC = 128
-_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS = 1, 2, 3, 4, 5, 6, 7
+_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS, _PORT = range(1, 9)
 """The types of options. Each value begins with the identity of a group, or with _OF_NODE."""
 _OF_NODE = GroupId(0)
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
-"""`GroupEntry.forwards`, and the fields of `GroupEntry.handicap`."""
+"""`GroupEntry.forwards`, and `GroupEntry.handicap` without its damage. That follows, except in frames of 0.2."""
+_PORT_VALUE, _REPLIES = struct.Struct("!IB??B"), struct.Struct("!BHB")
+"""The beginning of a `PortReport`, and the number of its `replies`. For each of them, and then for each proposed
+neighbor: `asked`, `replied`, and the length of the address."""
 _VALUE_MAX = 251
 """The bytes that fit into an option after the group's identity. A longer profile continues in the next option."""
 
@@ -183,6 +197,7 @@ class NodeOptions(msgspec.Struct, frozen=True, cache_hash=True):
 
     macs: tuple[bytes, ...] = ()
     """The MAC addresses of the sender's interfaces with shared addresses ([ELECT-21])."""
+    ports: tuple[PortReport, ...] = ()
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -203,6 +218,12 @@ class Frame(msgspec.Struct, frozen=True):
     parts: int = 1
     consent: Consent = Consent.NONE
     node: NodeOptions = NodeOptions()
+    compares_ports: bool = False
+    """Whether the sender ranks by damage. A member of 0.2 does not ([PORT-4])."""
+    cut_off: bool = False
+    """Whether the sender hears neither a peer nor a neighbor ([PORT-7])."""
+    changes_path: bool = False
+    """Whether the sender has a previous path, and so does not send each frame on all links."""
 
 
 def split(frame: Frame) -> tuple[Frame, ...]:
@@ -247,11 +268,13 @@ def _group_bytes(entry: GroupEntry) -> int:
 def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
     """Encode one part, and seal it with the sending key."""
     groups, option_count = _pack_groups(frame.groups, frame.node)
+    flags = frame.leaving * _LEAVING | frame.reply_requested * _REPLY_REQUESTED | frame.consent << _CONSENT_SHIFT
+    flags |= frame.compares_ports * _COMPARES_PORTS | frame.cut_off * _CUT_OFF | frame.changes_path * _CHANGES_PATH
     body = _HEADER.pack(
         MAGIC,
         VERSION,
         keyring.send_id,
-        frame.leaving * _LEAVING | frame.reply_requested * _REPLY_REQUESTED | frame.consent << _CONSENT_SHIFT,
+        flags,
         frame.link,
         frame.part,
         frame.parts,
@@ -387,6 +410,9 @@ def _decode(body: bytes) -> Frame | Drop:
         parts=parts,
         consent=_CONSENTS[flags >> _CONSENT_SHIFT & 3],
         node=node,
+        compares_ports=bool(flags & _COMPARES_PORTS),
+        cut_off=bool(flags & _CUT_OFF),
+        changes_path=bool(flags & _CHANGES_PATH),
     )
 
 
@@ -427,11 +453,32 @@ def _with_node_option(node: NodeOptions, kind: int, value: bytes) -> NodeOptions
     if kind == _MACS:
         starts = range(0, len(value) - MAC_BYTES + 1, MAC_BYTES)
         return msgspec.structs.replace(node, macs=tuple(value[at : at + MAC_BYTES] for at in starts))
+    if kind == _PORT and len(value) >= _PORT_VALUE.size:
+        return msgspec.structs.replace(node, ports=(*node.ports, _unpack_port(value)))
     return node
 
 
+def _unpack_port(value: bytes) -> PortReport:
+    """Decode the value of an option. Neighbors with impossible values are left out."""
+    port, doubt, leads, isolated, named = _PORT_VALUE.unpack_from(value)
+    replies, rest = [], value[_PORT_VALUE.size :]
+    while len(rest) >= _REPLIES.size:
+        asked, replied, length = _REPLIES.unpack_from(rest)
+        address, rest = rest[_REPLIES.size : _REPLIES.size + length], rest[_REPLIES.size + length :]
+        if len(address) == length and length in (4, 16):
+            replies.append(Replies(address, asked, replied))
+    proposed = tuple(neighbor.address for neighbor in replies[named:])
+    return PortReport(port, doubt, leads=leads, isolated=isolated, replies=tuple(replies[:named]), proposed=proposed)
+
+
 def _pack_node_options(node: NodeOptions) -> list[bytes]:
-    return [_pack_option(_MACS, _OF_NODE, b"".join(node.macs))] if node.macs else []
+    options = [_pack_option(_MACS, _OF_NODE, b"".join(node.macs))] if node.macs else []
+    for port in node.ports:
+        value = _PORT_VALUE.pack(port.port, port.doubt, port.leads, port.isolated, len(port.replies))
+        for address, asked, replied in (*port.replies, *map(Replies, port.proposed)):
+            value += _REPLIES.pack(asked, replied, len(address)) + address
+        options.append(_pack_option(_PORT, _OF_NODE, value))
+    return options
 
 
 def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
@@ -440,7 +487,8 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return msgspec.structs.replace(entry, verdict=Verdict(*_VERDICT_VALUE.unpack_from(value)))
     if kind == _RECORD and len(value) >= _RECORD_VALUE.size:
         forwards, *handicap = _RECORD_VALUE.unpack_from(value)
-        return msgspec.structs.replace(entry, forwards=forwards, handicap=Handicap(*handicap))
+        damage = value[_RECORD_VALUE.size] if len(value) > _RECORD_VALUE.size else 0
+        return msgspec.structs.replace(entry, forwards=forwards, handicap=Handicap(damage, *handicap))
     if kind == _PROFILE:
         return msgspec.structs.replace(entry, profile=entry.profile + value)
     if kind == _FAVORED:
@@ -463,7 +511,8 @@ def _pack_options(g: GroupEntry) -> list[bytes]:
     if g.verdict is not None:
         options.append((_VERDICT, _VERDICT_VALUE.pack(*g.verdict)))
     if g.forwards or any(g.handicap):
-        options.append((_RECORD, _RECORD_VALUE.pack(g.forwards, *g.handicap)))
+        damage, *handicap = g.handicap
+        options.append((_RECORD, _RECORD_VALUE.pack(g.forwards, *handicap) + bytes([damage])))
     return [_pack_option(kind, g.group, value) for kind, value in options]
 
 

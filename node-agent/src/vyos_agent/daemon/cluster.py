@@ -38,6 +38,7 @@ from vyos_agent.daemon.components.health import HealthComponent
 from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.components.journal import Journal
 from vyos_agent.daemon.components.lan import LanComponent
+from vyos_agent.daemon.components.ports import PortComponent
 from vyos_agent.daemon.components.routing import RoutingComponent
 from vyos_agent.daemon.components.services import ServiceComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
@@ -56,6 +57,7 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.neighborhood import Neighborhood
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.runner import Runner
@@ -101,6 +103,7 @@ class SharedResources:
     services: HostServices
     unicast: Unicast
     prober: Prober
+    neighborhood: Neighborhood
     hooks: Hooks
     executor: Executor
     """Runs programs on the host."""
@@ -145,6 +148,7 @@ class Cluster:
             AddressComponent(self, shared.worker, shared.addresses, self._release),
             RoutingComponent(self, shared.links, shared.addresses, shared.worker.check_objects),
             LanComponent(self, shared.prober, shared.announcer, shared.state),
+            PortComponent(self, shared.neighborhood),
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
             GatewayComponent(self, shared.inspector),
             HookComponent(self, shared.hooks),

@@ -114,6 +114,7 @@ class Daemon:
         executor = services if keep_configs else system.child_processes()
         programs = Hooks(hooks, executor)
         addresses = NodeAddresses(self._links, system.kernel, system.interface_name)
+        announcer = system.announcer(self._links.get)
         self._shared = SharedResources(
             system=system,
             plans=plans or ReleasePlans(),
@@ -122,13 +123,14 @@ class Daemon:
             links=self._links,
             addresses=addresses,
             ruleset=system.ruleset(self._links.run),
-            announcer=system.announcer(self._links.get),
+            announcer=announcer,
             state=state,
             monitors=system.monitors(),
             checks=system.checks(programs, services.connection, self._links.get),
             services=services,
             unicast=Unicast(),
             prober=system.prober(self._links.get, lambda: addresses.entries),
+            neighborhood=system.neighborhood(self._links, addresses, announcer),
             hooks=programs,
             executor=executor,
             witness=self.witness,
@@ -218,6 +220,7 @@ class Daemon:
         await self._shared.checks.close()
         self._shared.unicast.close()
         self._shared.prober.close()
+        self._shared.neighborhood.close()
         self._shared.inspector.close()
         await self._shared.sync.close()
         await self._shared.hooks.close()

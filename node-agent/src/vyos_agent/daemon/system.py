@@ -21,6 +21,7 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.neighborhood import Neighborhood
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.process.clock import Clock
@@ -47,6 +48,7 @@ class System:
     lock: Callable[[str], socket.socket] = cluster_lock.lock
     announcer: type[Announcer] = Announcer
     prober: type[Prober] = Prober
+    neighborhood: type[Neighborhood] = Neighborhood
     monitors: type[Monitors] = Monitors
     checks: type[Checks] = Checks
     ping_thread: type[PingThread] = PingThread

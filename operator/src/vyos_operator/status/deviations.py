@@ -36,6 +36,7 @@ REASONS: Mapping[str, DegradedReason] = {
     DeviationKind.ADDRESS: DegradedReason.ADDRESS_FAILED,
     DeviationKind.ROUTING: DegradedReason.ROUTING_FAILED,
     DeviationKind.MULTICAST: DegradedReason.MULTICAST_LOST,
+    DeviationKind.LINK: DegradedReason.HEARTBEATS_LOST,
     DeviationKind.QUORUM: DegradedReason.NO_QUORUM,
     DeviationKind.FENCE: DegradedReason.FENCE_FAILED,
     DeviationKind.PEER: DegradedReason.PEER_UNHEARD,
@@ -126,6 +127,8 @@ def _sentence(deviation: MemberDeviation, members: str, spec: Spec | None) -> st
     if kind == DeviationKind.PEER:
         hint = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
         return f"Heartbeats from {name} do not reach {members}: {hint}."
+    if kind == DeviationKind.LINK:  # the message names the members
+        return f"{message}."
     if kind == DeviationKind.MULTICAST:
         return (
             f"Multicast heartbeats from {name} do not reach {members}, only unicast does: check IGMP snooping on the "

@@ -30,6 +30,8 @@ def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | N
     explained = {(d.member, d.group) for d in reported if d.state in (*UNFIT, FailoverReason.NOT_RUNNING)}
     living = {entry.name: entry for entry in status.nodes if entry.name in health.living}
     unhealthy: set[MemberDeviation] = set()
+    links = [deviation for deviation in health.deviations if deviation.kind == DeviationKind.LINK]
+    doubted: set[MemberDeviation] = set()
     for group in running.groups:
         members = [living[name] for name in group.members if name in living]
         causes += _of_group(group, members, explained)
@@ -38,8 +40,10 @@ def problems(running: NodeConfig, health: Health, status: Status, spec: Spec | N
         sentences = deviations.explain((deviation for deviation in unrouted if deviation.member in owners), spec)
         causes += [(FailoverReason.OWNER_UNHEALTHY, sentence) for sentence in sentences]
         standbys, interfaces = {entry.name for entry in _standbys(group, members)}, needed_interfaces(group, status)
+        doubted.update(d for d in links if d.member in group.members and d.name in interfaces)
         unhealthy.update(d for d in health.deviations if d.member in standbys and impairs(d, group, interfaces))
     causes += [(FailoverReason.STANDBY_UNHEALTHY, text) for text in deviations.explain(sorted(unhealthy), spec)]
+    causes += [(FailoverReason.HEARTBEATS_LOST, text) for text in deviations.explain(sorted(doubted), spec)]
     return sorted(causes, key=lambda problem: list(FailoverReason).index(problem[0]))
 
 

@@ -3,13 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
 from vyos_agent.core.events import Examination
-from vyos_agent.core.model import Config, LinkName, MemberId, wire_id
+from vyos_agent.core.model import Config, Damage, LinkName, MemberId, wire_id
 from vyos_agent.core.wire import MAC_BYTES, MACS_MAX
 from vyos_api.agent.node_config import Group
+
+
+class PortHealth(NamedTuple):
+    """What the neighbors and the other members show about an interface with shared addresses."""
+
+    damage: Damage = Damage.NONE
+    is_uplink: bool = False
+    is_doubted: bool = False
+    """Whether the members lose many frames between them. The fault may be that of another member."""
+    is_untested: bool = False
 
 
 class LocalHealth:
@@ -29,6 +40,7 @@ class LocalHealth:
         self.monitors: Mapping[str, bool] = {}
         self.checks = CheckResults()
         self.gateways: Mapping[str, Examination] = {}
+        self.ports: Mapping[str | None, PortHealth] = {}
 
     def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
         """Record an interface's carrier. `carries` says whether it can send a heartbeat, and defaults to `up`."""
@@ -64,6 +76,24 @@ class LocalHealth:
         """Whether the interfaces of all of a group's addresses have a carrier."""
         return all(self.up(address.interface) for address in group.addresses)
 
+    def down(self, group: Group) -> frozenset[str | None]:
+        """Return the interfaces of a group's addresses that have no carrier, or are missing."""
+        return frozenset(address.interface for address in group.addresses if not self.up(address.interface))
+
+    def ports_of(self, group: Group) -> dict[str | None, PortHealth]:
+        """Return the interfaces of a group's addresses."""
+        return {address.interface: self.ports.get(address.interface, PortHealth()) for address in group.addresses}
+
+    def damage(self, group: Group) -> int:
+        """Return the sum of the `Damage` of a group's ports ([PORT-4])."""
+        uplinks, lans = list[Damage](), list[Damage]()
+        for interface, port in self.ports_of(group).items():
+            side = uplinks if port.is_uplink else lans
+            side.append(port.damage if self.up(interface) else Damage.TOTAL)
+        if {Damage.TOTAL} in (set(uplinks), set(lans)):
+            return Damage.USELESS
+        return min(sum(uplinks) + sum(lans), Damage.OUTDONE - 1)
+
     def up_links(self, interfaces: Iterable[LinkName]) -> frozenset[int]:
         """Return the numbers of the heartbeat links that have a carrier."""
         return frozenset(i for i, name in enumerate(interfaces) if self.up(name))
@@ -80,6 +110,8 @@ class LocalHealth:
     def judged(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a result, and a gateway has been examined."""
         if group.is_gateway and group.name not in self.gateways:
+            return False
+        if any(port.is_untested for port in self.ports_of(group).values()):
             return False
         return all(address in self.monitors for address in group.monitors) and self.checks.judged(group)
 

@@ -1,17 +1,18 @@
 """The ranking of claims and of candidates. The same input gives the same result on every node.
 
-*Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by whether they
-forward, then by the checks that they pass, then by the monitors that they reach, then by the Services that they serve,
-then by their copy of the conntrack entries, then by rank. That ranking is used for takeover, monitors and failback
-alike (docs/protocol.md, sections 9 and 10).
+*Claims* are settled by epoch, rank and identity, as the two frames state them. *Candidates* are ranked by their
+`Health`, then by their copy of the conntrack entries, then by rank. That ranking is used for takeover, planned moves
+and failback alike (docs/protocol.md, sections 9 and 10).
 """
 
 from __future__ import annotations
 
 import dataclasses
+import enum
 import functools
 import hashlib
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -38,6 +39,26 @@ class Claim:
         return (not self.withholds_all, self.epoch, -self.rank, -self.owner)
 
 
+class Criterion(enum.IntEnum):
+    """The fields of `Health`, in their order."""
+
+    DAMAGE, FORWARDING, CHECKS, MONITORS, SERVICES = range(5)
+
+
+class Health(NamedTuple):
+    """All that the detectors say about one member (docs/concepts.md). Lower is better, and facts come first."""
+
+    damage: int
+    """What is known to be broken: the sum of the `Damage` of ports and settings."""
+    forwarding: tuple[int, ...]
+    """The failed forwarding checks, which may also be the provider's fault."""
+    checks: int
+    monitors: int
+    """The numbers of checks and monitors that pass, negated."""
+    services: tuple[int, bool]
+    """The number of Kubernetes Services without a pod here, and whether this member is not favored."""
+
+
 class Candidate(msgspec.Struct, frozen=True):
     """The ranking criteria of one member, as that member reports them."""
 
@@ -57,16 +78,27 @@ class Candidate(msgspec.Struct, frozen=True):
     """Whether the member's Node is Ready while another member's is not ([FAVOR-1])."""
     handicap: Handicap = Handicap()
 
-    def passes_more(self, other: Candidate) -> bool:
-        """Whether this member passes more checks than the other. False if their lists of checks differ."""
-        return self.list_hash == other.list_hash and self.checks > other.checks
+    @property
+    def health(self) -> Health:
+        """The criteria that can move a group."""
+        return Health(
+            damage=self.handicap.damage,
+            forwarding=self.handicap[1:],
+            checks=-self.checks,
+            monitors=-self.monitors,
+            services=(self.unserved, not self.favored),
+        )
 
     def is_healthier(self, other: Candidate) -> bool:
-        """Whether this member is healthier: by handicap, checks, monitors, then Services. False if the lists differ."""
-        if self.handicap != other.handicap:
-            return self.list_hash == other.list_hash and self.handicap < other.handicap
-        mine, theirs = ((member.checks, member.monitors, -member.unserved, member.favored) for member in (self, other))
-        return self.list_hash == other.list_hash and mine > theirs
+        """Whether this member is healthier. If their lists of checks and monitors differ, only damage counts."""
+        if self.list_hash != other.list_hash:
+            return self.handicap.damage < other.handicap.damage
+        return self.health < other.health
+
+    def first_difference(self, other: Candidate) -> Criterion | None:
+        """Return the first criterion in which two members differ."""
+        mine, theirs = self.health, other.health
+        return next((criterion for criterion in Criterion if mine[criterion] != theirs[criterion]), None)
 
     def outranks(self, other: Candidate) -> bool:
         """Whether this member is as healthy as the other, and has a better rank."""

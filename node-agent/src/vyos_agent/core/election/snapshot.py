@@ -17,6 +17,17 @@ from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, State
 
 
+class CutOffView(msgspec.Struct, frozen=True):
+    """What follows from members that hear neither a peer nor a neighbor ([PORT-8], [PORT-9])."""
+
+    overruled: frozenset[MemberId] = frozenset()
+    """The peers that are cut off, while the neighbors reply to this member. Their claims lose."""
+    replaced: frozenset[MemberId] = frozenset()
+    """Those of them from which a standby takes over."""
+    held_back: frozenset[str] = frozenset()
+    """The groups that a peer announces, while this member is cut off."""
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class NodeSnapshot:
     """The condition of this node at one instant. It is the same for every group."""
@@ -70,6 +81,7 @@ class NodeSnapshot:
     """No heartbeat link can carry a frame, and no member is alive."""
     presumed_dead: frozenset[MemberId] = frozenset()
     """Members that a fast takeover has declared dead, and whose dead interval is not over yet."""
+    cut_off: CutOffView = dataclasses.field(default_factory=CutOffView)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -88,8 +100,10 @@ class GroupSnapshot:
     """This node needs no more time before it can hold the addresses ([HAND-19])."""
     check_lag_ms: int | None
     """How much later the other members may notice the same check failures; None if only link checks have failed."""
-    linked: bool
-    """The interfaces of all of the group's addresses have a carrier."""
+    down: frozenset[str | None]
+    """The interfaces of the group's addresses that have no carrier."""
+    damaged: frozenset[str | None]
+    """Those that have a carrier, and get too few replies."""
     occupied: bool
     """One of the group's addresses is permanently configured on this machine."""
     address_links: tuple[int, ...]
@@ -99,6 +113,21 @@ class GroupSnapshot:
     def now(self) -> int:
         """The time of this snapshot."""
         return self.node.now
+
+    @property
+    def linked(self) -> bool:
+        """Whether the interfaces of all of the group's addresses have a carrier."""
+        return not self.down
+
+    @property
+    def is_more_damaged(self) -> bool:
+        """Whether a port is broken, and the owner, or without one any other member, has less damage ([LINK-8])."""
+        if not (self.down or self.damaged):
+            return False
+        if not self.view.compares_damage:
+            return bool(self.down)
+        owners = [standing.candidate for standing in self.view.standings.values() if standing.entry.state in OWNING]
+        return any(other.handicap.damage < self.mine.handicap.damage for other in owners or self.view.candidates)
 
     @property
     def may_claim_first(self) -> bool:
@@ -161,6 +190,11 @@ class GroupView:
         """The earliest time at which any member may claim the group, if no more frames arrive."""
         blocked = (self.releasing_until_ms, self.unknown_until_ms)
         return max((b for b in blocked if b is not None), default=None)
+
+    @property
+    def compares_damage(self) -> bool:
+        """Whether all peers rank by damage. One of 0.2 would give the group back to a damaged member ([PORT-4])."""
+        return all(standing.peer.compares_ports or standing.peer.leaving for standing in self.standings.values())
 
     def direct(self, member: MemberId) -> Standing | None:
         """Return a member that is heard directly. Only such a member can take part in a handover ([HAND-12])."""

@@ -13,6 +13,8 @@ from vyos_agent.core.model import GroupId, MemberId
 from vyos_api.states_and_reasons import State
 
 FOREVER_AGO = -(2**62)
+LOSS_WINDOW = 32
+"""For how many frames of a peer the losses on each link are remembered."""
 HALF = 1 << 31
 """Two serial numbers can be ordered only if they differ by less than half their range (RFC 1982)."""
 
@@ -98,6 +100,13 @@ class Peer:
     """Until when the peer may still have the addresses of each group that it owned before its restart."""
     links: dict[int, tuple[int, int]] = dataclasses.field(default_factory=dict)
     """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
+    missed: dict[int, int] = dataclasses.field(default_factory=dict)
+    """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
+    compares_ports: bool = False
+    changes_path: bool = False
+    cut_off: bool = False
+    cut_off_ms: int = FOREVER_AGO
+    """When `cut_off` was last stated. For a dead peer, that frame is not verified."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
     """The source address of the peer's newest valid frame, by interface. The key None stands for unicast."""
     options: wire.NodeOptions = dataclasses.field(default_factory=wire.NodeOptions)
@@ -119,6 +128,14 @@ class Peer:
     def is_heard_on(self, link: int) -> bool:
         """Whether the peer is heard on this link. Frames from before it last became a candidate do not count."""
         return link in self.heard_on and self.links[link][0] >= self.fit_since
+
+    def missed_on(self, link: int, until: int) -> int:
+        """Return one bit for each frame up to the sequence `until` that a link has lost, the lowest for the newest."""
+        gap = max(0, until - self.links[link][0]) if link in self.heard_on else wire.LEAVE_AHEAD
+        # A new beginning, or sequences that were never sent on this link.
+        if gap >= wire.LEAVE_AHEAD or self.changes_path or not self.compares_ports:
+            return 0
+        return (self.missed.get(link, 0) << gap | (1 << gap) - 1) % (1 << LOSS_WINDOW)
 
     def names(self, group: GroupId, sequence: int | None = None) -> bool:
         """Whether the member names a group in the frame with this sequence number, by default its newest complete one.

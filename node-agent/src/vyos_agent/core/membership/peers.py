@@ -185,7 +185,11 @@ class Peers:
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
         if frame.part == 0 and frame.node != peer.options:
-            peer.options, self.revised = frame.node, True
+            self.revised |= frame.node.macs != peer.options.macs
+            peer.options = frame.node
+        peer.changes_path, peer.cut_off, peer.cut_off_ms = frame.changes_path, frame.cut_off, at_ms
+        if frame.compares_ports != peer.compares_ports:
+            peer.compares_ports, self.changed = frame.compares_ports, True
         if frame.consent is not peer.consent:
             peer.consent, self.changed = frame.consent, True
             peer.reconnects += frame.consent is wire.Consent.BACKING_OFF  # it may have announced this node's addresses
@@ -269,6 +273,7 @@ class Peers:
     def _record_link(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> None:
         if frame.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
             self.changed |= link in peer.links and peer.links[link][0] < peer.fit_since
+            peer.missed[link] = peer.missed_on(link, frame.sequence - 1) << 1
             peer.links[link] = (frame.sequence, at_ms)
             if link not in peer.heard_on:
                 peer.heard_on |= {link}
@@ -288,6 +293,8 @@ class Peers:
         Several incarnations are remembered, because replays could otherwise displace the living one forever.
         """
         heard = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
+        if not peer.alive:  # a replay can only cause announcements of this node's own addresses ([PORT-8])
+            peer.cut_off, peer.cut_off_ms = frame.cut_off, at_ms
         if peer.was_alive and frame.incarnation == peer.incarnation:
             assert peer.listed is not None
             peer.listed = heard if heard.sequence > peer.listed.sequence else peer.listed

@@ -1,4 +1,7 @@
-"""How long a member backs off from a group after a failure."""
+"""How long a member backs off from a group after a failure.
+
+A standby cannot test a host service, a route or a check with `when: Owner`, so it remembers its failure for this long.
+"""
 
 from __future__ import annotations
 

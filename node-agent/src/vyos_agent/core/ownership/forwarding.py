@@ -10,7 +10,7 @@ from __future__ import annotations
 from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupView
 from vyos_agent.core.events import Examination
-from vyos_agent.core.model import NEVER_MS, Handicap, MemberId, Verdict
+from vyos_agent.core.model import NEVER_MS, Damage, Handicap, MemberId, Verdict
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import OWNING, State
 
@@ -18,6 +18,8 @@ RETRY_MS = 600_000
 """How long an owner keeps a group after all members have failed its forwarding checks ([GATEWAY-4])."""
 RECOVERY_MS = 30_000
 """An outage ends once an owner has passed its checks for this long, so a flapping provider causes no more moves."""
+CAUSE_MS = 15_000
+"""A fault of this member that is found this soon after a failed check is taken for its cause ([GATEWAY-5])."""
 
 
 class Forwarding:
@@ -37,12 +39,16 @@ class Forwarding:
         self._circumstances: object = None
         self._tried = False
         """Whether this member has failed in the present outage, and must not be tried again yet."""
-        self._passed_last = False
+        self._passed_last: MemberId | None = None
+        """The member that was last seen to pass."""
+        self._has_cause = False
+        self._cause_by_ms = 0
+        self._excused_until_ms = 0
+        """Until when a failing verdict may be out of date, because a fault of this member has just ended."""
         self._at_fault = False
         """Whether another member has passed the forwarding checks that this member failed."""
         self._also_failed: set[MemberId] = set()
         """The other owners that have failed in the present outage."""
-        self._unfit_peers: frozenset[MemberId] = frozenset()
         self._owner: MemberId | None = None
         self._retry_ms = self._recovered_ms = NEVER_MS
 
@@ -56,9 +62,10 @@ class Forwarding:
             self._circumstances = circumstances
             self._forget()
         self.examination = latest
-        self.verdict = _verdict(latest, names) if state is State.STANDBY else None
+        is_excused = now < self._excused_until_ms
+        self.verdict = _verdict(latest, names, is_excused=is_excused) if state is State.STANDBY else None
         if state in (State.OWNER, State.ASKING):
-            self._as_owner(names, claim, list_hash, view)
+            self._as_owner(names, claim, list_hash, view, now)
         elif state not in OWNING:  # an owner that is giving the group away keeps its last results
             self._as_standby(view, now)
             self.results, self.passes = {name: name not in self.failed for name in names}, False
@@ -67,18 +74,52 @@ class Forwarding:
         # Release 0.1 ignores handicaps, and would give the group back to an unfit member ([GATEWAY-6]).
         peers = [s.entry for s in view.standings.values() if s.entry.state is not State.NONE and not s.peer.leaving]
         unfit = latest.unfit and all(entry.profile for entry in peers)
-        self.handicap = Handicap(counted, counted > 0 and not self._passed_last, failures > 0, unfit)
+        has_passed_last = self._passed_last == claim.owner
+        damage = Damage.NONE
+        # A passed check shows that a difference in the settings does not cut all clients off.
+        if unfit and (self.failed or not has_passed_last):
+            damage = Damage.UNFIT
+        elif self._is_outdone(view):
+            damage = Damage.OUTDONE
+        self.handicap = Handicap(
+            damage=damage,
+            failures=counted,
+            not_last=counted > 0 and not has_passed_last,
+            suspect=failures > 0,
+            unfit=unfit,
+        )
+
+    def record_cause(self, group: Group, now: int, *, is_present: bool) -> None:
+        """Forget the failed checks when the fault that explains them has ended ([GATEWAY-5])."""
+        if is_present:
+            self._has_cause |= not self.failed or now < self._cause_by_ms
+        elif self._has_cause:
+            self._has_cause = False
+            self._forget()
+            rises_ms = (check.rise * check.interval_ms + check.timeout_ms for check in group.forwarding_checks)
+            self._excused_until_ms = now + max(rises_ms, default=0)
 
     def due_ms(self) -> tuple[int, ...]:
         """When to call `update` again if no event comes before."""
-        return (self._retry_ms, self._recovered_ms) if self.failed or self._also_failed else ()
+        if self.failed or self._also_failed:
+            return self._excused_until_ms, self._retry_ms, self._recovered_ms
+        return (self._excused_until_ms,)
 
-    def _as_owner(self, names: list[str], claim: Claim, list_hash: int, view: GroupView) -> None:
+    def _is_outdone(self, view: GroupView) -> bool:
+        """Whether this member has got the group because of another's ports, and then served the clients worse."""
+        other = view.standings.get(self._passed_last) if self.failed and self._passed_last is not None else None
+        if other is None or not 0 < other.entry.handicap.damage < Damage.OUTDONE:
+            return False
+        return self._at_fault or not other.entry.handicap.suspect
+
+    def _as_owner(self, names: list[str], claim: Claim, list_hash: int, view: GroupView, now: int) -> None:
         passed = failed = 0
         for standing in view.standings.values():
             verdict = standing.entry.verdict if standing.entry.list_hash == list_hash else None
             if verdict is not None and (verdict.owner, verdict.epoch) == (claim.owner, claim.epoch):
                 passed, failed = passed | verdict.passed, failed | verdict.failed
+        if now < self._excused_until_ms:
+            failed = 0
         self.results = {
             name: bool(passed >> bit & 1) if (passed | failed) >> bit & 1 else None for bit, name in enumerate(names)
         }
@@ -87,8 +128,10 @@ class Forwarding:
         )
         self.passes = bool(names) and all(self.results.values())
         self._tried, self._owner, self._recovered_ms = bool(self.failed), claim.owner, NEVER_MS
+        if self.failed:
+            self._cause_by_ms = now + CAUSE_MS
         if self.passes:
-            self._passed_last, self._at_fault = True, False
+            self._passed_last, self._at_fault = claim.owner, False
             self._also_failed.clear()
 
     def _as_standby(self, view: GroupView, now: int) -> None:
@@ -100,11 +143,10 @@ class Forwarding:
             self._owner, self._retry_ms, self._recovered_ms = claim.owner, now + RETRY_MS, NEVER_MS
         if owner.handicap.failures or (self.examination.passed_late and self.examination.owner == claim.owner):
             self._also_failed.add(claim.owner)
-        self._passed_last &= not owner.forwards
+        if owner.forwards:
+            self._passed_last = claim.owner
         self._recovered_ms = min(self._recovered_ms, now + RECOVERY_MS) if owner.forwards else NEVER_MS
-        known_unfit = self._unfit_peers
-        self._unfit_peers = frozenset(member for member, s in view.standings.items() if s.entry.handicap.unfit)
-        if now >= min(self._retry_ms, self._recovered_ms) or claim.owner in self._unfit_peers - known_unfit:
+        if now >= min(self._retry_ms, self._recovered_ms):
             self._tried = False
         if now >= self._recovered_ms:
             if claim.owner in self._also_failed and not self._at_fault:  # the provider had failed ([GATEWAY-5])
@@ -116,9 +158,11 @@ class Forwarding:
         self.failed, self._tried, self._at_fault = frozenset(), False, False
 
 
-def _verdict(examination: Examination, names: list[str]) -> Verdict | None:
+def _verdict(examination: Examination, names: list[str], *, is_excused: bool) -> Verdict | None:
     passed, failed = (
         sum(1 << bit for bit, name in enumerate(names) if examination.results.get(name) is result)
         for result in (True, False)
     )
+    if is_excused:  # the same repair may have healed the owner
+        failed = 0
     return Verdict(examination.owner, examination.epoch, passed, failed) if passed | failed else None

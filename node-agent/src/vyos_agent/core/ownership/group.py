@@ -47,6 +47,7 @@ class LinkLoss:
 
     at_ms: int
     ack_floor: int
+    interfaces: frozenset[str | None]
 
 
 class GroupMachine:
@@ -99,6 +100,8 @@ class GroupMachine:
         """The newest sequence number sent before this member became a candidate; None if it is not a candidate."""
         self.link_loss: LinkLoss | None = None
         """The loss of a link that the group's addresses need, while this member owns the group."""
+        self.unplaced: frozenset[Address] = frozenset()
+        """The addresses that the kernel has rejected on an interface that is still down or missing ([LINK-8])."""
         self.ballot = Ballot(self.id)
         """This member's vote for another member's claim."""
         self.lacks_quorum = False
@@ -138,7 +141,7 @@ class GroupMachine:
     @property
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
-        withheld, pending = self.first_use.withheld, self.pending_config.addresses
+        withheld, pending = self.first_use.withheld, self.unplaced.union(self.pending_config.addresses)
         if not (withheld or pending):
             return self.group.addresses
         return tuple(
@@ -227,16 +230,21 @@ class GroupMachine:
             return False
         return withheld.issuperset(address.scoped for address in self.group.addresses)
 
+    def has_a_link(self, down: Collection[str | None]) -> bool:
+        """Whether this member could serve any network of the group without these interfaces."""
+        return not down or any(address.interface not in down for address in self.group.addresses)
+
     def able(self, snap: GroupSnapshot) -> bool:
         """Whether this node could hold the group."""
         barred = self.move_policy.leave_reason is not None or self.me in self.group.maintenance
         absent = bool(self.group.units) and self.services.reported is Serving.ABSENT
         unhealthy = snap.healthy is False or (snap.healthy is None and self.state is State.STANDBY)
-        return self.rank >= 0 and snap.linked and not (barred or absent or unhealthy or snap.occupied)
+        return self.rank >= 0 and self.has_a_link(snap.down) and not (barred or absent or unhealthy or snap.occupied)
 
     def candidate(self, snap: GroupSnapshot) -> bool:
-        """Whether this node is able to hold the group, is not backing off, and is not cordoned ([ELECT-4])."""
-        return self.able(snap) and not self.backoff.active(snap.now) and not snap.node.config.standby
+        """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
+        is_last_resort = self.backoff.active(snap.now) or snap.node.config.standby or snap.is_more_damaged
+        return self.able(snap) and not is_last_resort
 
     def ready(self, snap: GroupSnapshot) -> bool:
         """Whether a planned move to this node may begin ([MOVE-3]).
@@ -451,8 +459,9 @@ class GroupMachine:
             self.candidate_since = snap.node.sent.newest
         if snap.linked or self.state not in OWNING:
             self.link_loss = None
-        elif self.link_loss is None:
-            self.link_loss = LinkLoss(snap.now, snap.node.sent.newest)
+        elif self.link_loss is None or self.link_loss.interfaces != snap.down:
+            self.link_loss = LinkLoss(snap.now, snap.node.sent.newest, snap.down)
+        self.unplaced = frozenset(address for address in self.unplaced if address.interface in snap.down)
 
     def addresses_added(self, now: int, announce_count: int) -> None:
         """Record that the kernel has added an address of this owner, for the first time or again."""
@@ -533,6 +542,13 @@ class GroupMachine:
         leftovers = lease.left_behind(self.group.addresses, left_ms, quiet=quiet)
         if leftovers and isinstance(self.current, states.Listening):
             self.current.adoption = lease.Adoption(leftovers, now)
+
+    def record_rejected(self, rejected: Collection[Address], down: Collection[str | None], now: int) -> None:
+        """Go on without the addresses of dead interfaces. If the kernel has rejected any other, release the group."""
+        if self.has_a_link(down) and all(address.interface in down for address in rejected):
+            self.unplaced = self.unplaced.union(rejected)
+        else:
+            self.failed(now)
 
     def failed(self, now: int) -> None:
         """Release the group because the kernel rejected an address, and back off for a growing time."""

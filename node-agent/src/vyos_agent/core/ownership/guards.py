@@ -109,10 +109,11 @@ def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> N
     damped = snap.now < m.backoff.reclaim_ms and m.owner_tracker.was_mine(snap)
     damped |= snap.now < m.backoff.retry_ms and m.owner_tracker.reason(snap) is Reason.PEER_RELEASED
     # A member that is releasing the group, or whose role is unknown, may hold the addresses without a claim.
-    open_to_claims = not snap.view.claims and snap.view.blocked_until_ms is None and m.pending_config.since_ms is None
+    vacant = all(claim.owner in snap.node.cut_off.replaced for claim in snap.view.claims)
+    open_to_claims = vacant and snap.view.blocked_until_ms is None and m.pending_config.since_ms is None
     # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
     open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
-    open_to_claims &= snap.node.may_claim
+    open_to_claims &= snap.node.may_claim and not _may_miss_the_owner(m, snap)
     m.lacks_quorum = False
     if not (open_to_claims and snap.node.awake and m.able(snap)) or damped:
         standby.vacant_since_ms = None
@@ -128,6 +129,13 @@ def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> N
         m.take_over(snap)
     else:
         m.lacks_quorum = True
+
+
+def _may_miss_the_owner(m: GroupMachine, snap: GroupSnapshot) -> bool:
+    """Whether a broken port of this member may be why it hears no owner ([LINK-8], [PORT-9])."""
+    node = snap.node
+    lacks_heartbeat_lan = not snap.down.isdisjoint(node.config.interfaces)
+    return m.group.name in node.cut_off.held_back or (lacks_heartbeat_lan and bool(node.dead & member_ids(m.group)))
 
 
 def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
@@ -177,7 +185,9 @@ def _asking(m: GroupMachine, asking: states.Asking, snap: GroupSnapshot) -> None
     if reply is Handover.PREPARING and target is not None:
         reply = move.await_preparation(target, snap.now)
     elif reply is Handover.READY and target is not None and m.group.connection_sync and not target.entry.in_sync:
-        reply = move.await_copy(target, snap.now)
+        # The copy may be waiting for the broken port, and the clients are cut off meanwhile.
+        is_stuck = move.reason is Reason.PORT_FAILED and not snap.damaged.isdisjoint(snap.node.config.interfaces)
+        reply = Handover.READY if is_stuck else move.await_copy(target, snap.now)
     late = snap.now >= move.reply_by_ms
     over = late or not m.move_policy.still(move, m.group, m.me, snap)
     # Nothing has changed before READY, so cancelling costs nothing.
@@ -303,7 +313,10 @@ def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | No
 
     An owner with a quorum is not beaten by an owner without addresses, because the latter has no quorum.
     """
-    rivals = [c for c in snap.view.claims if c.owner != excluding]
+    if m.group.name in snap.node.cut_off.held_back:
+        m.release(Reason.PORT_FAILED, snap.now)
+        return True
+    rivals = [c for c in snap.view.claims if c.owner != excluding and c.owner not in snap.node.cut_off.overruled]
     if snap.node.quorum_needed and not m.authority.pending:
         standings = snap.view.standings
         rivals = [c for c in rivals if c.owner in standings and standings[c.owner].entry.ready]
@@ -315,14 +328,17 @@ def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | No
 
 
 def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Release the group if an address's link is down and a candidate has replied since ([LINK-1]).
+    """Release the group if an address's link is down and a less damaged candidate has replied since ([LINK-1]).
 
     An older frame proves nothing, because a switch that restarts disconnects the candidates too.
     """
     link_loss = m.link_loss
     if link_loss is None or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
         return False
-    heard = [s for c in snap.view.candidates if (s := snap.view.direct(c.member)) is not None]
+    better = list(snap.view.candidates)
+    if snap.view.compares_damage:
+        better = [c for c in better if c.handicap.damage < snap.mine.handicap.damage]
+    heard = [s for c in better if (s := snap.view.direct(c.member)) is not None]
     if not any(s.peer.acked > link_loss.ack_floor for s in heard):
         return False
     m.release(Reason.LINK_LOST, snap.now)
@@ -403,7 +419,8 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
 
 def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
     """Decide whether the host services must run. They start once the addresses are added and no peer runs a service."""
-    others = (s.peer.id for s in snap.view.standings.values() if not s.entry.services_stopped)
+    others = {s.peer.id for s in snap.view.standings.values() if not s.entry.services_stopped}
+    others -= snap.node.cut_off.overruled  # they cannot learn that they should stop
     m.services.await_stop(snap.node.presumed_dead.union(others) if m.state in (State.OWNER, State.ASKING) else ())
     if m.state in (State.OWNER, State.ASKING):
         if m.holds_all(snap) and not m.services.awaited:

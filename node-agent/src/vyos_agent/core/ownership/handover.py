@@ -53,6 +53,7 @@ CAUSES = {
     Reason.SERVICE_FAILED: Cause.SERVICE,
     Reason.REMOVED: Cause.REMOVED,
     Reason.CHECK_FAILED: Cause.CHECK_FAILED,
+    Reason.PORT_FAILED: Cause.PORT_FAILED,
 }
 _REASONS = {cause: reason for reason, cause in CAUSES.items()} | {
     Cause.LEAVING: Reason.PEER_LEFT,

@@ -9,10 +9,11 @@ away or kept. A failed host service is in between: any candidate may take the gr
 from __future__ import annotations
 
 import dataclasses
+from typing import NamedTuple
 
-from vyos_agent.core.election.ranking import BetterMembers, Candidate
+from vyos_agent.core.election.ranking import BetterMembers, Candidate, Criterion
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.model import UNICAST, MemberId
+from vyos_agent.core.model import UNICAST, Damage, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_api.agent.node_config import Group
@@ -113,8 +114,9 @@ class MovePolicy:
             targets = handover.targets(snap, hard=True, tried=self._tried)
             return None if not targets and self._target_comes_soon(snap) else _to_best(hard, targets)
         ready = handover.targets(snap, hard=False, tried=())
-        self._monitors.update((c.member for c in ready if c.is_healthier(snap.mine)), snap.now)
-        outranking = [c for c in ready if group.auto_failback and c.outranks(snap.mine) and _may_be_on_lans(c, snap)]
+        self._monitors.update((c.member for c in ready if _is_worth_a_move(c, snap.mine)), snap.now)
+        intact = [c for c in ready if not c.handicap.damage]
+        outranking = [c for c in intact if group.auto_failback and c.outranks(snap.mine) and _may_be_on_lans(c, snap)]
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
         lasting = (c.member for c in outranking if not any(other.is_healthier(c) for other in ready))
         self._ranks.update(lasting, snap.now)
@@ -175,25 +177,10 @@ class MovePolicy:
     def _better(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
         """Return a move to the best member that has been strictly better for long enough."""
         for candidate in ready:
-            peer = snap.view.standings[candidate.member].peer
-            keepalive_ms = max(snap.node.config.keepalive_ms, peer.keepalive_ms)
-            passes_more = candidate.passes_more(snap.mine)
-            lost = Reason.CHECK_FAILED if passes_more else Reason.MONITORS_LOST
-            wait_ms = MONITORS_KEEPALIVES * keepalive_ms
-            if passes_more:
-                wait_ms = min(wait_ms, CARRIER_MS) if snap.check_lag_ms is None else wait_ms + snap.check_lag_ms
             in_sync = candidate.in_sync or group.connection_sync is None
-            forwards_better = candidate.handicap < snap.mine.handicap
-            if forwards_better:  # move soon, because clients are cut off and only an owner is tested
-                lost, wait_ms = Reason.CHECK_FAILED, min(wait_ms, CARRIER_MS)
-            for_service = not (passes_more or forwards_better) and candidate.monitors == snap.mine.monitors
-            if for_service:  # [CHECK-9]
-                lags_ms = (check.interval_ms + check.timeout_ms for check in group.checks if check.of_service)
-                lost, wait_ms = Reason.CHECK_FAILED, wait_ms + max(lags_ms, default=0)
-                if candidate.favored and candidate.unserved == snap.mine.unserved:
-                    wait_ms = max(wait_ms, FAVORED_MS)
+            advantage = _advantage(candidate, group, snap)
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
-            waits = [(lost, self._monitors, wait_ms)] if in_sync or not for_service else []
+            waits = [(advantage.reason, self._monitors, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
             if in_sync:  # [SYNC-4]
                 waits.append((Reason.FAILBACK, self._ranks, max(group.failback_delay_ms, doubt_ms)))
             for reason, watch, wait_ms in waits:
@@ -212,7 +199,7 @@ class MovePolicy:
         target = snap.view.standings.get(move.target)
         if move.reason is Reason.CORDONED:
             return snap.node.config.standby
-        if move.reason in (Reason.MONITORS_LOST, Reason.CHECK_FAILED):
+        if move.reason in (Reason.MONITORS_LOST, Reason.CHECK_FAILED, Reason.PORT_FAILED):
             return target is not None and target.candidate.is_healthier(snap.mine)
         if move.reason is Reason.FAILBACK:
             return target is not None and group.auto_failback and target.candidate.outranks(snap.mine)
@@ -226,6 +213,42 @@ class MovePolicy:
         self._monitors.restart()
         self._ranks.restart()
         self._due_ms = []
+
+
+class _Advantage(NamedTuple):
+    reason: Reason
+    wait_ms: int
+    """How much later the other member may notice a fault that both share."""
+    is_urgent: bool = True
+    """Whether the move is worth the connections that the other member lacks."""
+
+
+def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot) -> _Advantage:
+    """Return the reason for a move to a healthier member, by the criterion in which it is ahead of this owner."""
+    mine, peer = snap.mine, snap.view.standings[candidate.member].peer
+    frames_ms = MONITORS_KEEPALIVES * max(snap.node.config.keepalive_ms, peer.keepalive_ms)
+    soon_ms = min(frames_ms, CARRIER_MS)
+    match candidate.first_difference(mine):
+        case Criterion.DAMAGE if snap.damaged or snap.down:
+            return _Advantage(Reason.PORT_FAILED, soon_ms)
+        case Criterion.CHECKS if snap.check_lag_ms is not None:
+            return _Advantage(Reason.CHECK_FAILED, frames_ms + snap.check_lag_ms)
+        case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:
+            return _Advantage(Reason.CHECK_FAILED, soon_ms)
+        case Criterion.MONITORS:
+            return _Advantage(Reason.MONITORS_LOST, frames_ms)
+    lags_ms = (check.interval_ms + check.timeout_ms for check in group.checks if check.of_service)
+    wait_ms = frames_ms + max(lags_ms, default=0)  # [CHECK-9]
+    if candidate.favored and candidate.unserved == mine.unserved:
+        wait_ms = max(wait_ms, FAVORED_MS)
+    return _Advantage(Reason.CHECK_FAILED, wait_ms, is_urgent=False)
+
+
+def _is_worth_a_move(candidate: Candidate, mine: Candidate) -> bool:
+    """Whether a member is healthier. If it is known not to forward, only less damage counts ([GATEWAY-3])."""
+    if candidate.handicap.damage >= max(Damage.UNFIT, mine.handicap.damage):
+        return False
+    return candidate.is_healthier(mine)
 
 
 def _may_be_on_lans(candidate: Candidate, snap: GroupSnapshot) -> bool:

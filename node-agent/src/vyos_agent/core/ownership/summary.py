@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.model import NEVER_MS, GroupId
+from vyos_agent.core.model import NEVER_MS, GroupId, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, State
@@ -41,12 +41,19 @@ class Summary:
         self._pairs = pairs
         self.renews = False
         """Whether this node renews any address."""
+        self.owned_interfaces: set[str | None] = set()
+        self.held_by_peers: dict[tuple[str | None, MemberId], Address] = {}
+        """One address that another owner holds, by interface and owner."""
         self.wants_reply = False
         self.fast_frames = False
         self.announce_ms = {NEVER_MS}
         """When announcements are due."""
         for machine, _ in pairs:
             self.renews = self.renews or bool(machine.renewed)
+            self.owned_interfaces.update(address.interface for address in machine.announced)
+            if machine.state is State.STANDBY and (claim := machine.owner_tracker.owner) is not None:
+                for address in machine.held_by_peer:
+                    self.held_by_peers.setdefault((address.interface, claim.owner), address)
             self.wants_reply |= machine.wants_reply
             self.fast_frames |= machine.fast_frames
             self.announce_ms.add(machine.announcements.due_ms)

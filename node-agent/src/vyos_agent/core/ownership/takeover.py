@@ -31,6 +31,8 @@ class OwnerTracker:
             return Reason.FIRST_CLAIM
         if self.last.owner in snap.node.presumed_dead:
             return Reason.FAST_TAKEOVER
+        if self.last.owner in snap.node.cut_off.replaced - snap.node.dead:
+            return Reason.PORT_FAILED
         if self.last.owner in snap.node.left:
             return Reason.PEER_LEFT
         return Reason.PEER_DEAD if self.last.owner in snap.node.dead else Reason.PEER_RELEASED

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, Decided, Effect
-from vyos_agent.core.events import ConflictEnded, Held, LanAnswered
+from vyos_agent.core.events import AddressUsed, ConflictEnded, Held, LanAnswered
 from vyos_agent.daemon.components.component import (
     Announced,
     Change,
@@ -35,6 +35,9 @@ logger = logging.getLogger(__name__)
 TEACH_S = 1.0
 """How often an owner sends a frame from each virtual MAC address, as VRRP does by default. The frame corrects the MAC
 table of a switch that has forgotten the address, or has learned it on the port of a previous owner."""
+ECHO_MS = 50
+"""For how long a frame from a virtual MAC address may be the reflection of this member's own announcement. It is also
+the shortest time between two equal reports to the core, because the frames may be forged."""
 
 
 class LanComponent(Component):
@@ -49,6 +52,8 @@ class LanComponent(Component):
         self._sources: Mapping[str, Mapping[str | None, str]] = {}
         self._without_macvlan: Collection[Macvlan] = ()
         self._timer: asyncio.TimerHandle | None = None
+        self._recent: dict[tuple[Address, bool], int] = {}
+        """When each address was last seen in an announcement (True) or in another request (False)."""
         self._verifier = Verifier(
             prober,
             self._announce_again,
@@ -59,7 +64,12 @@ class LanComponent(Component):
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
             on_mac_conflict=self._teach_now,
             on_conflict_ended=lambda address: member.turn(ConflictEnded(address)),
+            on_used=self._on_used,
         )
+
+    def configure(self) -> tuple[()]:
+        self._recent.clear()
+        return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         # The clock is read again, because the process may have been stopped since the turn began ([LEASE-5]).
@@ -113,7 +123,15 @@ class LanComponent(Component):
     def _yields_to(self, address: Address, mac: bytes, by_proxy: bool) -> bool:
         return self._record.yields_to(address, mac, unheard=[] if by_proxy else self._unheard())
 
+    def _on_used(self, event: AddressUsed) -> None:
+        key = event.address, event.is_announcement
+        if now() >= self._recent.get(key, 0) + ECHO_MS:
+            self._recent[key] = now()
+            self._member.turn(event)
+
     def _announce(self, address: Address) -> bool:
+        if address.mac:
+            self._recent[address, True] = now()
         real = address.macvlan in self._without_macvlan
         return self._announcer.announce(dataclasses.replace(address, mac=None) if real else address)
 
@@ -132,13 +150,16 @@ class LanComponent(Component):
 
     def _teach(self) -> None:
         uplinks = {group.name: group.uplinks for group in self._member.desired.core.groups}
-        groups = (group for group in self._member.node.report().groups if group.addresses)
+        report = self._member.node.report()
+        groups = (group for group in report.groups if group.addresses)
         held = {
             (group.state, link) for group in groups for link in macvlans(*group.addresses, *uplinks.get(group.name, ()))
         }
         self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach) if held else None
         for state, macvlan in held:
             serving = state in (State.OWNER, State.ASKING) and macvlan not in self._without_macvlan
+            if report.cut_off and not macvlan.of_uplink:  # it would draw the clients to a port that may be deaf
+                continue
             if serving and self._member.may_hold(now()):
                 self._announcer.teach_switches(macvlan)
 

@@ -15,6 +15,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.events import Held, ObjectsRejected
+from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
@@ -32,9 +33,6 @@ GRACE_MS = 2_000
 RETRY_S = 2.0
 REVIEW_S = 10.0
 """The interval of the periodic check. ARP settings change without an event, and route events are too many to read."""
-BACKOFF_MS, BACKOFF_MAX_MS = 30_000, 3_600_000
-"""The initial and the longest time for which a previous owner remembers a failure. Each new attempt can interrupt the
-clients for GRACE_MS plus one move."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -42,27 +40,8 @@ class _Failure:
     errors: dict[KernelObject | Macvlan, str]
     circumstances: object
     """The settings at the time of the failure. If they change, another attempt may succeed."""
-
-
-@dataclasses.dataclass(slots=True)
-class _Backoff:
-    """How long a group's failure is remembered."""
-
-    delay_ms: int = BACKOFF_MS
-    observed_ms: int = 0
-    """When the kernel last rejected an object."""
-
-    def observe(self) -> None:
-        if now() > self.observed_ms + self.delay_ms + BACKOFF_MAX_MS:  # after such a long time, this is a new fault
-            self.delay_ms = BACKOFF_MS
-        self.observed_ms = now()
-
-    def expire(self) -> bool:
-        """Return whether the delay is over. If it is over, double the delay for the next failure."""
-        is_over = now() >= self.observed_ms + self.delay_ms
-        if is_over:
-            self.delay_ms = min(2 * self.delay_ms, BACKOFF_MAX_MS)
-        return is_over
+    untried: bool
+    """Whether this member is no longer the owner, so that it can only remember the failure."""
 
 
 class RoutingComponent(Component):
@@ -82,7 +61,7 @@ class RoutingComponent(Component):
         """When each group's current errors began."""
         self._failures: dict[str, _Failure] = {}
         """The failures that have outlasted GRACE_MS, by group."""
-        self._backoffs: dict[str, _Backoff] = {}
+        self._backoffs: dict[str, FailureBackoff] = {}
         self._retry_timer: asyncio.TimerHandle | None = None
         self._review_timer: asyncio.TimerHandle | None = None
 
@@ -138,14 +117,13 @@ class RoutingComponent(Component):
         for group in self._member.desired.core.groups:
             name, known = group.name, before.get(group.name)
             errors = self._current_errors(group)
-            backoff = self._backoffs.setdefault(name, _Backoff())
-            if errors:
-                backoff.observe()
-            untried = name not in self._latest
-            if known and untried and known.circumstances == self._circumstances(group) and not backoff.expire():
+            backoff, untried = self._backoffs.setdefault(name, FailureBackoff()), name not in self._latest
+            if known and untried and not known.untried:
+                backoff.fail(now())
+            if known and untried and known.circumstances == self._circumstances(group) and backoff.active(now()):
                 errors |= {obj: error for obj, error in known.errors.items() if not isinstance(obj, Macvlan)}
             if errors and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
-                self._failures[name] = _Failure(errors, self._circumstances(group))
+                self._failures[name] = _Failure(errors, self._circumstances(group), untried)
                 for obj in errors.keys() - (known.errors if known else {}).keys():
                     log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{name}")
                     log.warning("cannot add %s: %s; trying again", obj.text, errors[obj])

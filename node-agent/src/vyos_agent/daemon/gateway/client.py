@@ -20,12 +20,16 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
 from vyos_agent.daemon.lan.announcer import ETH_P_IPV6, checksum
 from vyos_agent.daemon.lan.listener import READS_MAX, close_later
+from vyos_agent.daemon.process.clock import now
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
 from vyos_api.agent.node_config import Address, ForwardingProbe, is_link_local
 
 WAITS = (0.25, 0.25, 0.5)
 """The fraction of the timeout to wait after each echo request. A reply to an earlier request still counts."""
+LATE_MS = 10_000
+"""A reply that is up to this late counts for a later run. An upload can fill a modem's buffer for seconds, and another
+owner would be no faster."""
 TTL, DONT_FRAGMENT = 64, 0x4000
 _ECHO = struct.Struct("!BxHHH4s8s")
 """Type, checksum, identifier, sequence number, a tag for the socket's filter, and a random token for each request."""
@@ -51,6 +55,11 @@ class _Path(NamedTuple):
     mac: bytes
 
 
+class _Pending(NamedTuple):
+    at_ms: int
+    replied: asyncio.Event
+
+
 class Inconclusive(Exception):
     """The check could not tell whether the owner forwards. The message has the cause and the fix."""
 
@@ -66,15 +75,25 @@ class Client:
         self._links, self._addresses = links, addresses
         self._sockets: dict[int, socket.socket] = {}
         self._identifiers = itertools.count(secrets.randbits(16))
-        self._pending: dict[bytes, asyncio.Event] = {}
-        """The event to set when the reply to a request arrives, by the request's token."""
+        self._pending: dict[bytes, _Pending] = {}
+        """The requests without a reply, by their tokens."""
+        self._forwarded = asyncio.Event()
+        """Set by a target's reply since the end of the last run."""
 
     async def run(self, probe: ForwardingProbe, macs: Mapping[Address, bytes], timeout_s: float) -> bool:
         """Return whether any target replies through the owner, whose MAC addresses are `macs`. Raises Inconclusive."""
         targets = [ipaddress.ip_address(text) for text in probe.addresses]
-        paths = {target.version: self._path(probe, macs, target.version) for target in targets}
-        forwarded, owner_replies = asyncio.Event(), list[tuple[_Path, asyncio.Event]]()
-        self._pending.clear()
+        paths: dict[int, _Path] = {target.version: self._path(probe, macs, target.version) for target in targets}
+        self._pending = {token: sent for token, sent in self._pending.items() if now() < sent.at_ms + LATE_MS}
+        try:
+            return await self._run(probe, paths, targets, timeout_s)
+        finally:
+            self._forwarded.clear()
+
+    async def _run(
+        self, probe: ForwardingProbe, paths: Mapping[int, _Path], targets: list[IpAddress], timeout_s: float
+    ) -> bool:
+        forwarded, owner_replies = self._forwarded, list[tuple[_Path, asyncio.Event]]()
         for attempt, share in enumerate(WAITS):
             for target in targets:
                 self._send(paths[target.version], target, probe.size, forwarded)
@@ -120,7 +139,7 @@ class Client:
 
     def _send(self, path: _Path, target: IpAddress, size: int, replied: asyncio.Event) -> None:
         token, ethertype = secrets.token_bytes(8), _FAMILIES[target.version].ethertype
-        self._pending[token] = replied
+        self._pending[token] = _Pending(now(), replied)
         # With a new identifier, the request is a new connection, which the firewall and NAT must handle.
         packet = _request(path.source, target, next(self._identifiers) & 0xFFFF, token, size)
         try:
@@ -142,8 +161,8 @@ class Client:
     def _receive(self, sock: socket.socket, at: int) -> None:
         with contextlib.suppress(OSError):
             for _ in range(READS_MAX):
-                if (replied := self._pending.get(sock.recv(at + _ECHO.size)[-8:])) is not None:
-                    replied.set()
+                if (request := self._pending.pop(sock.recv(at + _ECHO.size)[-8:], None)) is not None:
+                    request.replied.set()
 
 
 def _request(source: IpAddress, target: IpAddress, identifier: int, token: bytes, size: int) -> bytes:

@@ -77,8 +77,6 @@ class Examiner:
         """When each current problem was first seen."""
         self._differed: bool | None = None
         """Whether this standby's settings differed from a peer's just after this member failed a forwarding check."""
-        self._others_failed = False
-        """Whether another owner has failed a forwarding check since this member's own failure."""
         self._repairs = 0
         self._tests = OwnerTests(inspector.client, on_change)
         self._alert_until_ms = 0
@@ -199,25 +197,23 @@ class Examiner:
         mine = self._mine = await self._inspector.inspect(self._group, self._config, self._role())
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
-        was_unfit = any(problem.unfit for problem in self._problems)
         self._compare()
         if not failed or before is None:
-            self._differed, self._others_failed = None, False
+            self._differed = None
         elif self._differed is None:  # changes up to this point are the fault, not a repair
             self._differed = any(peer.settings != mine.profile.settings for peer in self._peers.values())
-        else:
-            recovered = was_unfit and not any(problem.unfit for problem in self._problems)
-            self._notice_repair(changed=before.profile.settings != mine.profile.settings, recovered=recovered)
+        elif before.profile.settings != mine.profile.settings:
+            # Settings that work on the owner were not the cause ([GATEWAY-5]).
+            owner_fails = any(check.passes is False for check in self._tests.testers)
+            if self._differed or owner_fails:
+                self._repairs += 1
 
     def _role(self) -> GatewayRole:
         report, peers = self._report, []
         if report is not None:
             living = report.profiles.keys() & self._peers.keys()
             peers = [self._peers[name] for name in living if self._owns or name == report.owner]
-        held_by_peer = report.held_by_peer if report is not None else ()
-        return GatewayRole(
-            owns=self._owns, served=self._served, held_by_peer=held_by_peer, peers=peers, invite=self._invite
-        )
+        return GatewayRole(owns=self._owns, served=self._served, peers=peers, invite=self._invite)
 
     def _invite(self, next_hop: int, mac: bytes) -> None:
         """Invite a probe for a moment. If that frame is lost, a later one must not deliver a stale invitation."""
@@ -230,13 +226,6 @@ class Examiner:
             self._invitations[next_hop] = mac
             asyncio.get_running_loop().call_later(FRESH_S, withdraw)
             self._on_change()
-
-    def _notice_repair(self, *, changed: bool, recovered: bool) -> None:
-        """Count a repair if this member's settings have `changed`, or it has `recovered` ([GATEWAY-5])."""
-        owner_fails = any(check.passes is False for check in self._tests.testers)
-        self._others_failed |= owner_fails
-        # Do not count the end of an outage that also hit other owners, or a change of settings that work on the owner.
-        self._repairs += (recovered and not self._others_failed) or (changed and (self._differed or owner_fails))
 
     def _compare(self) -> None:
         """Compare this member's profile with the owner's, or with all peers' if no other member is the owner."""

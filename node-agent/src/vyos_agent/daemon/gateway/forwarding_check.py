@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Mapping
 
+from vyos_agent.core.election.damping import Damping
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway.client import Client, Inconclusive, OwnerSilent
 from vyos_agent.daemon.gateway.profile import Profile
+from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group
 from vyos_api.states_and_reasons import State
 
@@ -59,16 +61,21 @@ class ForwardingTester:
         """`lan_works` means that this node's LAN link works, so an owner that never replies fails the check."""
         self._lan_works = lan_works
         self.spec = spec
-        self.passes: bool | None = None
+        self._verdict = Damping(spec.fall, spec.rise, doubles=False)
         self.passed_late = False
         """Whether a run has failed before there was a verdict."""
         self.obstacle = ""
         """Why the check has no verdict despite enough runs, and how to fix that."""
-        self._passes_in_row = self._failures_in_row = self._runs_since_pass = 0
+        self._runs_since_pass = 0
         self._dialing = False
         self._grace_until_s = 0.0
         self._passed_s = asyncio.get_running_loop().time()
         """When the check last passed; initially, when it was started."""
+
+    @property
+    def passes(self) -> bool | None:
+        """Whether the owner passes the check; None without a verdict."""
+        return self._verdict.passes
 
     def set_dialing(self, *, dialing: bool) -> None:
         """Record whether the owner is waiting for an uplink address ([UPLINK-4])."""
@@ -105,15 +112,12 @@ class ForwardingTester:
 
     def _record(self, *, passed: bool) -> None:
         self.passed_late |= self.passes is None and not passed
-        self._passes_in_row = self._passes_in_row + 1 if passed else 0
-        self._failures_in_row = 0 if passed else self._failures_in_row + 1
         self._runs_since_pass = 0 if passed else self._runs_since_pass + 1
-        rise = 1 if self.passes is None else self.spec.rise
-        if self._passes_in_row >= rise or self._failures_in_row >= self.spec.fall:
-            self.passes, self.obstacle = passed, ""
+        if self._verdict.record(passed, now()):
+            self.obstacle = ""
 
     def _record_obstacle(self, obstacle: str) -> None:
-        self._passes_in_row = self._failures_in_row = 0
+        self._verdict.interrupt()
         self._runs_since_pass += 1
         if self.passes is False or self._runs_since_pass >= self.spec.fall:
-            self.passes, self.obstacle = None, obstacle
+            self._verdict.passes, self.obstacle = None, obstacle

@@ -23,7 +23,7 @@ from vyos_agent.daemon.kernel.nftables import firewall
 from vyos_agent.daemon.kernel.nftables.firewall import Firewall
 from vyos_agent.daemon.kernel.routing import neighbors
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link
-from vyos_agent.daemon.lan.listener import NeighborQuery, Sender, own_sender
+from vyos_agent.daemon.lan.listener import NeighborQuery, Sender, own_sender, shared_sender
 from vyos_agent.daemon.process import realtime
 from vyos_agent.netlink import nft_messages
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
@@ -50,7 +50,6 @@ class GatewayRole(NamedTuple):
     owns: bool
     served: Callable[[], Collection[Address]]
     """Returns the shared addresses from which this member may ask at that moment."""
-    held_by_peer: Collection[Address]
     peers: Collection[Profile]
     """The profile of the owner or, on the owner, those of the living standbys."""
     invite: Callable[[int, bytes], None]
@@ -166,32 +165,17 @@ class Inspector:
         return NextHop.UNKNOWN, ""
 
     def _situation(self, address: IpAddress, link: Link, route: Route, role: GatewayRole) -> Situation:
-        def nearest(addresses: Collection[Address]) -> Address | None:
-            """Return a shared address on the link, if possible in the next hop's subnet."""
-            on_link = [shared for shared in addresses if self._links.get(shared.interface) == link]
-            usable = [shared for shared in on_link if shared.version == address.version]
-            return max(
-                usable,
-                key=lambda shared: address in ipaddress.ip_interface((shared.ip, shared.prefix)).network,
-                default=None,
-            )
-
         def sender() -> Sender | None:
-            shared = nearest(role.served())
+            shared = shared_sender(address, link, role.served(), self._links.get)
             own = own_sender(address, link, self._addresses.entries, any_subnet=role.owns and shared is None)
-            if own is not None or shared is None:
-                return own
-            macvlan = self._links.get(shared.device) if shared.mac else None
-            return Sender(ipaddress.ip_address(shared.ip), macvlan.mac if macvlan and macvlan.up else link.mac)
+            return own or shared
 
         key = profile.key(route.via, route.interface)
-        of_owner = nearest(role.held_by_peer) if address.version == 4 else None
         return Situation(
             owns=role.owns,
             sender=sender,
             of_peers=[peer.next_hops.get(key, NextHop.UNKNOWN) for peer in role.peers],
             owner_invites=all(peer.invitations is not None for peer in role.peers),
-            owner_address=None if of_owner is None else ipaddress.ip_address(of_owner.ip),
             invite=lambda mac: role.invite(key, mac),
         )
 

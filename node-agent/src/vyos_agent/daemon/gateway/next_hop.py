@@ -30,8 +30,6 @@ MISSES = 2
 """How many invited probes in a row must fail, because each is only one packet."""
 VALID_S = 15.0
 """How long a result counts without a new one. An owner invites at least every 10 s."""
-RETRY_S, RETRY_UNLIKELY_S = 45.0, 600.0
-"""How long a member that got no reply is not tried as the owner: normally, and if another trial is unlikely to help."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -45,8 +43,6 @@ class Situation:
     """The `NextHop` of the owner or, on the owner, those of the standbys."""
     owner_invites: bool
     """False for an owner of 0.2."""
-    owner_address: IpAddress | None
-    """A shared address that another owner holds on the same link."""
     invite: Callable[[bytes], None]
     """Called with the MAC address of the next hop."""
 
@@ -58,7 +54,6 @@ class _Neighbor:
         self.listener = NeighborListener(link)
         self.mac: bytes | None = None
         """The MAC address in the latest reply or invitation."""
-        self.sent_s = -math.inf
         self._query = query
         self._lock = asyncio.Lock()
         self._readers: list[int] = []
@@ -77,7 +72,6 @@ class _Neighbor:
             try:
                 for attempt, wait_s in enumerate(waits_s, 1):
                     to = self.mac if attempt == 1 else None  # broadcasts follow, in case it has changed
-                    self.sent_s = time.monotonic()
                     if sender() != first or not self._query.ask(address, self.listener.link, first, to=to):
                         return None
                     with contextlib.suppress(TimeoutError):
@@ -112,20 +106,14 @@ class NextHopTest:
     def __init__(self, query: NeighborQuery, link: Link, address: IpAddress) -> None:
         self.used_s = time.monotonic()
         self._address = address
-        self._next_hop, self._owner = _Neighbor(query, link), _Neighbor(query, link)
+        self._next_hop = _Neighbor(query, link)
         self._lock = asyncio.Lock()
         self._state = NextHop.UNKNOWN
         """The latest result of a test that this member could run."""
         self._state_s = self._asked_s = self._tested_s = -math.inf
         """When that result was found, when this member last asked from an address, and when it last asked at all."""
         self._misses, self._replied_s = 0, -math.inf
-        self._served_last = False
-        """Whether this member is the last owner to which the next hop has replied."""
-        self._at_fault = False
-        """Whether the next hop has replied to the owner while it was silent here."""
-        self._has_reached_owner = False
-        """Whether the owner has ever replied on this link. A provider's switch may isolate the ports."""
-        self._ignores_probes = self._has_invited = self._reaches_owner = self._needs_invitation = False
+        self._ignores_probes = self._has_invited = self._needs_invitation = False
         self._invited: asyncio.Task[None] | None = None
 
     @property
@@ -160,7 +148,6 @@ class NextHopTest:
         if self._invited is not None:
             self._invited.cancel()
         self._next_hop.close()
-        self._owner.close()
 
     async def _with_address(self, situation: Situation) -> NextHop:
         in_doubt = situation.owns and NextHop.SILENT in situation.of_peers
@@ -171,7 +158,6 @@ class NextHopTest:
                 return NextHop.UNKNOWN
             self._asked_s = began_s
             self._record(0 if replied else MISSES)
-            self._served_last |= replied and situation.owns
             is_fresh = time.monotonic() < began_s + FRESH_S
             if replied and is_fresh and situation.owns and situation.of_peers and self._address.version == 4:
                 await self._invite_or_probe(situation, in_doubt=in_doubt)
@@ -195,52 +181,21 @@ class NextHopTest:
                 self._record(0 if replied else self._misses + 1)
 
     async def _without_address(self, situation: Situation) -> NextHop:
-        """Return the result of the invited probes while it is valid, and otherwise whether the owner is reachable."""
-        if NextHop.UNRESOLVED in situation.of_peers:
-            return await self._beside_failing_owner(situation)
-        if NextHop.IGNORES_PROBES in situation.of_peers:
-            self._misses, self._served_last, self._at_fault = 0, False, False
-            is_cut_off = await self._ask_owner(situation) is False and self._has_reached_owner
-            return NextHop.UNTRIED if is_cut_off else NextHop.UNKNOWN
-        owner_succeeds = NextHop.REPLIES in situation.of_peers
-        if owner_succeeds:
-            self._served_last, self._at_fault = False, self._misses >= MISSES
-        if self._misses >= MISSES:
-            if not owner_succeeds or time.monotonic() < self._tested_s + VALID_S:
-                return NextHop.SILENT
-        elif time.monotonic() < self._replied_s + VALID_S:
-            if self._owner.sent_s == -math.inf:
-                await self._ask_owner(situation)
-            return NextHop.REPLIES
-        # A member that has just started must not get the group by a failback before it could ask the owner.
-        is_cut_off = not situation.of_peers or await self._ask_owner(situation) is False
-        return NextHop.UNTRIED if is_cut_off else NextHop.UNKNOWN
-
-    async def _beside_failing_owner(self, situation: Situation) -> NextHop:
-        """Return UNTRIED if a move to this standby is worth trying ([GATEWAY-8])."""
-        if await self._ask_owner(situation):
-            return NextHop.UNKNOWN  # both ports work, so the next hop is down
-        if not situation.owner_invites:  # it yields only to a reply, and sends the same probes itself
+        """Return the result of the invited probes while it is valid."""
+        if NextHop.UNRESOLVED in situation.of_peers and not situation.owner_invites:
+            # An owner of 0.2 yields only to a reply, and sends the same probes itself.
             if time.monotonic() >= self._tested_s + GAP_S:
                 self._record(0 if await self._next_hop.ask(self._address, _no_sender, PROBE_WAITS_S) else MISSES)
-            return NextHop.SILENT if self._misses else NextHop.REPLIES
-        retry_s = RETRY_S if self._has_reached_owner and not self._at_fault else RETRY_UNLIKELY_S
-        waits = self._misses >= MISSES and time.monotonic() < self._tested_s + retry_s
-        return NextHop.SILENT if waits and not self._served_last else NextHop.UNTRIED
-
-    async def _ask_owner(self, situation: Situation) -> bool | None:
-        """Return whether the owner replies on this link; None if it has no shared address there."""
-        if situation.owner_address is None:
-            return None
-        if time.monotonic() >= self._owner.sent_s + GAP_S:
-            self._reaches_owner = await self._owner.ask(situation.owner_address, _no_sender, WAITS_S) is not False
-            self._has_reached_owner |= self._reaches_owner
-        return self._reaches_owner
+        elif NextHop.IGNORES_PROBES in situation.of_peers or NextHop.UNRESOLVED in situation.of_peers:
+            self._misses, self._replied_s = 0, -math.inf
+        if self._misses >= MISSES:
+            return NextHop.SILENT if time.monotonic() < self._tested_s + VALID_S else NextHop.UNKNOWN
+        return NextHop.REPLIES if time.monotonic() < self._replied_s + VALID_S else NextHop.UNKNOWN
 
     def _record(self, misses: int) -> None:
         self._misses, self._tested_s = misses, time.monotonic()
         if not misses:
-            self._replied_s, self._at_fault = self._tested_s, False
+            self._replied_s = self._tested_s
 
 
 def _no_sender() -> None:

@@ -39,8 +39,6 @@ class NextHop(enum.IntEnum):
     """The next hop replies neither to the owner's requests nor to its kernel."""
     IGNORES_PROBES = 4
     """The next hop replies to the owner, but not to probes from 0.0.0.0."""
-    UNTRIED = 5
-    """A standby cannot ask the next hop, and does not reach the owner on that link. One of their ports is broken."""
 
 
 class Interface(msgspec.Struct, frozen=True, array_like=True):
@@ -219,17 +217,10 @@ def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile)
         yield GatewayProblem(FailoverReason.NO_NAT, "", message, unfit=True)
     for number, state in mine.profile.next_hops.items():
         next_hop, hint = mine.next_hops[number], f"check the cable, the switch port and the VLAN of {me}"
-        fails, their_state = state in (NextHop.SILENT, NextHop.UNRESOLVED), theirs.next_hops.get(number)
-        replies_to_peer = their_state in (NextHop.REPLIES, NextHop.IGNORES_PROBES)
-        if fails and replies_to_peer:
+        replies_to_peer = theirs.next_hops.get(number) in (NextHop.REPLIES, NextHop.IGNORES_PROBES)
+        if state in (NextHop.SILENT, NextHop.UNRESOLVED) and replies_to_peer:
             message = f"the next hop {next_hop} replies to {peer}, but not to {me}: {hint}"
-        elif fails and their_state == NextHop.UNTRIED:
-            message = f"the next hop {next_hop} does not reply to {me}, so {peer} must try: {hint}, and the provider"
-        elif state == NextHop.UNTRIED and replies_to_peer:
-            message = f"the next hop {next_hop} replies to {peer}, but {me} does not reach {peer} there: {hint}"
-        else:
-            continue
-        yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message, unfit=True)
+            yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message, unfit=True)
     if theirs.sketch and mine.profile.ruleset not in (None, theirs.ruleset):
         cells = sketch(mine.firewall)
         unequal = {at for at in range(0, len(cells), 2) if cells[at : at + 2] != theirs.sketch[at : at + 2]}

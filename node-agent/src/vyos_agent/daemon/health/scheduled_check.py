@@ -6,8 +6,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
+from vyos_agent.core.election.damping import Damping
 from vyos_agent.core.ownership.backoff import FailureBackoff
-from vyos_agent.daemon.health.verdict import CheckVerdict
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Check
 from vyos_api.runtime.log_format import ClusterLogger
@@ -32,7 +32,7 @@ class ScheduledCheck:
         self._latest_result = ""
         self._log = ClusterLogger(logger, name)
         self._on_change = on_change
-        self._verdict = CheckVerdict(spec.fall, spec.rise)
+        self._verdict = Damping(spec.fall, spec.rise)
         self._owned = asyncio.Event()
         self._backoff = FailureBackoff()
         self._broken = False

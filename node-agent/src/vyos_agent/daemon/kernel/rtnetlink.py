@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
 from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_RUNNING, IFF_UP, ifinfmsg
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_NOARP, IFF_RUNNING, IFF_UP, ifinfmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 
 from vyos_agent.daemon.kernel.links.link_requests import IPV4_SETTINGS, ipv4_change
@@ -72,6 +72,8 @@ class Link:
     """Whether secondary addresses survive the removal of the primary address of their subnet."""
     in_vrf: bool = False
     """Whether the interface belongs to a VRF, which has its own routing table."""
+    uses_arp: bool = True
+    """False for a dummy interface, for example."""
     details: LinkDetails = dataclasses.field(default=LinkDetails(), compare=False)
 
     @property
@@ -359,6 +361,7 @@ def _link(reply: bytes) -> Link:
             up=link["flags"] & READY == READY,
             promotes=bool(inet and inet["promote_secondaries"]),
             in_vrf=bool(master) and link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_KIND") == "vrf",
+            uses_arp=not link["flags"] & IFF_NOARP,
             details=LinkDetails(
                 enabled=bool(link["flags"] & IFF_UP),
                 lower=link.get_attr("IFLA_LINK") if driver == "macvlan" else 0,

@@ -47,11 +47,11 @@ class Announcer:
         self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
         self._logged: set[str] = set()
-        self._budget = PortBudget()
+        self.budget = PortBudget()
 
     def close(self) -> None:
         """Close the socket."""
-        self._budget.close()
+        self.budget.close()
         self._sock.close()
 
     def announce(self, address: Address) -> bool:
@@ -63,13 +63,13 @@ class Announcer:
         sent = False
         for frame in frames(address.ip, source):
             sent |= self._send(link, frame)
-            self._budget.record(link.index)
+            self.budget.record(link.index)
         return sent
 
     def within_budget(self, address: Address, announce: Callable[[], object]) -> None:
         """Call `announce` when the physical ports of an address have room for its announcement."""
         if (link := self._link_named(address.interface)) is not None and link.on_ethernet:
-            self._budget.enqueue(address, Waiting(link.index, len(frames(address.ip, link)), announce))
+            self.budget.enqueue(address, Waiting(link.index, len(frames(address.ip, link)), announce))
 
     def teach_switches(self, macvlan: Macvlan) -> None:
         """Broadcast a reverse ARP frame from a virtual MAC, as QEMU does. Switches learn the MAC; hosts ignore it."""

@@ -13,15 +13,17 @@ import fcntl
 import ipaddress
 import socket
 import struct
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.addresses.node_addresses import PERMANENT_S
+from vyos_agent.daemon.kernel.routing.neighbors import Neighbor
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, IpAddress, KernelAddress, Link
 from vyos_agent.daemon.lan import announcer
 from vyos_agent.daemon.process import realtime
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
+from vyos_api.agent.node_config import Address
 
 NEIGHBOUR_SOLICITATION = 135
 SOURCE_LINK_LAYER_ADDRESS = 1
@@ -29,8 +31,10 @@ SOURCE_LINK_LAYER_ADDRESS = 1
 SOLICITED_NODE = ipaddress.IPv6Address("ff02::1:ff00:0")
 """Base of solicited-node addresses (RFC 4291 section 2.7.1); the target's low 24 bits are added."""
 ETHERNET = 14
-ARP_SENDER_IP = ETHERNET + 14
-IPV6_NEXT, IPV6_DESTINATION, IPV6_BODY = ETHERNET + 6, ETHERNET + 24, ETHERNET + 40
+GROUP_BIT = 1
+"""Set in the first byte of a broadcast or multicast MAC address."""
+ARP_OPERATION, ARP_SENDER_IP = ETHERNET + 7, ETHERNET + 14
+IPV6_NEXT, IPV6_SOURCE, IPV6_DESTINATION, IPV6_BODY = ETHERNET + 6, ETHERNET + 8, ETHERNET + 24, ETHERNET + 40
 NA_TARGET, NA_OPTIONS = IPV6_BODY + 8, IPV6_BODY + 24
 KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
 """The EtherType of the replies for each IP version."""
@@ -61,6 +65,7 @@ class NeighborReply(NamedTuple):
     """The frame's destination."""
     asker: IpAddress | None = None
     """The address to which an ARP reply or an advertisement is sent; None for an ARP request."""
+    is_announcement: bool = False
 
 
 class Sender(NamedTuple):
@@ -92,12 +97,8 @@ class NeighborListener:
     def receive(self) -> Iterator[NeighborReply]:
         """Return the replies that have arrived. Never blocks."""
         for kind, sock in self._sockets.items():
-            for _ in range(READS_MAX):
-                try:
-                    data, source = sock.recvfrom(FRAME_BYTES)
-                except OSError:
-                    break
-                reply = None if source[2] == PACKET_OUTGOING else (_arp if kind == announcer.ETH_P_ARP else _na)(data)
+            for data in _queued(sock):
+                reply = _arp(data) if kind == announcer.ETH_P_ARP else _na(data)
                 if reply is not None and reply.ip in self._wanted:
                     yield reply
 
@@ -112,6 +113,41 @@ class NeighborListener:
     def close(self) -> None:
         """Close the sockets."""
         close_later(*self._sockets.values())
+
+
+class RequestListener:
+    """Queues the broadcast ARP requests and neighbor solicitations of one interface. Opening it may raise OSError."""
+
+    def __init__(self, link: Link) -> None:
+        self._arp, self._ndp = (_open(kind, link.index) for kind in KINDS.values())
+        solicitations = [(LD_B, IPV6_NEXT), (JEQ, announcer.ICMPV6), (LD_B, IPV6_BODY), (JEQ, NEIGHBOUR_SOLICITATION)]
+        socket_filter.attach(self._arp, socket_filter.program([(LD_B, ARP_OPERATION), (JEQ, announcer.ARP_REQUEST)]))
+        socket_filter.attach(self._ndp, socket_filter.program(solicitations))
+
+    def receive(self) -> Iterator[tuple[Neighbor, bytes]]:
+        """Yield the sender and the packed target of the oldest requests. Never blocks."""
+        for data in _queued(self._arp):
+            if data[0] & GROUP_BIT and len(data) >= ETHERNET + announcer.ARP.size:
+                *_, mac, sender, _, target = announcer.ARP.unpack_from(data, ETHERNET)
+                yield Neighbor(sender, mac), target
+        for data in _queued(self._ndp):
+            if data[0] & GROUP_BIT:
+                yield Neighbor(data[IPV6_SOURCE:IPV6_DESTINATION], data[6:12]), data[NA_TARGET:NA_OPTIONS]
+
+    def close(self) -> None:
+        """Close the sockets."""
+        close_later(self._arp, self._ndp)
+
+
+def _queued(sock: socket.socket) -> Iterator[bytes]:
+    """Yield up to READS_MAX frames that other hosts have sent."""
+    for _ in range(READS_MAX):
+        try:
+            data, source = sock.recvfrom(FRAME_BYTES)
+        except OSError:
+            return
+        if source[2] != PACKET_OUTGOING:
+            yield data
 
 
 def close_later(*sockets: socket.socket) -> None:
@@ -142,7 +178,8 @@ def _arp(data: bytes) -> NeighborReply | None:
         return None
     ip = ipaddress.IPv4Address(data[ARP_SENDER_IP : ARP_SENDER_IP + 4])
     *_, operation, mac, _, _, target = announcer.ARP.unpack_from(data, ETHERNET)
-    return NeighborReply(ip, mac, data[:6], ipaddress.IPv4Address(target) if operation == announcer.ARP_REPLY else None)
+    asker = ipaddress.IPv4Address(target) if operation == announcer.ARP_REPLY else None
+    return NeighborReply(ip, mac, data[:6], asker, is_announcement=asker is None and target == ip.packed)
 
 
 def _na(data: bytes) -> NeighborReply | None:
@@ -152,7 +189,8 @@ def _na(data: bytes) -> NeighborReply | None:
     option = data[NA_OPTIONS : NA_OPTIONS + 8]
     if len(option) == 8 and option[:2] == bytes([announcer.TARGET_LINK_LAYER_ADDRESS, 1]):
         mac = option[2:]
-    return NeighborReply(ip, mac, data[:6], ipaddress.IPv6Address(data[IPV6_DESTINATION:IPV6_BODY]))
+    asker = ipaddress.IPv6Address(data[IPV6_DESTINATION:IPV6_BODY])
+    return NeighborReply(ip, mac, data[:6], asker, is_announcement=asker.is_multicast)
 
 
 def _open(kind: int, index: int) -> socket.socket:
@@ -201,6 +239,18 @@ def own_sender(
     if any_subnet:
         usable += own
     return Sender(usable[0].ip, link.mac) if usable else None
+
+
+def shared_sender(
+    target: IpAddress, link: Link, served: Iterable[Address], link_named: Callable[[str | None], Link | None]
+) -> Sender | None:
+    """Return one of the `served` shared addresses on an interface, if possible in the subnet of `target`."""
+    usable = [shared for shared in served if shared.version == target.version and link_named(shared.interface) == link]
+    if not usable:
+        return None
+    nearest = max(usable, key=lambda shared: target in ipaddress.ip_interface((shared.ip, shared.prefix)).network)
+    macvlan = link_named(nearest.device) if nearest.mac else None
+    return Sender(ipaddress.ip_address(nearest.ip), macvlan.mac if macvlan and macvlan.up else link.mac)
 
 
 def _link_local_sender(link: Link) -> Sender | None:

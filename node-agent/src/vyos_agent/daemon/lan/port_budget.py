@@ -60,6 +60,9 @@ class PortBudget:
         ports: dict[int, set[Device]] = {}
         while self._queue:
             self._forget_old()
+            if len(self._sent) + sum(waiting.packets for waiting in self._queue.values()) <= PACKETS_MAX:
+                self._queue.pop(next(iter(self._queue))).send()  # it does not matter which ports are shared
+                continue
             indexes = {waiting.index for waiting in self._queue.values()} | {index for _, index in self._sent}
             if unknown := indexes - ports.keys():
                 ports |= await asyncio.to_thread(_read_ports, unknown)

@@ -19,6 +19,7 @@ import logging
 import random
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Set
 
+from vyos_agent.core.events import AddressUsed
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link, packed
 from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs, own_sender
 from vyos_agent.daemon.process.clock import now
@@ -150,6 +151,8 @@ class ClusterProbes:
     """Called with the owner of an address after each check in which only its MAC replied."""
     on_conflict_ended: Callable[[Address], None] = lambda address: None
     """Called after the first check of an address of this node in which the other host no longer replied."""
+    on_used: Callable[[AddressUsed], None] = lambda event: None
+    """Called for each request and announcement that another host sends from one of the addresses."""
     holders: dict[Address, bytes] = dataclasses.field(default_factory=dict)
     """The MAC address of the other host that had each address when it was last probed before its first use."""
     probes: dict[Address, AddressProbe] = dataclasses.field(default_factory=dict)
@@ -459,6 +462,8 @@ class Prober:
             _add_limited(probe.owner_macs, reply.mac)
         if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and reply.mac in ours()):
             return
+        if reply.asker is None or reply.is_announcement:  # later, because it may change roles
+            self._loop.call_soon(probe.cluster.on_used, AddressUsed(probe.address, reply.mac, reply.is_announcement))
         if (probe.role.mine or reply.ip.version == 4) and reply.mac == probe.mac and reply.receiver != link.mac:
             return  # an owner's own reflected frame, or an announcement, which does not show that the MAC is reachable
         _add_limited(probe.heard, reply.mac)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Mapping
 
+from vyos_agent.core.events import AddressUsed
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, ReplyFilter, Role, any_reply
@@ -39,13 +40,14 @@ class Verifier:
         on_verified: Callable[[Address, str], None],
         on_mac_conflict: Callable[[], None] = lambda: None,
         on_conflict_ended: Callable[[Address], None] = lambda address: None,
+        on_used: Callable[[AddressUsed], None] = lambda event: None,
         clock: Callable[[], int] = now,
     ) -> None:
         """`on_conflict(address, mac)` is called when another node claims one of the addresses, at most once per GAP_MS.
         `on_mac_conflict()` is called each time that another node sends from a virtual MAC address of this one.
         The other functions are those of `ClusterProbes`."""
         self._prober = prober
-        self._on_conflict, self._on_mac_conflict = on_conflict, on_mac_conflict
+        self._on_conflict, self._on_mac_conflict, self._on_used = on_conflict, on_mac_conflict, on_used
         self._asking: set[asyncio.Task[None]] = set()
         """The checks of the LAN that are in progress."""
         self._announce = announce
@@ -61,6 +63,7 @@ class Verifier:
             on_duplicate=self._on_duplicate,
             on_verified=on_verified,
             on_conflict_ended=on_conflict_ended,
+            on_used=self._report_use,
         )
 
     def update(self, core: Config, node: Node) -> None:
@@ -107,6 +110,10 @@ class Verifier:
             task.cancel()
         self._probes.close()
         self._node = None
+
+    def _report_use(self, event: AddressUsed) -> None:
+        if self._node is not None and self._node.wants_address_use:
+            self._on_used(event)
 
     def _on_duplicate(self, address: Address, mac: bytes) -> None:
         """Announce the address again if this node owns it. During a handover, replies from both nodes are normal."""

@@ -16,9 +16,24 @@ from vyos_api import host_units
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.control_protocol import Deviation
 from vyos_api.agent.node_config import Group, NodeConfig
-from vyos_api.states_and_reasons import OWNING, DeviationKind, Liveness, Serving, State, WitnessState
+from vyos_api.states_and_reasons import (
+    OWNING,
+    DeviationKind,
+    FailoverReason,
+    LinkProblem,
+    Liveness,
+    Serving,
+    State,
+    WitnessState,
+)
 
 KINDS: tuple[str, ...] = tuple(DeviationKind)
+_LINK_PROBLEMS = {
+    LinkProblem.SILENT: "{me} misses all heartbeats of {peers}",
+    LinkProblem.LOSSY: "{me} misses many heartbeats of {peers}",
+    LinkProblem.ONE_WAY: "{me} hears {peers}, but no frame reaches {peers}",
+    LinkProblem.UNREACHABLE: "{me} gets few or no ARP or NDP replies from {peers}",
+}
 
 
 class ClusterReporter:
@@ -64,7 +79,7 @@ class ClusterReporter:
             checks=_checks(report),
             votes=self._votes(report),
             fast_takeover=self._fast_takeover(report.fast_takeover) if report.fast_takeover else None,
-            deviations=self._deviations(report, deviations),
+            deviations=self._deviations(report, [*deviations, *port_deviations(config.node, report)]),
         )
         self._calendar.keep(self._used)
         return built
@@ -134,6 +149,23 @@ class ClusterReporter:
     def _wall_ms(self, key: object, at_ms: int | None) -> int:
         self._used.add(key)
         return self._calendar.wall_ms(key, self._clock() if at_ms is None else at_ms)
+
+
+def port_deviations(me: str, report: NodeReport) -> Iterator[Deviation]:
+    """Yield the heartbeat links that lose frames, and the ports that the neighbors show to be at fault."""
+    senders: dict[tuple[str, LinkProblem], list[str]] = {}
+    for (interface, peer), problem in sorted(report.link_problems.items()):
+        senders.setdefault((interface, problem), []).append(peer)
+    for (interface, problem), peers in senders.items():
+        names = ", ".join(peers)
+        hint = "check the cables, switch ports, VLANs and firewalls at both ends"
+        message = f"{_LINK_PROBLEMS[problem].format(me=me, peers=names)} on {interface}: {hint}"
+        yield Deviation(DeviationKind.LINK, interface, problem, message=message, cause=names)
+    for group, damaged in report.damaged_ports.items():
+        for interface in damaged:
+            hint = f"check the cable, the switch port and the VLAN of {me}"
+            message = f"{me} rarely or never reaches its neighbors on {interface}: {hint}"
+            yield Deviation(DeviationKind.GATEWAY, interface, FailoverReason.PORT_FAILED, group, message)
 
 
 def _checks(report: NodeReport) -> protocol.Count | None:

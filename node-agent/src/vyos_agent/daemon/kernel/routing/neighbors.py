@@ -1,13 +1,17 @@
-"""Ask whether the kernel can resolve a neighbor's MAC address."""
+"""Read the kernel's neighbor table, and ask whether the kernel can resolve a neighbor's MAC address."""
 
 from __future__ import annotations
 
 import contextlib
+import struct
+from collections.abc import Iterable
+from typing import NamedTuple
 
-from pyroute2.netlink import NLM_F_CREATE, NLM_F_REPLACE
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REPLACE
 from pyroute2.netlink.rtnl import RTM_GETNEIGH, RTM_NEWNEIGH
 from pyroute2.netlink.rtnl.ndmsg import (
     NTF_USE,
+    NUD_DELAY,
     NUD_FAILED,
     NUD_INCOMPLETE,
     NUD_NOARP,
@@ -21,6 +25,33 @@ from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode
+from vyos_agent.netlink.nft_messages import nested
+
+_STATE = struct.Struct("=24xH2x")
+"""The state in struct ndmsg, after the 16 bytes of the header. pyroute2 would need 0.1 ms for each of thousands."""
+_NDA_DST, _NDA_LLADDR = 1, 2
+
+
+class Neighbor(NamedTuple):
+    """A host on a LAN. Its addresses are packed, and `mac` is empty if it is not known."""
+
+    address: bytes
+    mac: bytes
+    active: bool = False
+    """Whether the kernel is sending to it."""
+
+
+def on_interfaces(indexes: Iterable[int]) -> list[Neighbor]:
+    """Return the unicast entries of these interfaces, in IPv4 and IPv6. Raises OSError."""
+    entries = []
+    with contextlib.closing(NetlinkSocket()) as netlink:
+        for index in indexes:
+            for reply in netlink.dump(encode(ndmsg(), RTM_GETNEIGH, NLM_F_DUMP, {}, [("NDA_IFINDEX", index)])):
+                (state,), attributes = _STATE.unpack_from(reply), dict(nested(reply, _STATE.size))
+                if not state & NUD_NOARP:
+                    active = bool(state & (NUD_REACHABLE | NUD_DELAY | NUD_PROBE))
+                    entries.append(Neighbor(attributes[_NDA_DST], attributes.get(_NDA_LLADDR, b""), active))
+    return entries
 
 
 def is_unresolved(address: IpAddress, index: int | None, *, in_doubt: bool) -> bool:

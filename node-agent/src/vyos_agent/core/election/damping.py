@@ -1,4 +1,4 @@
-"""Decide whether a check passes, so that neither a single failure nor a flapping service moves a group."""
+"""Turn the results of single runs into a verdict, so that neither one failure nor flapping moves a group."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ CALM_MS = 600_000
 DOUBLINGS_MAX = 5
 
 
-class CheckVerdict:
-    """Whether a check passes. It has no verdict before its first success, or before `fall` failures in a row."""
+class Damping:
+    """Whether a check or a port passes. There is no verdict before the first success, or `fall` failures in a row."""
 
-    def __init__(self, fall: int, rise: int) -> None:
+    def __init__(self, fall: int, rise: int, *, doubles: bool = True) -> None:
+        """`doubles` is false where the cause of flapping may be outside this node, such as the provider."""
+        self._doublings_max = DOUBLINGS_MAX if doubles else 0
         self.fall = fall
         self.rise = rise
         self.passes: bool | None = None
@@ -38,6 +40,10 @@ class CheckVerdict:
         self._change(passed, at_ms)
         return True
 
+    def interrupt(self) -> None:
+        """Process a run without a result. The verdict stays."""
+        self._streak = 0
+
     def assume(self) -> bool:
         """Count a check that does not run on this node as passed. Returns whether the verdict has changed."""
         changed = self.passes is not True
@@ -49,5 +55,5 @@ class CheckVerdict:
             self._recovered_ms = at_ms
         elif not passed:
             soon = self._recovered_ms is not None and at_ms - self._recovered_ms < CALM_MS
-            self._doublings = min(self._doublings + 1, DOUBLINGS_MAX) if soon else 0
+            self._doublings = min(self._doublings + 1, self._doublings_max) if soon else 0
         self.passes, self._streak = passed, 0

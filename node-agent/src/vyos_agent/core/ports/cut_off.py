@@ -1,0 +1,143 @@
+"""A member that hears neither a peer nor a neighbor must not take the clients from one that does.
+
+It cannot know whether its port is deaf, or it is the sole survivor on an idle LAN. So it claims as usual, and the
+other members overrule it ([PORT-7] to [PORT-9]).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+
+from vyos_agent.core.effects import Announce, AnnounceAgain
+from vyos_agent.core.election.local_health import LocalHealth
+from vyos_agent.core.election.snapshot import CutOffView
+from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.membership.peer import FOREVER_AGO, Peer
+from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId
+from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.ports.port import ROUND_MS, SLOW_ROUND_MS
+from vyos_agent.core.ports.ports import Ports
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Quorum, Reason
+
+HOLD_BACK_MS = 3 * SLOW_ROUND_MS + 1_000
+"""For how long a peer's announcement holds a cut-off member back. Two announcements in a row may be lost."""
+REPLACE_MS = 2_000
+"""For how long an owner must be cut off before a standby takes over. Four more rounds rule out lost replies."""
+ANSWER_DELAY_MS, ANSWER_GAP_MS = 5, 150
+"""An answer must follow both ARP packets of an announcement, but come before the next one, by default after 200 ms."""
+PROMPT_ANSWERS = 8
+"""So many answers cover a claim and its first repeats. Further ones wait for the budget: their cause may be forged."""
+SAME_LAN_MS = 60_000
+"""How long an announcement shows that a missing peer is on this LAN. The default of `announcements.refresh`."""
+
+
+class CutOff:
+    """Which members are cut off, and the announcements that keep the clients away from them."""
+
+    def __init__(self, ports: Ports, health: LocalHealth) -> None:
+        self.is_cut_off = False
+        self.view = CutOffView()
+        self._ports, self._health = ports, health
+        self._is_connected = False
+        self._alone_since_ms = NEVER_MS
+        self._cut_off_until_ms = self._same_lan_until_ms = 0
+        self._overruled_since_ms: dict[MemberId, int] = {}
+        self._announced_ms: dict[str, int] = {}
+        """When a peer last announced an address of each group, while this member was alone."""
+        self._answers: set[Address] = set()
+        self._answer_ms, self._answered = FOREVER_AGO, 0
+        self._beacon_ms, self._beacon_gap_ms = NEVER_MS, ROUND_MS
+
+    @property
+    def listens(self) -> bool:
+        """Whether `record` has any use for an event."""
+        return bool(self._ports.missing or self.view.overruled)
+
+    def update(self, config: Config, now: int) -> bool:
+        """Apply the latest review of the ports. Returns whether `is_cut_off` or `view` has changed."""
+        before, ports = (self.is_cut_off, self.view), self._ports
+        lans = ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
+        surveys = [survey for name, survey in lans.items() if self._health.up(name)]
+        self._is_connected = any(survey and survey.is_connected for survey in surveys)
+        if ports.alone:
+            is_deaf = bool(lans) and all(survey and survey.is_deaf for survey in surveys)
+            self._alone_since_ms = min(self._alone_since_ms, now)
+            self._cut_off_until_ms = NEVER_MS if is_deaf else 0
+        else:
+            self._alone_since_ms, self._announced_ms = NEVER_MS, {}
+            # The first frames after the repair settle the claims, so they must still have the flag.
+            self._cut_off_until_ms = min(self._cut_off_until_ms, now + config.keepalive_ms)
+        self.is_cut_off = now < self._cut_off_until_ms
+        overruled = self._cut_off_peers(config, now) if self._is_connected and not self.is_cut_off else []
+        self._overruled_since_ms = {peer.id: self._overruled_since_ms.get(peer.id, now) for peer in overruled}
+        if not overruled:
+            self._answered = 0
+        announced = [group for group, at_ms in self._announced_ms.items() if now < at_ms + HOLD_BACK_MS]
+        self.view = CutOffView(
+            overruled=frozenset(self._overruled_since_ms),
+            replaced=frozenset(peer for peer, at_ms in self._overruled_since_ms.items() if now >= at_ms + REPLACE_MS),
+            held_back=frozenset(announced if self.is_cut_off else ()),
+        )
+        is_unheard = bool(ports.missing) or any(map(_is_alone, ports.heard))
+        if not (lans and is_unheard) or now < self._same_lan_until_ms:
+            self._beacon_ms, self._beacon_gap_ms = NEVER_MS, ROUND_MS
+        elif self._beacon_ms == NEVER_MS:
+            self._beacon_ms = now
+        return (self.is_cut_off, self.view) != before
+
+    def record(self, event: AddressUsed, config: Config, now: int) -> None:
+        """Process a request or an announcement from a shared address. Only those of other members count."""
+        address, is_virtual = event.address, event.mac.hex(":") == event.address.mac
+        peers = (*self._ports.heard, *self._ports.missing)
+        senders = {peer.id for peer in peers if is_virtual or event.mac in peer.options.macs}
+        if senders & self.view.overruled:
+            if not self._answers:
+                self._answer_ms = max(now + ANSWER_DELAY_MS, self._answer_ms + ANSWER_GAP_MS)
+            self._answers.add(address)
+        elif senders and event.is_announcement:  # other requests may come from the kernel of a dead daemon
+            if address.interface not in config.interfaces:
+                self._announced_ms |= {group.name: now for group in config.groups if address in group.addresses}
+            elif not self._cut_off_peers(config, now):
+                self._same_lan_until_ms = now + SAME_LAN_MS
+
+    def is_due(self, now: int) -> bool:
+        """Whether `announcements` may have a result."""
+        return now >= min(self.due_ms())
+
+    def announcements(
+        self, machines: Iterable[GroupMachine], served: Collection[Address], config: Config, now: int
+    ) -> Iterator[Announce | AnnounceAgain]:
+        """Yield the answers to a cut-off member, and the announcements that show it that a group has an owner."""
+        if self._answers and now >= self._answer_ms:
+            if answers := tuple(address for address in served if address in self._answers):
+                self._answered += 1
+                yield Announce(answers) if self._answered <= PROMPT_ANSWERS else AnnounceAgain(answers)
+            self._answers.clear()
+        beacons = []
+        for machine in filter(self._may_hold_back_peers, machines):
+            usable = [address for address in machine.announced if address in served]
+            beacons += [a for a in usable if a.interface not in config.interfaces and self._health.up(a.interface)][:1]
+        if beacons and now >= self._beacon_ms:
+            self._beacon_ms = now + self._beacon_gap_ms
+            self._beacon_gap_ms = min(2 * self._beacon_gap_ms, SLOW_ROUND_MS)
+            yield AnnounceAgain(tuple(beacons))
+
+    def due_ms(self) -> list[int]:
+        """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""
+        return [self._beacon_ms, self._answer_ms if self._answers else NEVER_MS]
+
+    def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
+        """Whether this owner reaches the LAN. If no member does, the one that has just taken over stays."""
+        took_over = machine.reason is Reason.PEER_DEAD and machine.since_ms >= self._alone_since_ms
+        has_carrier = any(map(self._health.up, self._ports.heartbeat_lans))
+        return self._is_connected or (took_over and has_carrier) or not all(map(_is_alone, self._ports.heard))
+
+    def _cut_off_peers(self, config: Config, now: int) -> list[Peer]:
+        """Return the peers that say that they are cut off. One that has been deaf since its start is never verified."""
+        peers = (*self._ports.heard, *self._ports.missing)
+        return [peer for peer in peers if peer.cut_off and now < peer.cut_off_ms + max(config.dead_ms, peer.dead_ms)]
+
+
+def _is_alone(peer: Peer) -> bool:
+    return peer.cut_off or any(port.doubt == Doubt.ALONE for port in peer.options.ports)

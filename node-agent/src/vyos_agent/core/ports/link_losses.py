@@ -1,0 +1,77 @@
+"""Find the heartbeat links that lose the frames of a living peer ([PORT-1])."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable
+
+from vyos_agent.core.election.local_health import LocalHealth
+from vyos_agent.core.membership.peer import Peer
+from vyos_agent.core.model import UNICAST, Config, Doubt, MemberId
+from vyos_api.states_and_reasons import LinkProblem
+
+SOME_LOST, SOME_OF = 3, 16
+MANY_LOST = 10
+"""Of `LOSS_WINDOW` frames. At a loss of 10 %, chance reaches this less than a thousandth of the time."""
+LINGER_MS = 5_000
+"""How long a doubt outlasts its cause, so that a lossy link is reported steadily."""
+
+LinkProblems = dict[tuple[str, MemberId], LinkProblem]
+"""By interface and peer."""
+
+
+@dataclasses.dataclass(slots=True)
+class _DoubtedLink:
+    doubt: Doubt = Doubt.SOME
+    problem: LinkProblem | None = None
+    until_ms: int = 0
+
+    def update(self, missed: int, now: int, *, silent: bool) -> None:
+        """Apply the bits of `Peer.missed_on`. A link stays lossy for as long as it is in doubt."""
+        lossy = missed.bit_count() >= MANY_LOST
+        if silent or (missed % (1 << SOME_OF)).bit_count() >= SOME_LOST:
+            self.until_ms = now + LINGER_MS
+        self.doubt = Doubt.MANY if silent or lossy else Doubt.SOME
+        if silent:
+            self.problem = LinkProblem.SILENT
+        elif lossy:
+            self.problem = LinkProblem.LOSSY
+        elif self.problem is LinkProblem.SILENT:
+            self.problem = None
+
+
+class LinkLosses:
+    """The heartbeat interfaces of one node that are in doubt."""
+
+    def __init__(self) -> None:
+        self._doubted: dict[tuple[str, MemberId], _DoubtedLink] = {}
+        self._up_ms: dict[str, int] = {}
+        """Since when each interface could have received frames."""
+
+    @property
+    def problems(self) -> LinkProblems:
+        """The links that are silent or lossy."""
+        return {key: link.problem for key, link in self._doubted.items() if link.problem}
+
+    def doubt(self, interface: str) -> Doubt:
+        """Return the doubt about an interface, for the peer that is heard worst."""
+        return max((link.doubt for (name, _), link in self._doubted.items() if name == interface), default=Doubt.NONE)
+
+    def review(self, config: Config, health: LocalHealth, peers: Iterable[Peer], now: int) -> None:
+        """Count the missing frames of these living peers."""
+        names = [name for name in config.interfaces if isinstance(name, str) and health.up(name)]
+        self._up_ms = {name: self._up_ms.get(name, now) for name in names}
+        before, self._doubted = self._doubted, {}
+        for peer in peers:
+            for name in names:
+                number, link = config.interfaces.index(name), before.get((name, peer.id)) or _DoubtedLink()
+                # With unicast, a LAN may drop all multicast on purpose.
+                expected = number in peer.links or UNICAST not in config.interfaces
+                # During an edit, the peer may use other links, so only a known silence counts.
+                is_edited = bool(config.former) or peer.changes_path or peer.generation != config.generation
+                overdue = not is_edited and now >= max(peer.since_ms, self._up_ms[name]) + peer.dead_ms
+                silent = number not in peer.heard_on and ((expected and overdue) or link.problem is LinkProblem.SILENT)
+                missed = peer.missed_on(number, peer.newest - peer.parts)  # the newest frame may be on its way
+                link.update(missed, now, silent=silent)
+                if now < link.until_ms:
+                    self._doubted[name, peer.id] = link

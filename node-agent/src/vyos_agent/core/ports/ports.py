@@ -1,0 +1,150 @@
+"""All ports of one node. The result is `LocalHealth.ports`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vyos_agent.core.effects import AskNeighbors
+from vyos_agent.core.election.local_health import LocalHealth, PortHealth
+from vyos_agent.core.events import NeighborsReplied
+from vyos_agent.core.membership.peer import Peer
+from vyos_agent.core.membership.peers import Peers
+from vyos_agent.core.model import NEVER_MS, Config, Damage, Doubt, MemberId, PortReport, member_ids
+from vyos_agent.core.ownership.summary import Summary
+from vyos_agent.core.ports.link_losses import LinkLosses, LinkProblems
+from vyos_agent.core.ports.port import Port
+from vyos_agent.core.ports.survey import PortSurvey
+from vyos_api.states_and_reasons import LinkProblem
+
+URGENT_MAX = 3
+"""How many ports are surveyed at a time. That bounds the frame, and the requests on a trunk whose VLANs all fail."""
+MISSED_KEEPALIVES = 2.25
+"""A peer is missing after two keepalive intervals, and a margin for the delay of the second frame."""
+REVIEW_MS = 200
+"""The shortest time between two reviews of all peers on all links. It bounds the work in a large cluster."""
+
+
+class Ports:
+    """Decides which ports are in doubt, and runs their surveys."""
+
+    def __init__(self, peers: Peers, health: LocalHealth, now: int) -> None:
+        self.problems: LinkProblems = {}
+        """The links on which a living peer is reached badly or not at all."""
+        self.heard: list[Peer] = []
+        self.missing: list[Peer] = []
+        """The other members of this node's groups, by whether their frames arrive. Those that left are in neither."""
+        self._peers, self._health, self._started_ms = peers, health, now
+        self._losses = LinkLosses()
+        self._partners: list[MemberId] = []
+        self._ports: dict[str, Port] = {}
+        """Heartbeat interfaces first, and then uplinks."""
+        self._reviewed_ms: int | None = None
+        self._alone_ms = NEVER_MS
+
+    @property
+    def alone(self) -> bool:
+        """Whether all other members are missing."""
+        return bool(self.missing) and not self.heard
+
+    @property
+    def reports(self) -> tuple[PortReport, ...]:
+        """What this member states in its frames."""
+        return tuple(port.survey.report for port in self._ports.values() if port.survey)
+
+    @property
+    def heartbeat_lans(self) -> dict[str, PortSurvey | None]:
+        """The survey of each heartbeat interface that has shared addresses."""
+        return {name: port.survey for name, port in self._ports.items() if port.has_heartbeats}
+
+    def configure(self, config: Config, now: int) -> None:
+        """Apply a configuration. What is known about a port stays."""
+        self._partners = sorted(self._peers.members & frozenset().union(*map(member_ids, config.my_groups)))
+        ports = []
+        for name in {address.interface for address in config.addresses if address.interface}:
+            port = self._ports.get(name) or Port(name, config, now)
+            port.configure(config)
+            ports.append(port)
+        ports.sort(key=lambda port: (not port.has_heartbeats, not port.next_hops, port.ids))
+        self._ports = {port.name: port for port in ports}
+        self.review_soon()
+
+    def review_soon(self) -> None:
+        """Let the next `update` review all ports."""
+        self._reviewed_ms = None
+
+    def record(self, result: NeighborsReplied, now: int) -> None:
+        """Apply the result of a round."""
+        if result.interface in self._ports:
+            self._ports[result.interface].record(result, now)
+            self.review_soon()
+
+    def update(self, config: Config, groups: Summary, now: int) -> bool:
+        """Review the ports. Returns whether a result has changed."""
+        gap_ms = min(REVIEW_MS, config.keepalive_ms // 2)  # so that `_alone_ms` needs no wake-up at rest
+        is_recent = self._reviewed_ms is not None and now < min(self._reviewed_ms + gap_ms, self._alone_ms)
+        if is_recent and not any(peer.options.ports for peer in self.heard):
+            return False
+        self._reviewed_ms = now
+        before = self.problems, self._health.ports
+        partners = [self._peers.table[member] for member in self._partners]
+        self._find_missing([peer for peer in partners if not peer.leaving], config, now)
+        living = [peer for peer in partners if peer.alive and peer.compares_ports and not peer.leaving]
+        self._losses.review(config, self._health, living, now)
+        self.problems = self._losses.problems
+        urgent = 0
+        # An isolated LAN is always in doubt, and must not take the place of a port that has just failed.
+        for port in sorted(self._ports.values(), key=lambda port: port.isolated and not port.next_hops):
+            self._review(port, groups, now, has_room=urgent < URGENT_MAX)
+            urgent += port.survey is not None or bool(port.contact.missed)
+        self._health.ports = {name: _health(port, now) for name, port in self._ports.items()}
+        return (self.problems, self._health.ports) != before
+
+    def requests(self, now: int) -> Iterator[AskNeighbors]:
+        """Yield the rounds that are due."""
+        return (port.take_round(now) for port in self._ports.values() if now >= port.due_ms)
+
+    def due_ms(self) -> list[int]:
+        """When to call `update` and `requests` if no event comes before."""
+        return [self._alone_ms, *(port.due_ms for port in self._ports.values())]
+
+    def _find_missing(self, peers: list[Peer], config: Config, now: int) -> None:
+        missing_ms = {}
+        for peer in peers:
+            last_ms = max(self._peers.evidence_ms(peer), self._started_ms)
+            missing_ms[peer.id] = last_ms + int(MISSED_KEEPALIVES * (peer.keepalive_ms or config.keepalive_ms))
+        self.heard = [peer for peer in peers if peer.alive and now < missing_ms[peer.id]]
+        comparing = [peer for peer in peers if peer.compares_ports or not peer.was_alive]
+        self.missing = [peer for peer in comparing if now >= missing_ms[peer.id]]
+        self._alone_ms = max((at_ms for at_ms in missing_ms.values() if at_ms > now), default=NEVER_MS)
+
+    def _review(self, port: Port, groups: Summary, now: int, *, has_room: bool) -> None:
+        is_up = self._health.up(port.name)
+        port.is_urgent = has_room and is_up
+        if port.has_heartbeats:
+            port.ask_for(None, now)
+            doubt = Doubt.ALONE if self.alone else self._losses.doubt(port.name)
+        else:
+            # The kernel of a dead owner would still reply, and draw a virtual MAC address to its port.
+            held = (groups.held_by_peers.get((port.name, peer.id)) for peer in self.heard if is_up)
+            port.ask_for(next(filter(None, held), None), now)
+            doubt = port.doubt
+        of_peers: dict[MemberId, PortReport] = {}
+        for peer in self.heard:
+            for report in peer.options.ports:
+                if report.port in port.ids:
+                    of_peers[peer.id] = report
+            if port.misses_owner and (port.name, peer.id) in groups.held_by_peers:
+                self.problems[port.name, peer.id] = LinkProblem.UNREACHABLE
+            elif peer.cut_off and peer.id in of_peers and port.has_heartbeats:
+                self.problems[port.name, peer.id] = LinkProblem.ONE_WAY
+        port.follow(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
+
+
+def _health(port: Port, now: int) -> PortHealth:
+    survey = port.survey
+    return PortHealth(
+        damage=survey.damage if survey else Damage.NONE,
+        is_uplink=bool(port.next_hops),
+        is_doubted=survey is not None and survey.loses_many,
+        is_untested=port.is_untested(now),
+    )

@@ -1,0 +1,66 @@
+"""Ask the neighbors on the links that the core doubts, and log what it concludes."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+
+from vyos_agent.core.effects import AskNeighbors, Effect
+from vyos_agent.core.events import NeighborsReplied
+from vyos_agent.core.wire import MACS_MAX
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
+from vyos_agent.daemon.lan.neighborhood import Members, Neighborhood
+from vyos_agent.daemon.telemetry.report import port_deviations
+from vyos_api.runtime.log_format import ClusterLogger
+from vyos_api.states_and_reasons import AWAY
+
+logger = logging.getLogger(__name__)
+
+
+class PortComponent(Component):
+    """The rounds of requests of one cluster."""
+
+    def __init__(self, member: LocalMember, neighborhood: Neighborhood) -> None:
+        self._member, self._neighborhood = member, neighborhood
+        self._rounds: dict[str, asyncio.Task[None]] = {}
+        self._logged: dict[tuple[str, str], str] = {}
+        """The message of each present problem, by its state and its interface."""
+
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, AskNeighbors):
+            if effect.interface in self._rounds:  # of a port that was removed and added again
+                self._rounds[effect.interface].cancel()
+            self._rounds[effect.interface] = asyncio.get_running_loop().create_task(self._ask(effect), name="neighbors")
+
+    def observe(self, notice: Notice) -> None:
+        if notice is not Change.REPORT:
+            return
+        config, before = self._member.desired.config, self._logged
+        deviations = port_deviations(config.node, self._member.node.report())
+        self._logged = {(deviation.state, deviation.name): deviation.message for deviation in deviations}
+        for state, interface in sorted(before.keys() - self._logged.keys()):
+            ClusterLogger(logger, config.cluster).info("%s %s has ended", state, interface)
+        for state, interface in sorted(self._logged.keys() - before.keys()):
+            ClusterLogger(logger, config.cluster).warning("%s: %s", state, self._logged[state, interface])
+
+    async def close(self, *, keep: bool) -> None:
+        for task in self._rounds.values():
+            task.cancel()
+
+    async def _ask(self, request: AskNeighbors) -> None:
+        member = self._member
+        shared = [address for address in member.desired.core.addresses if address.interface == request.interface]
+        peers = member.node.report().peers
+        members = Members(
+            addresses={ipaddress.ip_address(peer.address).packed for peer in member.peer_addresses()},
+            macs={mac for peer in peers for mac in peer.macs},
+            are_known=all(0 < len(peer.macs) < MACS_MAX for peer in peers if peer.state not in AWAY),
+        )
+        try:
+            result = await self._neighborhood.ask(request, shared, members, member.served)
+        except Exception:  # the core waits for a result, and an observer must not take the addresses away
+            ClusterLogger(logger, member.desired.config.cluster).exception("cannot ask the neighbors")
+            result = NeighborsReplied(request.interface, {})
+        del self._rounds[request.interface]
+        member.turn(result)

@@ -1,0 +1,150 @@
+"""A sample of the fault matrix (testbed/matrix/README.md), and what its rows do not measure. `-s` shows the figures."""
+
+from __future__ import annotations
+
+import bisect
+import contextlib
+import itertools
+import random
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from daemon.support import wire
+from e2e.test_release_upgrade import extract
+from testbed.lan import disturbances
+from testbed.matrix import faults, runner, trial
+from testbed.matrix.faults import Fault
+from testbed.matrix.site import MORE_HOSTS, RealSite, site
+from testbed.matrix.systems import Recommended
+from vyos_agent.daemon.lan.announcer import ETH_P_ARP
+from vyos_agent.daemon.lan.listener import ETHERNET
+from vyos_agent.daemon.lan.port_budget import PACKETS_MAX
+
+pytestmark = pytest.mark.netns
+
+ONE_OF_EACH_KIND = (
+    "gateway=target:down",
+    "gateway=wan:off",
+    "gateway=r1.lan:silent",
+    "gateway=r1.wan:no-tx",
+    "gateway=r2:no-forward",
+    "gateway=cable:loss",
+    "gateway=r1:off",
+    "plain=r2.lan:no-rx",
+    "plain=r2.lan:no-mcast",
+    "plain=r1.lan:carrier",
+    "plain=r1:killed",
+    "plain=r1:frozen",
+)
+"""The longest rows come first."""
+PREVIOUS_COMMIT = "e61c0042"
+"""Release 0.2.0."""
+
+
+@pytest.mark.timeout(300)
+def test_one_fault_of_each_kind(tmp_path: Path) -> None:
+    rows = runner.select(ONE_OF_EACH_KIND, seed="")
+    with ThreadPoolExecutor(len(rows)) as threads:
+        outcomes = threads.map(lambda job: runner.run(*job, tmp_path / faults.name(job[1]), watch_s=6), rows)
+    wrong = {name: outcome for name, outcome in zip(ONE_OF_EACH_KIND, outcomes, strict=True) if outcome.marks}
+    assert not wrong, f"the logs are in {tmp_path}"
+
+
+@contextlib.contextmanager
+def serving(directory: Path, system: type[Recommended] = Recommended) -> Iterator[RealSite]:
+    with site(directory, system) as built:
+        trial.await_service(built)
+        yield built
+
+
+def count_moves(built: RealSite) -> int:
+    return sum(len(built.routers.claims(router)) for router in built.running)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_500)
+@pytest.mark.parametrize("loss_percent", [1, 5])
+def test_loss_and_changing_clients_move_nothing(tmp_path: Path, loss_percent: int) -> None:
+    with serving(tmp_path) as built:
+        disturbances.lose_frames(built.routers, loss_percent)
+        built.cause(Fault("lan", "hostile"))
+        alarms, rng = set(), random.Random()
+        for _ in range(240):
+            host = rng.choice(("client", *MORE_HOSTS))
+            built.routers.lan.bridge("link", "set", f"p-{host}", rng.choice(("up", "down")))
+            time.sleep(5)
+            alarms |= built.reports()
+        print(f"\nat {loss_percent} %: {alarms or 'no alarm'}")
+        assert count_moves(built) == 1
+        assert loss_percent > 1 or not alarms
+
+
+def arp_rates(built: RealSite, for_s: int) -> dict[str, tuple[float, int]]:
+    """Return how many ARP packets each port of a router sends in a second: on average, and at most."""
+    with contextlib.ExitStack() as stack:
+        taps = {}
+        for router, link in itertools.product(built.routers.routers, ("eth0", "eth1")):
+            mac = bytes.fromhex(router.exec("cat", f"/sys/class/net/{link}/address").replace(":", ""))
+            taps[f"{router.name}.{link}"] = stack.enter_context(wire.listening(router.place, link)), mac
+        sent_s: dict[str, list[float]] = {port: [] for port in taps}
+        for _ in range(for_s):
+            time.sleep(1)
+            for port, (tap, mac) in taps.items():
+                sent_s[port] += [
+                    at_s for at_s, frame in tap.frames() if frame[6:ETHERNET] == mac + ETH_P_ARP.to_bytes(2)
+                ]
+    rates = {}
+    for port, times_s in sent_s.items():
+        in_a_second = (bisect.bisect_left(times_s, at_s + 1) - number for number, at_s in enumerate(times_s))
+        rates[port] = round(len(times_s) / for_s, 2), max(in_a_second, default=0)
+    return rates
+
+
+@pytest.mark.e2e_long
+@pytest.mark.rule("PORT-5")
+@pytest.mark.timeout(400)
+def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
+    with serving(tmp_path) as built:
+        time.sleep(40)  # until the announcements of the first claim have ended
+        at_rest = arp_rates(built, 60)
+        print(f"\nat rest: {at_rest}")
+        assert all(mean <= 1 for mean, _ in at_rest.values())
+        for fault in faults.parse("r2.lan:silent+r2.wan:silent+cable:carrier"):
+            built.cause(fault)
+            in_doubt = arp_rates(built, 25)
+            print(f"with {fault}: {in_doubt}")
+            assert all(most <= PACKETS_MAX for _, most in in_doubt.values())
+
+
+@pytest.mark.e2e_long
+@pytest.mark.rule("PORT-4")
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("old", faults.PAIR)
+@pytest.mark.parametrize("broken", faults.PAIR)
+def test_faults_beside_the_previous_release(tmp_path: Path, old: str, broken: str) -> None:
+    extract(PREVIOUS_COMMIT, sources := tmp_path / "previous")
+
+    class Mixed(Recommended):
+        def prepare(self) -> None:
+            super().prepare()
+            self.routers.lan[old].environment["PYTHONPATH"] = f"{sources}/node-agent/src:{sources}/api/src"
+
+    with serving(tmp_path, Mixed) as built:
+        assert any(sources.glob("node-agent/**/*.pyc")), "the previous release does not run"
+        for fault in (Fault(f"{broken}.lan", "silent"), Fault(broken, "off")):
+            owners = [built.holders()]
+            built.cause(fault)
+            for step in range(120):
+                if step == 80:
+                    built.repair()
+                time.sleep(0.5)
+                owners.append(built.holders())
+            changes = [holders for holders, _ in itertools.groupby(filter(None, owners))]
+            print(f"\n{fault}, {old} is old: {changes}")
+            assert all(len(holders) == 1 for holders in changes)
+            assert len(changes) <= 2
+        assert changes[-1] == set(faults.PAIR) - {broken}

@@ -1,0 +1,109 @@
+"""The other hosts on each LAN, and their ARP packets to and from the members. A host is named by its address."""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import ipaddress
+import typing
+from collections.abc import Callable, Collection
+
+from vyos_agent.core.effects import AskNeighbors
+from vyos_agent.core.events import AddressUsed, NeighborsReplied
+from vyos_agent.daemon.lan.neighborhood import STALE_MS, WAITS_S
+from vyos_api.agent.node_config import Address
+
+if typing.TYPE_CHECKING:
+    from sim.machine.host import Host
+    from sim.world import World
+
+Port = tuple[str, str]
+"""A host and an interface."""
+
+
+class Neighbors:
+    """There are none until a test adds them."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self.hosts: dict[str, list[str]] = collections.defaultdict(list)
+        """The addresses of the hosts that reply, by interface."""
+        self.unnumbered: set[str] = set()
+        """The interfaces on which the members have no address of their own."""
+        self.caches: dict[tuple[str, Address], str] = {}
+        """The member to which a host sends its packets for a shared address."""
+        self.known: dict[Port, dict[str, None]] = collections.defaultdict(dict)
+        """The hosts in each member's neighbor table."""
+        self.requests: collections.Counter[str] = collections.Counter()
+        """How many requests the members have sent, by interface."""
+        self._asked_ms: dict[Port, dict[str, int]] = collections.defaultdict(dict)
+        self._heard: set[Port] = set()
+
+    def announced(self, member: Host, address: Address) -> None:
+        """Deliver a gratuitous ARP packet."""
+        interface, network = address.interface or "", self._world.network
+        for host in self.hosts[interface]:
+            if network.passes(member.name, host, interface, broadcast=True):
+                self.caches[host, address] = member.name
+        for other in self._receivers(member.name, interface):
+            if other.agent is not None:
+                other.agent.process.loop.call_soon(other.on_used, AddressUsed(address, member.mac, True))
+                self._world.at(self._world.now, other.readable)
+
+    def resolve(self, host: str, address: Address) -> None:
+        """Let a host ask for a shared address by broadcast. Linux keeps the first reply."""
+        interface, replies = address.interface or "", []
+        for member in self._receivers(host, interface):
+            self._heard.add((member.name, interface))
+            self._asked_ms[member.name, interface][host] = self._world.now
+            if address in self._world.held[member.name]:
+                self.known[member.name, interface][host] = None
+                if self._world.network.passes(member.name, host, interface):
+                    replies.append(member.name)
+        self.caches.pop((host, address), None)
+        if replies:
+            self.caches[host, address] = self._world.rng.choice(replies)
+
+    async def ask(
+        self, member: Host, request: AskNeighbors, served: Callable[[], Collection[Address]]
+    ) -> NeighborsReplied:
+        """Do what `Neighborhood.ask` does."""
+        interface, port = request.interface, (member.name, request.interface)
+        has_sender = interface not in self.unnumbered or any(address.interface == interface for address in served())
+        replied = {host: self._replies(member, host, interface) if has_sender else None for host in request.hosts}
+        if request.owner:
+            replied[request.owner] = self._replies(member, request.owner, interface)
+        await asyncio.sleep(sum(WAITS_S) if False in replied.values() else WAITS_S[0])
+        heard = port in self._heard
+        self._heard.discard(port)
+        if not request.search:
+            return NeighborsReplied(interface, replied, heard)
+        known = _packed(self.known[port])
+        asking = _packed([host for host, at_ms in self._asked_ms[port].items() if self._world.now < at_ms + STALE_MS])
+        if any(address.interface == interface for address in self._world.held[member.name]):
+            return NeighborsReplied(interface, replied, heard, active=known, asking=asking)
+        return NeighborsReplied(interface, replied, heard, idle=known, asking=asking)
+
+    def _replies(self, member: Host, packed: bytes, interface: str) -> bool:
+        """Broadcast a member's request, and draw whether a reply arrives."""
+        target, network = str(ipaddress.ip_address(packed)), self._world.network
+        self.requests[interface] += 1
+        repliers = []
+        for other in self._receivers(member.name, interface):
+            self._heard.add((other.name, interface))
+            if any(address.ip == target for address in self._world.held[other.name]):
+                repliers.append(other.name)
+        if target in self.hosts[interface] and network.passes(member.name, target, interface, broadcast=True):
+            repliers.append(target)
+        return any(network.passes(replier, member.name, interface) for replier in repliers)
+
+    def _receivers(self, sender: str, interface: str) -> list[Host]:
+        """Draw the members that a broadcast reaches."""
+        others = (member for member in self._world.hosts.values() if member.name != sender and member.powered)
+        return [
+            member for member in others if self._world.network.passes(sender, member.name, interface, broadcast=True)
+        ]
+
+
+def _packed(hosts: Collection[str]) -> tuple[bytes, ...]:
+    return tuple(ipaddress.ip_address(host).packed for host in hosts)

@@ -1,0 +1,190 @@
+"""Ports that lose frames with their carriers up (docs/protocol.md, section 33). eth1 is the direct cable."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+import msgspec
+import pytest
+
+from sim.build import INTERNET, SHARED, group
+from sim.cluster import cluster, moves, transcript
+from sim.world import World
+from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
+from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.ports.port import SLOW_ROUND_MS
+from vyos_agent.core.ports.survey import NEIGHBORS
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Reason
+
+FAULTS = {"silent": (1.0, 1.0), "no-tx": (1.0, 0.0), "no-rx": (0.0, 1.0), "loss": (0.5, 0.5)}
+LIMIT_MS = 15_000
+HOSTS = [f"192.168.0.{number}" for number in range(50, 60)]
+
+
+def site(members: str = "ab", neighbors: int = 3, **settings: Any) -> World:
+    # The invariants allow no move without a fault that they know.
+    world = cluster(members, interfaces=("eth0", "eth1"), check=False, **settings)
+    connect(world, HOSTS[:neighbors])
+    return world
+
+
+def connect(world: World, hosts: list[str]) -> None:
+    """Let exactly these hosts be on the LAN, and ask for the gateway."""
+    world.neighbors.hosts["eth0"] = hosts
+    for host in hosts:
+        world.neighbors.resolve(host, SHARED)
+
+
+def run(world: World, for_ms: int = LIMIT_MS, **faults: str) -> str:
+    """Give the LAN ports of exactly these members a fault. Returns the members that have got the group in this time."""
+    since_ms = world.now
+    world.network.port_loss = {(name, "eth0"): FAULTS[kind] for name, kind in faults.items()}
+    world.run(for_ms)
+    return "".join(name for _, name, _ in moves(world, since_ms))
+
+
+def damaged(world: World) -> str:
+    return "".join(name for name, host in world.hosts.items() if host.node and host.node.report().damaged_ports["g"])
+
+
+def reported(world: World) -> set[str]:
+    reports = {name: host.node.report() for name, host in world.hosts.items() if host.node}
+    return {
+        f"{name} {link} {problem}" for name in reports for (link, _), problem in reports[name].link_problems.items()
+    }
+
+
+@pytest.mark.rule("PORT-3")
+@pytest.mark.parametrize(("members", "fault"), [*itertools.product(["ab"], FAULTS), ("abc", "silent")])
+def test_group_stays_away_from_a_broken_port_until_it_is_repaired(members: str, fault: str) -> None:
+    world = site(members, auto_failback=True)
+    assert run(world, a=fault) == "b", transcript(world)
+    assert moves(world)[-1][2] is Reason.PORT_FAILED
+    assert (run(world, 2 * LIMIT_MS, a=fault), damaged(world)) == ("", "a")
+    assert (run(world, 20_000), damaged(world), reported(world)) == ("a", "", set())
+    assert (run(world, b=fault), damaged(world)) == ("", "b")
+
+
+@pytest.mark.rule("PORT-1")
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [("no-rx", {"a eth1 Silent"}), ("no-tx", {"b eth1 Silent"}), ("loss", {"a eth1 Lossy", "b eth1 Lossy"})],
+)
+def test_broken_cable_is_reported_and_no_client_is_asked(fault: str, expected: set[str]) -> None:
+    world = site()
+    world.network.port_loss["a", "eth1"] = (0.4, 0.4) if fault == "loss" else FAULTS[fault]
+    world.run(2 * LIMIT_MS)
+    assert (reported(world), world.neighbors.requests.total()) == (expected, 0)
+
+
+def test_tie_moves_nothing_and_the_group_follows_the_first_repair() -> None:
+    world = site()
+    assert (run(world, 2 * LIMIT_MS, a="silent", b="silent"), damaged(world)) == ("", "")
+    assert run(world, a="silent") == "b"
+    assert run(world, b="silent") == "a"
+
+
+@pytest.mark.rule("PORT-2")
+@pytest.mark.parametrize(("of_owner", "new_owners"), [(1, ""), (0, "b")])
+def test_hosts_beside_the_standby_count_only_if_the_owner_has_none(of_owner: int, new_owners: str) -> None:
+    world = site(neighbors=0)
+    for near, far in itertools.product(("a", *HOSTS[:of_owner]), ("b", *HOSTS[of_owner:])):
+        world.network.cut_on |= {(near, far, "eth0"), (far, near, "eth0")}
+    connect(world, HOSTS)
+    assert run(world, 2 * LIMIT_MS) == new_owners
+
+
+@pytest.mark.rule("PORT-6")
+@pytest.mark.parametrize("fault", ["silent", "no-tx"])
+def test_broken_standby_without_an_address_is_not_tried_while_the_clients_sleep(fault: str) -> None:
+    world = site(neighbors=1)
+    world.neighbors.unnumbered.add("eth0")
+    assert (run(world, b=fault), damaged(world)) == ("", "b")
+    connect(world, [])
+    assert run(world, 8 * LIMIT_MS, b=fault) == ""
+
+
+@pytest.mark.rule("PORT-5")
+def test_requests_back_off_and_end_with_the_doubt() -> None:
+    world = site(neighbors=10)
+    for faults, members in (({"b": "silent"}, 2), ({}, 0)):
+        run(world, 2 * LIMIT_MS, **faults)
+        world.neighbors.requests.clear()
+        run(world, LIMIT_MS, **faults)
+        assert world.neighbors.requests.total() == members * NEIGHBORS * LIMIT_MS // SLOW_ROUND_MS
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("neighbors", [1, 3])
+@pytest.mark.parametrize("loss", [0.01, 0.05])
+def test_loss_on_all_ports_and_clients_that_come_and_go_move_nothing(loss: float, neighbors: int) -> None:
+    world = site()
+    world.loss = loss
+    for step in range(240):
+        connect(world, HOSTS[step // 4 % 7 :][:neighbors])
+        world.run(5_000)
+        assert loss > 0.01 or not reported(world)
+    assert len(moves(world)) == 1
+
+
+GUESTS, GUEST = Address("10.3.0.1", 24, "eth2"), "10.3.0.50"
+
+
+def with_guests(**fields: Any) -> World:
+    """Return a pair with a second LAN, on which the members have neither heartbeats nor addresses of their own."""
+    shared = msgspec.structs.replace(group(**fields), addresses=(SHARED, GUESTS))
+    world = site(groups=[shared])
+    world.neighbors.unnumbered.add("eth2")
+    world.neighbors.hosts["eth2"] = [GUEST]
+    world.neighbors.resolve(GUEST, GUESTS)
+    return world
+
+
+def silence(world: World, name: str, for_ms: int) -> str:
+    """Let a member's port to the guests lose all frames. Returns the members that have got the group in this time."""
+    since_ms = world.now
+    world.network.port_loss[name, "eth2"] = FAULTS["silent"]
+    world.run(for_ms)
+    return "".join(name for _, name, _ in moves(world, since_ms))
+
+
+@pytest.mark.rule("PORT-4")
+def test_group_returns_to_a_damaged_member_only_from_one_that_never_passed() -> None:
+    world = with_guests(checks=[INTERNET])
+    world.dropping = {"b"}
+    assert silence(world, "a", 120_000) == "ba"
+    world = with_guests(checks=[INTERNET])
+    assert silence(world, "a", 60_000) == "b"
+    world.dropping = {"a", "b"}
+    assert silence(world, "a", 60_000) == ""
+
+
+@pytest.mark.rule("PORT-6")
+@pytest.mark.parametrize("broken", "ab")
+def test_port_that_fails_while_the_standby_reboots_is_found(broken: str) -> None:
+    world = with_guests()
+    world.hosts["b"].power_off()
+    silence(world, broken, 5_000)
+    world.hosts["b"].start()
+    silence(world, broken, LIMIT_MS)
+    assert reported(world) == {"b eth2 Unreachable"}
+    for _ in range(45):
+        world.neighbors.resolve(GUEST, GUESTS)
+        world.run(1_000)
+    assert world.owners() == {"a", "b"} - {broken}
+
+
+@pytest.mark.rule("PORT-8")
+def test_forged_announcements_get_few_answers_outside_the_budget() -> None:
+    world = cluster(check=False)
+    connect(world, HOSTS[:1])
+    run(world, b="no-rx")
+    owner = world.hosts["a"].node
+    assert owner is not None
+    effects: list[Effect] = []
+    for step in range(20):
+        forged = AddressUsed(SHARED, world.hosts["b"].mac, is_announcement=True)
+        effects += owner.step(forged, world.hosts["a"].now + 100 * step)
+    assert {Announce, AnnounceAgain} & set(map(type, effects)) == {AnnounceAgain}
