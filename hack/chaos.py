@@ -396,7 +396,7 @@ def standby_cannot_hear(r: Round) -> float:
 
 @event(harmless=False)
 def standby_isolated(r: Round) -> float:
-    """Without a quorum it claims the group, with no clients, and its higher epoch wins when the partition heals."""
+    """Without a quorum it claims the group, with no clients, and loses when the partition heals."""
     r.port(r.standby, "blocked", 0, 1)
     r.pause(1.5, 2.5)
     r.port(r.standby, "forwarding", 1, 0)
@@ -596,8 +596,8 @@ def main() -> int:
             passed = chaos_mistakes.play(str(seed), end_s, drawn)
         elif seed % 6 == 1 and not arguments.events:
             passed = _matrix_round(str(seed), drawn)
-        else:  # only a partition tests the merge of two owners' connections, so it is drawn twice as often
-            passed = _round(str(seed), arguments.events or [*EVENTS, "standby_isolated"], end_s, drawn)
+        else:
+            passed = _round(str(seed), arguments.events or [*EVENTS], end_s, drawn)
         failed += [] if passed else [seed]
         seed += 1
     for name, definition in EVENTS.items():

@@ -29,6 +29,7 @@ from hack.mutants.guardian import GUARDIAN
 from hack.mutants.kinds import Mutant
 from hack.mutants.lease import LEASE
 from hack.mutants.moves import MOVES
+from hack.mutants.ports import PORTS
 from hack.mutants.quorum import QUORUM
 from hack.mutants.skew import SKEW
 
@@ -58,6 +59,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *GUARDIAN,
     *CONNECTIONS,
     *FAST_TAKEOVER,
+    *PORTS,
 )
 
 

@@ -112,13 +112,17 @@ def test_connections_that_are_opened_during_a_planned_move_survive(tmp_path: Pat
 
 def partition(routers: Gateway) -> Connections:
     """Isolate the standby until it claims the group, open connections through the owner, and heal the partition."""
-    r2 = routers.routers[1]
+    r1, r2 = routers.routers
+    # An owner to which a neighbor replies would win the settlement, and need no merge ([PORT-8]).
+    routers.client.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=8")
     for link in (0, 1):
         routers.port(r2, "blocked", link)
     wait(lambda: r2.state() == "Owner", "two owners")
     connections = routers.connect(200)
-    for link in (1, 0):
+    for link in (0, 1):
         routers.port(r2, "forwarding", link)
+    wait(lambda: r1.state() == "Standby", "the settlement")
+    routers.client.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=0")
     routers.settle(r2)
     return connections
 

@@ -147,8 +147,8 @@ def _hindrance(group: GroupStatus, member: CandidateReport, liveness: str | None
     if member.state == State.LISTENING:
         return LISTENS
     if member.checks is not None and member.checks < len(group.checks):
-        return "the interface of a shared address is down, or a health check with onFailure: Release fails"
+        return "a port with a shared address is broken, or a health check with onFailure: Release fails"
     return (
-        "the interface of a shared address is down, a host service failed or is missing, its node is cordoned, or it "
+        "a port with a shared address is broken, a host service failed or is missing, its node is cordoned, or it "
         "has a shared address configured statically"
     )

@@ -133,9 +133,10 @@ class Ports:
             for report in peer.options.ports:
                 if report.port in port.ids:
                     of_peers[peer.id] = report
+            is_deaf = peer.cut_off and now >= peer.since_ms + peer.dead_ms  # not the first frames after a partition
             if port.misses_owner and (port.name, peer.id) in groups.held_by_peers:
                 self.problems[port.name, peer.id] = LinkProblem.UNREACHABLE
-            elif peer.cut_off and peer.id in of_peers and port.has_heartbeats:
+            elif is_deaf and peer.id in of_peers and port.has_heartbeats:
                 self.problems[port.name, peer.id] = LinkProblem.ONE_WAY
         port.follow(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
 

@@ -126,9 +126,8 @@ class ClusterReporter:
         return tuple(sorted(deviations, key=lambda d: (KINDS.index(d.kind), d.group, d.name, d.state)))
 
     def _of_core(self, report: NodeReport, *, listening: bool) -> Iterator[Deviation]:
-        for peer in report.peers:
-            if peer.state is Liveness.ALIVE and peer.links == (UNICAST,):
-                yield Deviation(DeviationKind.MULTICAST, peer.name, "Lost")
+        for name in _heard_by_unicast_only(report):
+            yield Deviation(DeviationKind.MULTICAST, name, "Lost")
         for name, up in interfaces(report).items():
             if not up:
                 yield Deviation(DeviationKind.INTERFACE, name, "Down" if self._exists(name) else "Missing")
@@ -153,9 +152,11 @@ class ClusterReporter:
 
 def port_deviations(me: str, report: NodeReport) -> Iterator[Deviation]:
     """Yield the heartbeat links that lose frames, and the ports that the neighbors show to be at fault."""
+    without_multicast = _heard_by_unicast_only(report)
     senders: dict[tuple[str, LinkProblem], list[str]] = {}
     for (interface, peer), problem in sorted(report.link_problems.items()):
-        senders.setdefault((interface, problem), []).append(peer)
+        if problem is not LinkProblem.SILENT or peer not in without_multicast:  # that has its own deviation
+            senders.setdefault((interface, problem), []).append(peer)
     for (interface, problem), peers in senders.items():
         names = ", ".join(peers)
         hint = "check the cables, switch ports, VLANs and firewalls at both ends"
@@ -166,6 +167,10 @@ def port_deviations(me: str, report: NodeReport) -> Iterator[Deviation]:
             hint = f"check the cable, the switch port and the VLAN of {me}"
             message = f"{me} rarely or never reaches its neighbors on {interface}: {hint}"
             yield Deviation(DeviationKind.GATEWAY, interface, FailoverReason.PORT_FAILED, group, message)
+
+
+def _heard_by_unicast_only(report: NodeReport) -> list[str]:
+    return [peer.name for peer in report.peers if peer.state is Liveness.ALIVE and peer.links == (UNICAST,)]
 
 
 def _checks(report: NodeReport) -> protocol.Count | None:

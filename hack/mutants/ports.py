@@ -1,0 +1,34 @@
+"""Mutants of the rules for broken ports."""
+
+from __future__ import annotations
+
+from hack.mutants.kinds import Mutant
+
+_ROW = "sim/test_matrix.py::test_hard_row"
+
+PORTS = (
+    Mutant(
+        "ports-deaf-member-claims",
+        "a member that is cut off leaves the group to an owner that announces it",
+        "CutOff.update",
+        "announced if self.is_cut_off else ()",
+        "()",
+        _ROW,
+    ),
+    Mutant(
+        "ports-deaf-owner-stays",
+        "a standby takes over from an owner that is cut off",
+        "CutOff.update",
+        "now >= at_ms + REPLACE_MS",
+        "False",
+        _ROW,
+    ),
+    Mutant(
+        "ports-claim-without-heartbeat-lan",
+        "a member whose heartbeat LAN is down claims nothing from a silent owner",
+        "_may_miss_the_owner",
+        "not snap.down.isdisjoint(node.config.interfaces)",
+        "False",
+        _ROW,
+    ),
+)
