@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import time
 from pathlib import Path
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 import pytest
 
 from testbed import netns
-from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, pair, talk
+from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, pair, talk, tcp
 from testbed.lan.mistakes import (
     FAR,
     MISTAKES,
@@ -158,11 +159,16 @@ def test_mistake_during_an_outage_of_another_check_is_not_taken_for_a_repair(tmp
 @long
 def test_replies_that_wait_in_a_full_buffer_move_nothing(tmp_path: Path) -> None:
     with example(tmp_path) as routers:
-        shaper = "qdisc add dev p1-server root tbf rate 2mbit burst 4k latency 3s"
+        shaper = "qdisc add dev p1-server root tbf rate 2mbit burst 4k latency 2s"
         netns.run(*routers.lan.inside("tc", *shaper.split()))
-        # 360 packets in flight keep the queue 2 s long.
-        routers.run(routers.client, "ping", "-q", "-A", "-l", "360", "-s", "1400", "-w", "25", FAR)
-        time.sleep(20)
+        routers.traffic.probe_s = 1
+        upload = tcp(routers, routers.client, kind=socket.SOCK_DGRAM)
+        upload.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 22)
+        # A burst fills most of the buffer, and the link's own rate then keeps it so.
+        began_s = time.monotonic() - 1.7
+        for number in range(3_800):
+            time.sleep(max(0.0, began_s + number * (1_400 + 42) * 8 / 2e6 - time.monotonic()))
+            upload.sendto(bytes(1_400), (FAR, 9))
         assert not client_works(routers, 1), "the queue is shorter than the check's timeout"
         assert not routers.claims(routers.routers[1])
 

@@ -117,6 +117,8 @@ def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
             built.cause(fault)
             in_doubt = arp_rates(built, 25)
             print(f"with {fault}: {in_doubt}")
+            if fault.part == "cable":  # r2 then claims the group, and the announcements of a move are exempt
+                in_doubt = {port: rate for port, rate in in_doubt.items() if port.startswith("r1")}
             assert all(most <= PACKETS_MAX for _, most in in_doubt.values())
 
 

@@ -33,7 +33,7 @@ class Port:
         """Whether the members have never reached each other here. A provider's switch may forbid that."""
         self.is_urgent = False
         """Whether this port is among the few that may send fast rounds."""
-        self._since_ms, self._doubted_until_ms = now, 0
+        self._untested_until_ms, self._doubted_until_ms = now + FIRST_REPLY_MS, 0
         self._asked_ms, self._awaits_result = now - REST_MS, False
         self._dull_rounds = 0
         self._situation: object = None
@@ -77,14 +77,15 @@ class Port:
 
     def is_untested(self, now: int) -> bool:
         """Whether the first reply of the owner, or a verdict, may still come."""
-        return self.isolated and bool(self.next_hops or self.contact.asked) and now < self._since_ms + FIRST_REPLY_MS
+        is_awaited = not self.has_heartbeats and bool(self.next_hops or self.contact.asked)
+        return is_awaited and now < self._untested_until_ms
 
     def ask_for(self, address: Address | None, now: int) -> None:
         """Set the shared address that another member holds on this interface."""
         if address != self._owner:
             self._owner, self.contact = address, Replies(ipaddress.ip_address(address.ip).packed if address else b"")
             self._dull_rounds = 0
-            if self.next_hops and self.isolated and self.survey is None:
+            if self.is_untested(now) and self.survey is None:
                 self._asked_ms = now - SLOW_ROUND_MS
 
     def follow(
@@ -121,7 +122,8 @@ class Port:
             if replied != bool(self.contact.replied & 1):
                 self._dull_rounds = 0
             self.contact = self.contact.after(replied)
-            self.isolated &= not replied
+            if replied:
+                self.isolated, self._untested_until_ms = False, 0
         if self.survey is not None:
             had_hosts = bool(self.survey.hosts)
             self.survey.record(result, now)

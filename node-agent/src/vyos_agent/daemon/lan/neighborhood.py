@@ -127,6 +127,8 @@ class Neighborhood:
         hosts = [host for host in (request.owner, *request.hosts) if host]
         try:
             port = self._port(link)
+            if request.hosts:
+                self._budget.reserve(link.index)
             if request.owner:
                 virtual = {packed(address.mac) for address in shared if address.mac}
                 macs = members.macs | virtual if members.are_known else set()

@@ -12,6 +12,8 @@ from vyos_agent.daemon.process.clock import now
 
 PACKETS_MAX = 10
 """Packets per window. Dynamic ARP inspection disables a switch port at 15 a second, across all its VLANs."""
+RESERVED, RESERVED_MS = 3, 10_000
+"""On a port in doubt, so many packets are left to probes and to the kernel, which cannot wait."""
 WINDOW_MS = 1_050
 """A second, and a margin for the jitter between this node and the switch."""
 POLL_S = 0.1
@@ -35,11 +37,16 @@ class PortBudget:
         """The time and the interface index of each recent packet, oldest first."""
         self._queue: dict[Hashable, Waiting] = {}
         self._task: asyncio.Task[None] | None = None
+        self._reserved_until_ms: dict[int, int] = {}
 
     def record(self, index: int) -> None:
         """Count a packet that an interface has sent, whether or not it has waited."""
         self._forget_old()
         self._sent.append((now(), index))
+
+    def reserve(self, index: int) -> None:
+        """Leave RESERVED packets of an interface's ports unused for RESERVED_MS."""
+        self._reserved_until_ms[index] = now() + RESERVED_MS
 
     def enqueue(self, key: Hashable, waiting: Waiting) -> None:
         """Send packets when their ports have room. A key that is waiting already keeps its place in the queue."""
@@ -55,19 +62,21 @@ class PortBudget:
     def _forget_old(self) -> None:
         while self._sent and self._sent[0][0] <= now() - WINDOW_MS:
             self._sent.popleft()
+        self._reserved_until_ms = {index: ms for index, ms in self._reserved_until_ms.items() if now() < ms}
 
     async def _drain(self) -> None:
         ports: dict[int, set[Device]] = {}
         while self._queue:
             self._forget_old()
-            if len(self._sent) + sum(waiting.packets for waiting in self._queue.values()) <= PACKETS_MAX:
+            if len(self._sent) + sum(waiting.packets for waiting in self._queue.values()) <= PACKETS_MAX - RESERVED:
                 self._queue.pop(next(iter(self._queue))).send()  # it does not matter which ports are shared
                 continue
             indexes = {waiting.index for waiting in self._queue.values()} | {index for _, index in self._sent}
-            if unknown := indexes - ports.keys():
+            if unknown := indexes.union(self._reserved_until_ms) - ports.keys():
                 ports |= await asyncio.to_thread(_read_ports, unknown)
                 continue
             used = collections.Counter(port for _, index in self._sent for port in ports[index])
+            used.update({port: RESERVED for index in self._reserved_until_ms for port in ports[index]})
             for key, waiting in list(self._queue.items()):
                 # Packets that must wait count as well, so that later ones cannot overtake them.
                 used.update(dict.fromkeys(ports[waiting.index], waiting.packets))
