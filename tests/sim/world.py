@@ -151,15 +151,19 @@ class World:
         self.disturbed()
         self.lost_votes(host)
         self.history.started(host)
+        self._waits_after_start(host)
+        for name, shared in self.groups.items():
+            if any(check.on_failure == "Release" for check in shared.checks):  # [CHECK-3]
+                self.waits("first result of a check", host, host.monitored_after_ms, name)
+        self.recalculate()
+
+    def _waits_after_start(self, host: Host) -> None:
         limits = bounds.of(self)
         for name in self.groups:
             # The others wait for it while it may hold the addresses of its previous run ([ELECT-3]).
             self.waits("listening", host, limits.init_dead_ms, name)
-            if any(check.on_failure == "Release" for check in self.groups[name].checks):  # [CHECK-3]
-                self.waits("first result of a check", host, host.monitored_after_ms, name)
         if self.may_vote:  # [QUORUM-6]
             self.waits("votes after a start", host, max(limits.init_dead_ms, limits.dead_ms), blocks=True)
-        self.recalculate()
 
     def restored(self, host: Host) -> None:
         self.started(host)
@@ -210,6 +214,8 @@ class World:
         intervals = operator.attrgetter("keepalive_ms", "dead_ms", "init_dead_ms", "quorum")
         if intervals(before) != intervals(host.config):
             self.old_configs.append((self.now + before.init_dead_ms + 3 * before.dead_ms, before))
+        if host.config.init_dead_ms > before.init_dead_ms >= self.now - host.up_ms:  # it now listens for longer
+            self._waits_after_start(host)
         old, new = (
             {(g.name, unit) for g in c.groups if c.me in g.members for unit in g.units} for c in (before, host.config)
         )

@@ -296,7 +296,8 @@ def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Pat
         (r1, r2), client = routers.routers, routers.client
         routers.server.ip("route", "replace", "default", "via", "192.168.1.11")
         for router, priority in ((r1, 150), (r2, 100)):
-            router.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0")
+            # With arp_filter, the macvlan of keepalived replies to no ARP request.
+            router.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.default.arp_filter=0")
             (router.directory / "use-file").write_text(KEEPALIVED.format(priority=priority, address=INSIDE))
             files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
             routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", *files)
