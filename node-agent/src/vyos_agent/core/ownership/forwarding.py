@@ -41,6 +41,8 @@ class Forwarding:
         """Whether this member has failed in the present outage, and must not be tried again yet."""
         self._passed_last: MemberId | None = None
         """The member that was last seen to pass."""
+        self._is_pass_current = False
+        """Whether that pass is also the latest thing known about that member's forwarding."""
         self._has_cause = False
         self._cause_by_ms = 0
         self._excused_until_ms = 0
@@ -77,7 +79,7 @@ class Forwarding:
         has_passed_last = self._passed_last == claim.owner
         damage = Damage.NONE
         # A passed check shows that a difference in the settings does not cut all clients off.
-        if unfit and (self.failed or not has_passed_last):
+        if unfit and not (has_passed_last and self._is_pass_current):
             damage = Damage.UNFIT
         elif self._is_outdone(view):
             damage = Damage.OUTDONE
@@ -110,7 +112,7 @@ class Forwarding:
         other = view.standings.get(self._passed_last) if self.failed and self._passed_last is not None else None
         if other is None or not 0 < other.entry.handicap.damage < Damage.OUTDONE:
             return False
-        return self._at_fault or not other.entry.handicap.suspect
+        return self._at_fault or self._is_pass_current
 
     def _as_owner(self, names: list[str], claim: Claim, list_hash: int, view: GroupView, now: int) -> None:
         passed = failed = 0
@@ -126,12 +128,14 @@ class Forwarding:
         self.failed = frozenset(
             name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
         )
-        self.passes = bool(names) and all(self.results.values())
+        has_passed, self.passes = self.passes, bool(names) and all(self.results.values())
+        if self._passed_last == claim.owner and (has_passed or self.failed):
+            self._is_pass_current = False
         self._tried, self._owner, self._recovered_ms = bool(self.failed), claim.owner, NEVER_MS
         if self.failed:
             self._cause_by_ms = now + CAUSE_MS
         if self.passes:
-            self._passed_last, self._at_fault = claim.owner, False
+            self._passed_last, self._is_pass_current, self._at_fault = claim.owner, True, False
             self._also_failed.clear()
 
     def _as_standby(self, view: GroupView, now: int) -> None:
@@ -144,7 +148,9 @@ class Forwarding:
         if owner.handicap.failures or (self.examination.passed_late and self.examination.owner == claim.owner):
             self._also_failed.add(claim.owner)
         if owner.forwards:
-            self._passed_last = claim.owner
+            self._passed_last, self._is_pass_current = claim.owner, True
+        elif owner.handicap.failures and claim.owner == self._passed_last:
+            self._is_pass_current = False
         self._recovered_ms = min(self._recovered_ms, now + RECOVERY_MS) if owner.forwards else NEVER_MS
         if now >= min(self._retry_ms, self._recovered_ms):
             self._tried = False
