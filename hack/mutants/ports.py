@@ -29,6 +29,6 @@ PORTS = (
         "_may_miss_the_owner",
         "not snap.down.isdisjoint(node.config.interfaces)",
         "False",
-        _ROW,
+        "sim/schedules/test_ports.py::dead_interface_carries_heartbeats",
     ),
 )

@@ -188,3 +188,15 @@ def test_forged_announcements_get_few_answers_outside_the_budget() -> None:
         forged = AddressUsed(SHARED, world.hosts["b"].mac, is_announcement=True)
         effects += owner.step(forged, world.hosts["a"].now + 100 * step)
     assert {Announce, AnnounceAgain} & set(map(type, effects)) == {AnnounceAgain}
+
+
+@pytest.mark.rule("LINK-8")
+def test_member_whose_dead_interface_carries_heartbeats_claims_nothing() -> None:
+    """Both interfaces carry heartbeats, so no announcement holds it back ([PORT-9])."""
+    addresses = SHARED, Address("10.3.0.1", 24, "eth1")
+    world = site(groups=[msgspec.structs.replace(group(), addresses=addresses)])
+    world.network.port_loss["b", "eth1"] = FAULTS["silent"]
+    world.links_without_carrier.add(("b", "eth0"))
+    world.hosts["b"].kernel.set_carrier("eth0", up=False)
+    world.run(LIMIT_MS)
+    assert world.owners() == {"a"}
