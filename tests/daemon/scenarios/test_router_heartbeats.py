@@ -58,9 +58,11 @@ def test_owners_settle_although_a_shared_address_is_the_first_of_its_interface(t
         r1.ip("address", "del", routers.own_address(r1), "dev", "eth0")
         wait(lambda: f"{INSIDE}/24" in r1.ip("address"), "the shared address to get the subnet")
         r1.ip("address", "add", routers.own_address(r1), "dev", "eth0")
-        routers.port(r1, "blocked")
+        for link in (0, 1):  # on the uplink, r1 would learn of the takeover ([PORT-9])
+            routers.port(r1, "blocked", link)
         routers.lan.held_by("r1", "r2", address=INSIDE)
-        routers.port(r1, "forwarding")
+        for link in (0, 1):
+            routers.port(r1, "forwarding", link)
         routers.settle()
 
 

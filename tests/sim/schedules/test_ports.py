@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from sim.build import INTERNET, SHARED, group
-from sim.cluster import cluster, moves, transcript
+from sim.cluster import D, K, cluster, moves, transcript
 from sim.world import World
 from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
 from vyos_agent.core.events import AddressUsed
@@ -200,3 +200,12 @@ def test_member_whose_dead_interface_carries_heartbeats_claims_nothing() -> None
     world.hosts["b"].kernel.set_carrier("eth0", up=False)
     world.run(LIMIT_MS)
     assert world.owners() == {"a"}
+
+
+@pytest.mark.rule("PORT-9")
+def test_repeats_of_a_deaf_owner_do_not_hold_back_a_standby_that_knows_no_neighbor() -> None:
+    shared = msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))
+    world = cluster(groups=[shared], check=False, settle=False)
+    world.run(2 * K)  # the repeats of the first claim now run
+    assert run(world, D + 2 * K, a="silent") == "b"
+    assert (run(world, a="silent"), world.owners()) == ("", {"b"})

@@ -9,13 +9,13 @@ frames are processed.
 from __future__ import annotations
 
 import collections
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import assert_never
 
 from vyos_agent.core import events, frame_builder, guardian_plan, wire
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
-from vyos_agent.core.effects import AskLan, Effect, Hold, Send, Serve, Stopped
+from vyos_agent.core.effects import AnnounceAgain, AskLan, Effect, Hold, Send, Serve, Stopped
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.reachability import Contact
 from vyos_agent.core.election.snapshot import NodeSnapshot
@@ -593,7 +593,7 @@ class Node:
             self._recount(now)
         out: tuple[Effect, ...] = self._address_plan.renewal(self._groups, self.config, now)
         if out:  # an announcement may wait for this renewal after a stall or restart
-            out += tuple(self._address_plan.announcements(self._groups, self.config, now))
+            out += tuple(self._announcements(now))
         self.deadline = self._next_deadline(now)
         return out
 
@@ -616,7 +616,7 @@ class Node:
             out.insert(0, removal)  # before the frame that reports the release
         elif 0 < lease.top_up_ms <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
             out += self._address_plan.renewal(self._groups, self.config, now)
-        out += self._address_plan.announcements(self._groups, self.config, now)
+        out += self._announcements(now)
         if self._stall_guard.awake:
             out += self._ports.requests(now)
         if self._cut_off.is_due(now):
@@ -625,6 +625,15 @@ class Node:
             out += self._groups.changed_requests()
         if self._graceful_leave.begun:
             self._leave(now, out)
+
+    def _announcements(self, now: int) -> Iterator[Effect]:
+        for effect in self._address_plan.announcements(self._groups, self.config, now):
+            if not isinstance(effect, AnnounceAgain):
+                yield effect
+                continue
+            muted = self._cut_off.muted(self._groups.all, self.config)
+            if addresses := tuple(address for address in effect.addresses if address not in muted):
+                yield AnnounceAgain(addresses)
 
     def _leave(self, now: int, out: list[Effect]) -> None:
         busy = any(m.busy for m in self._groups.all)

@@ -39,7 +39,7 @@ class CutOff:
         self.is_cut_off = False
         self.view = CutOffView()
         self._ports, self._health = ports, health
-        self._is_connected = False
+        self._is_connected = self._may_be_deaf = False
         self._alone_since_ms = NEVER_MS
         self._cut_off_until_ms = self._same_lan_until_ms = 0
         self._overruled_since_ms: dict[MemberId, int] = {}
@@ -60,6 +60,7 @@ class CutOff:
         lans = ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
         surveys = [survey for name, survey in lans.items() if self._health.up(name)]
         self._is_connected = any(survey and survey.is_connected for survey in surveys)
+        self._may_be_deaf = bool(lans) and ports.alone
         if ports.alone:
             is_deaf = bool(lans) and all(survey and survey.is_deaf for survey in surveys)
             self._alone_since_ms = min(self._alone_since_ms, now)
@@ -100,6 +101,13 @@ class CutOff:
                 self._announced_ms |= {group.name: now for group in config.groups if address in group.addresses}
             elif not self._cut_off_peers(config, now):
                 self._same_lan_until_ms = now + SAME_LAN_MS
+
+    def muted(self, machines: Iterable[GroupMachine], config: Config) -> set[Address]:
+        """Return the addresses whose repeats and refreshes would hold back a peer that may be better ([PORT-9])."""
+        if not self._may_be_deaf:
+            return set()
+        unsure = (machine for machine in machines if not self._may_hold_back_peers(machine))
+        return {address for m in unsure for address in m.announced if address.interface not in config.interfaces}
 
     def is_due(self, now: int) -> bool:
         """Whether `announcements` may have a result."""
