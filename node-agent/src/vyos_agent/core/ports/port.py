@@ -14,8 +14,9 @@ from vyos_api.agent.node_config import Address, Group, Route
 
 ROUND_MS, SLOW_ROUND_MS, FAST_ROUNDS = 500, 3_000, 20
 """The interval of the requests, and the one that applies once that many rounds have brought no news."""
-REST_MS = 20_000
-"""How often a standby asks for the owner on a LAN without heartbeats. On an uplink, it is SLOW_ROUND_MS."""
+REST_MS, UPLINK_REST_MS = 20_000, 2_000
+"""How often a standby asks for the owner on a LAN without heartbeats, and on an uplink. With the tests of the next hop,
+an uplink stays just below one ARP packet a second."""
 SOME_MISSED = 2
 FIRST_REPLY_MS = 12_000
 """How long a planned move waits for a new standby to reach the owner on a port, or else to ask the neighbors."""
@@ -67,7 +68,9 @@ class Port:
         has_missed = bool(self.contact.asked) and not self.contact.replied & 1
         if self.is_urgent and self._dull_rounds < FAST_ROUNDS and (self.survey or has_missed):
             return self._asked_ms + ROUND_MS
-        return self._asked_ms + (SLOW_ROUND_MS if self.next_hops or (self.survey and not self.isolated) else REST_MS)
+        if self.survey and (self.next_hops or not self.isolated):
+            return self._asked_ms + SLOW_ROUND_MS
+        return self._asked_ms + (UPLINK_REST_MS if self.next_hops else REST_MS)
 
     @property
     def misses_owner(self) -> bool:

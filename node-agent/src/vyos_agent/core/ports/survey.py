@@ -180,7 +180,8 @@ class PortSurvey:
 
     def _infer(self, owner: PortReport, now: int) -> bool | None:
         """Judge a standby that cannot ask. If the neighbors reach the owner and it does not, its port is at fault."""
-        if any(map(_is_steady, owner.replies)):
+        # Without replies of its own to compare, a few lucky ones of a lossy owner must not blame this standby.
+        if any(_is_steady(replies) and replies.asked >= 2 * ENOUGH for replies in owner.replies):
             self._served_last, self._trial_ms = False, None
             return not self._report.isolated
         if not self.damage or any(replies.replied and not replies.fails for replies in owner.replies):
