@@ -72,6 +72,13 @@ def served_by(routers: Gateway, owner: Router, count: int = ALL) -> None:
     routers.client.exec("ping", "-c1", "-w5", FAR)
 
 
+def is_ready(router: Router) -> bool:
+    reply = router.ask("status")
+    assert reply is not None
+    candidates = reply["clusters"][0]["groups"][0]["candidates"]
+    return any(candidate["ready"] for candidate in candidates if candidate["name"] == router.name)
+
+
 def test_routes_and_rules_follow_the_owner_and_are_restored(tmp_path: Path) -> None:
     with started(tmp_path, services=SERVICES, routes=ROUTES, rules=RULES) as routers:
         r1, r2 = routers.routers
@@ -94,6 +101,8 @@ def test_routes_and_rules_follow_the_owner_and_are_restored(tmp_path: Path) -> N
         ):
             r1.ip(*damage.split())
             served_by(routers, r1)
+        # A new standby declines a move before its first inspection, which waits 1.5 s for the silent next hops.
+        wait(lambda: is_ready(r2), "the standby to be ready")
         routers.move_to(r2)
         served_by(routers, r2)
         r2.kill_daemon()
