@@ -75,7 +75,9 @@ class RealSite:
     def repair(self) -> None:
         faults, self._faults = self._faults, []
         self._program_switches()
-        for fault in (fault for fault in faults if fault.part in PAIR):
+        for fault in faults:
+            if fault.part not in PAIR:
+                continue
             router = self.routers.lan[fault.part]
             if fault.kind == "no-forward":
                 _set_forwarding(router, 1)

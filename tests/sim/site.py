@@ -126,7 +126,9 @@ class SimulatedSite:
             elif kind == "noisy":
                 network.weather.loss = NOISE
             elif kind in SPLITS:
-                side = {"r2", *(HOSTS[host] for host in SPLITS[kind]), *(INVENTED if "idle" in SPLITS[kind] else ())}
+                side = {"r2", *(HOSTS[host] for host in SPLITS[kind])}
+                if "idle" in SPLITS[kind]:  # that host invents the others
+                    side.update(INVENTED)
                 for near, far in itertools.product(side, {*self.members, *HOSTS.values(), *INVENTED} - side):
                     network.cut_on |= {(near, far, "eth0"), (far, near, "eth0")}
         before, network.deaf = network.deaf, {port for fault in self._faults for port in self._without_carrier(fault)}

@@ -166,8 +166,9 @@ def test_replies_that_wait_in_a_full_buffer_move_nothing(tmp_path: Path) -> None
         upload.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 22)
         # A burst fills most of the buffer, and the link's own rate then keeps it so.
         began_s = time.monotonic() - 1.7
+        packet_s = (1_400 + 42) * 8 / 2e6  # with the headers of UDP, IP and Ethernet
         for number in range(3_800):
-            time.sleep(max(0.0, began_s + number * (1_400 + 42) * 8 / 2e6 - time.monotonic()))
+            time.sleep(max(0.0, began_s + number * packet_s - time.monotonic()))
             upload.sendto(bytes(1_400), (FAR, 9))
         assert not client_works(routers, 1), "the queue is shorter than the check's timeout"
         assert not routers.claims(routers.routers[1])

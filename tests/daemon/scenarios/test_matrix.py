@@ -76,7 +76,7 @@ def test_loss_and_changing_clients_move_nothing(tmp_path: Path, loss_percent: in
         for _ in range(240):
             host = rng.choice(("client", *MORE_HOSTS))
             built.routers.lan.bridge("link", "set", f"p-{host}", rng.choice(("up", "down")))
-            time.sleep(5)
+            time.sleep(5)  # 20 minutes in all
             alarms |= built.reports()
         print(f"\nat {loss_percent} %: {alarms or 'no alarm'}")
         assert count_moves(built) == 1
@@ -92,7 +92,7 @@ def arp_rates(built: RealSite, for_s: int) -> dict[str, tuple[float, int]]:
             taps[f"{router.name}.{link}"] = stack.enter_context(wire.listening(router.place, link)), mac
         sent_s: dict[str, list[float]] = {port: [] for port in taps}
         for _ in range(for_s):
-            time.sleep(1)
+            time.sleep(1)  # the taps are read each second, so that their buffers do not overflow
             for port, (tap, mac) in taps.items():
                 sent_s[port] += [
                     at_s for at_s, frame in tap.frames() if frame[6:ETHERNET] == mac + ETH_P_ARP.to_bytes(2)
@@ -143,7 +143,7 @@ def test_faults_beside_the_previous_release(tmp_path: Path, old: str, broken: st
             for step in range(120):
                 if step == 80:
                     built.repair()
-                time.sleep(0.5)
+                time.sleep(0.5)  # the fault lasts 40 s, and the repair is watched for 20 s
                 owners.append(built.holders())
             changes = [holders for holders, _ in itertools.groupby(filter(None, owners))]
             print(f"\n{fault}, {old} is old: {changes}")
