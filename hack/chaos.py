@@ -6,7 +6,7 @@ agree on one owner, and report no problem. Three of four rounds have a route and
 connections must survive every event: old ones, those that are opened during it, and those to a pod on each router. Half
 have a virtual MAC, and a client that ignores announcements. Half of the pairs have `fastTakeover`. Each third seed
 draws an administrator's mistakes instead (`chaos_mistakes`), and each sixth one faults of the matrix (testbed/matrix).
-Run it as root, on an otherwise idle machine.
+Another sixth judges FailoverReady (`chaos_readiness`). Run it as root, on an otherwise idle machine.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from hack import chaos_mistakes
+from hack import chaos_mistakes, chaos_readiness
 from testbed import netns
 from testbed.lan import disturbances
 from testbed.lan.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
@@ -519,7 +519,7 @@ def _is_well(router: Router) -> bool:
     reply = router.ask("status")
     candidates = reply["clusters"][0]["groups"][0]["candidates"] if reply else ()
     ready = ((c["state"] == "Owner" or c["ready"]) and c["inSync"] is not False for c in candidates)
-    return not router.deviations() and all(ready)
+    return not router.problems() and all(ready)
 
 
 def _round(seed: str, events: list[str], end_s: float, drawn: collections.Counter[str]) -> bool:
@@ -560,7 +560,7 @@ def _round(seed: str, events: list[str], end_s: float, drawn: collections.Counte
         except AssertionError as error:
             print(f"chaos: FAILED: {str(error).partition('--- ')[0]}", *r.timeline, sep="\n")
             for router in routers.routers:
-                print(f"--- {router.name}: {router.deviations()}", *router.log.splitlines()[-30:], sep="\n")
+                print(f"--- {router.name}: {router.problems()}", *router.log.splitlines()[-30:], sep="\n")
             return False
     return True
 
@@ -594,6 +594,8 @@ def main() -> int:
     while time.monotonic() < end_s:
         if seed % 3 == 0 and not arguments.events:
             passed = chaos_mistakes.play(str(seed), end_s, drawn)
+        elif seed % 6 == 4 and not arguments.events:
+            passed = chaos_readiness.play(str(seed), end_s, drawn)
         elif seed % 6 == 1 and not arguments.events:
             passed = _matrix_round(str(seed), drawn)
         else:

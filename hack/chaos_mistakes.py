@@ -45,7 +45,7 @@ def play(seed: str, end_s: float, drawn: collections.Counter[str]) -> bool:
         except AssertionError as error:
             print(f"chaos: FAILED: {str(error).partition('--- ')[0]}")
             for router in routers.routers:
-                print(f"--- {router.name}: {router.deviations()}", *router.log.splitlines()[-30:], sep="\n")
+                print(f"--- {router.name}: {router.problems()}", *router.log.splitlines()[-30:], sep="\n")
             return False
     return True
 

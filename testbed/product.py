@@ -220,10 +220,10 @@ class Release:
             texts = (f"{c['type']}={c['status']} ({c['reason']}): {c['message']}" for c in conditions)
             raise TestbedError("\n".join((str(error), *texts))) from None
 
-    def deviation_states(self, name: str, node: str) -> set[str]:
-        """Return the states of the deviations that a member has reported in the status."""
+    def problem_states(self, name: str, node: str) -> set[str]:
+        """Return the states of the problems that a member has reported in the status."""
         entries = (entry for entry in self.status(name).get("nodes", ()) if entry["name"] == node)
-        return {deviation["state"] for entry in entries for deviation in entry.get("deviations", ())}
+        return {problem["state"] for entry in entries for problem in entry.get("deviations", ())}
 
     def owner(self, name: str, group: str) -> str | None:
         """Return the owner of a group according to the status."""

@@ -17,8 +17,8 @@ from benchmarks.scale.http import Http, Json
 from testbed.apiserver import CLUSTERS, ApiServer, free_ports
 from testbed.paths import REPO
 from testbed.shell import progress
+from vyos_operator.controllers.cluster.status.agent_pods import HEARTBEAT, KUBE_SYNC
 from vyos_operator.kube.resources import PODS
-from vyos_operator.status.agent_pods import HEARTBEAT, KUBE_SYNC
 
 OPERATOR_NS, AGENT_NS = "scale-operator", "scale-agents"
 GIVE_UP_S = 900

@@ -42,7 +42,7 @@ groups:
           summary: '{{ $labels.instance }} cannot add a route or a rule of group {{ $labels.group }} of {{ $labels.cluster }}; the Degraded condition shows why.'
       - alert: VyosClusterNotFailoverReady
         # The reason may change while the problem lasts.
-        expr: max by (cluster, instance) (vyos_cluster_connection_sync_problem or vyos_cluster_gateway_problem) > 0
+        expr: max by (cluster, instance) (vyos_cluster_failover_problem) > 0
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -20,7 +20,6 @@ import tempfile
 import time
 from collections.abc import Sequence
 
-from hack.mutants.belief import BELIEF
 from hack.mutants.connections import CONNECTIONS
 from hack.mutants.fast_takeover import FAST_TAKEOVER
 from hack.mutants.first_use import FIRST_USE
@@ -28,6 +27,7 @@ from hack.mutants.frame import FRAME
 from hack.mutants.guardian import GUARDIAN
 from hack.mutants.kinds import Mutant
 from hack.mutants.lease import LEASE
+from hack.mutants.membership import MEMBERSHIP
 from hack.mutants.moves import MOVES
 from hack.mutants.ports import PORTS
 from hack.mutants.quorum import QUORUM
@@ -51,7 +51,7 @@ LIMIT_S = 300
 MUTANTS: tuple[Mutant, ...] = (
     *FRAME,
     *LEASE,
-    *BELIEF,
+    *MEMBERSHIP,
     *MOVES,
     *SKEW,
     *QUORUM,

@@ -150,14 +150,6 @@ CONNECTIONS = (
         "conntrack/test_rest.py::test_busy_udp",
     ),
     Mutant(
-        "sync-starves-release-0-1",
-        "a standby of 0.1 gets a copy every 100 s",
-        "Sender._check",
-        "standby.short_lived",
-        "False",
-        "conntrack/test_rest.py::test_standby_of_release",
-    ),
-    Mutant(
         "sync-forgets-refused",
         "a refused entry is sent again",
         "Receiver._ping",

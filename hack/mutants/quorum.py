@@ -272,4 +272,12 @@ QUORUM = (
         "True",
         _SIM + "test_majority_gets_an_owner_if_one_of_its_members_still_hears_the_former_owner",
     ),
+    Mutant(
+        "ready-without-a-spare-vote",
+        "FailoverReady is False if the owner's death would end the quorum",
+        "QuorumRule._report",
+        "1 + heard + voters.witness - voters.needed",
+        "1",
+        "sim/test_random.py::test_failover_ready",
+    ),
 )

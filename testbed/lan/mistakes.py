@@ -86,12 +86,12 @@ def example(directory: Path, **group: Any) -> Iterator[Gateway]:
 
 
 def reports(routers: Gateway) -> list[tuple[str, str, str]]:
-    """Return the member, the state and the text of each deviation."""
-    return [(router.name, state, text) for router in routers.routers for _, text, state in router.deviations()]
+    """Return the member, the state and the text of each problem."""
+    return [(router.name, p.state, f"{p.name}: {p.message}") for router in routers.routers for p in router.reported()]
 
 
 def await_report(routers: Gateway, reason: str, *words: str) -> None:
-    """Wait for a deviation with this state whose text has all of these words."""
+    """Wait for a problem with this state whose text has all of these words."""
     try:
         wait(
             lambda: any(s == reason and all(w in text for w in words) for _, s, text in reports(routers)),

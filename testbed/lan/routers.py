@@ -26,7 +26,7 @@ from testbed.lan import wiring
 from testbed.lan.waiting import wait
 from testbed.lan.watcher import Watcher
 from vyos_agent import control_client
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 
 START_S = 60.0
 """Seconds for a Python process to start on a busy machine, and for the first exchange of frames."""
@@ -112,14 +112,14 @@ class Router:
     def false_takeovers(self) -> int:
         return int((self.cluster().get("fastTakeover") or {}).get("falseTakeovers", 0))
 
-    def deviations(self) -> list[tuple[str, str, str]]:
-        """Return the kind, the text (group, name and message) and the state of each deviation."""
-        return [(d.kind, d.text, d.state) for d in msgspec.convert(self.cluster()["deviations"], list[Deviation])]
+    def problems(self) -> list[tuple[str, str, str]]:
+        """Return the kind, the name and the state of each problem."""
+        return [(problem.kind, problem.name, problem.state) for problem in self.reported()]
 
-    def reported(self, kind: str, state: str | None = None) -> list[Deviation]:
-        """Return the deviations of one kind, and optionally of one state."""
-        deviations = msgspec.convert(self.cluster()["deviations"], list[Deviation])
-        return [deviation for deviation in deviations if deviation.kind == kind and state in (None, deviation.state)]
+    def reported(self, kind: str | None = None, state: str | None = None) -> list[Problem]:
+        """Return the problems, optionally only those of one kind and state."""
+        problems = msgspec.convert(self.cluster()["deviations"], list[Problem])
+        return [problem for problem in problems if kind in (None, problem.kind) and state in (None, problem.state)]
 
     def has_fence(self) -> bool:
         return "vyos-cluster" in self.exec("nft", "list", "tables", "netdev")

@@ -1,15 +1,15 @@
-"""What a user sees of the daemons' reports: FailoverReady as kube-sync and the operator derive it, and deviations."""
+"""What a user sees of the daemons' reports: FailoverReady as kube-sync and the operator derive it, and problems."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api.agent.control_protocol import Report
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
-from vyos_operator.status import conditions, health
+from vyos_operator.controllers.cluster.status import conditions, health
 
 NOT_READY = "FailoverReady="
 """The prefix of the report that the condition is not True. Its reason follows."""
@@ -19,23 +19,31 @@ class Collector:
     """The status of one cluster. A member that stops leaves its last entry there."""
 
     def __init__(self, config: NodeConfig) -> None:
-        self._config = config
+        self.config = config
         self._status: dict[str, dict[str, Any]] = {"nodes": {}, "groups": {}}
+
+    def write(self, reports: Iterable[Report]) -> None:
+        """Write the reports of the running members into the status."""
+        unwritten = status_entries.NodeView("", False, frozenset(self.config.members), {}, None, "")
+        for report in reports:
+            for cluster in report.clusters:
+                for entry in status_entries.entries(report.node, "", report, cluster, unwritten):
+                    value = {key: value for key, value in entry.value.items() if key != "publicKey"}
+                    self._status[entry.field][value["name"]] = value
+
+    def failover_ready(self, expired: Collection[str] = ()) -> conditions.Result:
+        """Return the condition. `expired` are the members that have stopped renewing their Lease."""
+        status = Status.model_validate({field: list(entries.values()) for field, entries in self._status.items()})
+        return conditions.failover_ready(self.config, health.assess(self.config, status, {}, expired=expired), status)
 
     def problems(self, reports: Iterable[Report]) -> set[str]:
         """Write the reports of the running members into the status, and return what is not green."""
         problems = set()
-        members = frozenset(name for group in self._config.groups for name in group.members)
-        unwritten = status_entries.NodeView("", False, members, {}, None, "")
         for report in reports:
+            self.write([report])
             (cluster,) = report.clusters
-            for entry in status_entries.entries(report.node, "", report, cluster, unwritten):
-                self._status[entry.field][entry.value["name"]] = {**entry.value}
-            problems |= {f"{report.node}:{deviation.state}({deviation.name})" for deviation in cluster.deviations}
+            problems |= {f"{report.node}:{problem.state}({problem.name})" for problem in cluster.problems}
             if cluster.fast_takeover and cluster.fast_takeover.state not in ("Armed", "NotStandby"):
                 problems.add(f"{report.node}:{cluster.fast_takeover.state}")
-        for node in self._status["nodes"].values():
-            node.pop("publicKey", None)
-        status = Status.model_validate({field: list(entries.values()) for field, entries in self._status.items()})
-        ready = conditions.failover_ready(self._config, health.assess(self._config, status, {}), status, None)
+        ready = self.failover_ready()
         return problems if ready.status == "True" else {*problems, f"{NOT_READY}{ready.reason}"}

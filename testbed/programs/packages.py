@@ -43,7 +43,7 @@ VM_PACKAGES = PACKAGES | {
 }
 # package: its service, which must not start because only the programs are needed
 SERVICES = {"bird2": "bird.service"} | {
-    name: f"{name}.service" for name in ("conntrackd", "iperf3", "keepalived", "prometheus", "radvd")
+    name: f"{name}.service" for name in ("conntrackd", "fail2ban", "iperf3", "keepalived", "prometheus", "radvd")
 }
 UNITS = Path("/etc/systemd/system")
 

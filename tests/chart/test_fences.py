@@ -18,9 +18,9 @@ from typing import Any
 import httpx2
 import pytest
 
-from chart import helm, tries
+from chart import api_requests, helm
+from chart.api_requests import CLUSTER, STATUS, Try, core, group
 from chart.helm import AGENT_NAMESPACE, RELEASE_NAMESPACE
-from chart.tries import CLUSTER, STATUS, Try, core, group
 from testbed.apiserver import ApiServer
 from testbed.shell import wait
 
@@ -37,9 +37,9 @@ OBJECTS = (
 WATCHED = (
     *OBJECTS,
     CLUSTER,
-    tries.POLICY,
-    tries.BINDING,
-    f"{tries.RBAC}/clusterroles/{helm.AGENT}",
+    api_requests.POLICY,
+    api_requests.BINDING,
+    f"{api_requests.RBAC}/clusterroles/{helm.AGENT}",
     *(f"/api/v1/nodes/{n}" for n in ("node1", "node2")),
 )
 """Resources that the requests must leave unchanged."""
@@ -47,7 +47,7 @@ STATUS_BEFORE = {
     "observedGeneration": 1,
     "owners": "g1=node1",
     "members": "2/2",
-    "conditions": [tries.condition()],
+    "conditions": [api_requests.condition()],
     "groups": [group("g1", "node1", 7), group("g2", "node2", 1)],
     "nodes": [{"name": "node1", "peers": "1/1"}, {"name": "node2", "peers": "2/2"}],
 }
@@ -84,7 +84,7 @@ class Clients:
 
     def contents(self) -> dict[str, Any]:
         """Return the stored objects without the metadata that the API server maintains."""
-        bodies = {path: self.admin.send(tries.read("", path)).raise_for_status().json() for path in WATCHED}
+        bodies = {path: self.admin.send(api_requests.read("", path)).raise_for_status().json() for path in WATCHED}
         for thing in bodies.values():
             for account in ("managedFields", "resourceVersion"):
                 thing["metadata"].pop(account, None)
@@ -110,7 +110,7 @@ def subjects(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[Clients]
     helm.apply(apiserver, account)
     tokens = (
         helm.token(apiserver, "agent-node1"),
-        helm.token(apiserver, namespace=RELEASE_NAMESPACE, account=tries.OPERATOR),
+        helm.token(apiserver, namespace=RELEASE_NAMESPACE, account=api_requests.OPERATOR),
         helm.token(apiserver, namespace="default", account="no-roles"),
         "",
     )
@@ -127,20 +127,20 @@ def fence(subjects: Clients) -> Iterator[Clients]:
     for path in OBJECTS:
         folder, _, name = path.rpartition("/")
         kind = "ConfigMap" if "configmaps" in path else "Secret"
-        made = tries.create("", folder, kind, metadata={"name": name})
+        made = api_requests.create("", folder, kind, metadata={"name": name})
         if kind == "Secret":
             made.body["data"] = {"k": base64.b64encode(b"kept").decode()}
         bound_subjects.admin.send(made).raise_for_status()
-    body = {"apiVersion": "cluster.vyos.io/v1alpha1", "metadata": {"name": "fenced"}, "spec": tries.spec()}
-    bound_subjects.admin.send(tries.create("", tries.CLUSTERS, "VyosCluster", **body)).raise_for_status()
-    bound_subjects.admin.send(tries.patch("", STATUS, {"status": STATUS_BEFORE})).raise_for_status()
-    forbidden = tries.OTHERS_STATUS[0]
+    body = {"apiVersion": "cluster.vyos.io/v1alpha1", "metadata": {"name": "fenced"}, "spec": api_requests.spec()}
+    bound_subjects.admin.send(api_requests.create("", api_requests.CLUSTERS, "VyosCluster", **body)).raise_for_status()
+    bound_subjects.admin.send(api_requests.patch("", STATUS, {"status": STATUS_BEFORE})).raise_for_status()
+    forbidden = api_requests.OTHERS_STATUS[0]
     wait(lambda: bound_subjects.agent.send(forbidden, dryRun="All").status_code == 403, 30, "the policy to be in force")
     before = bound_subjects.contents()
     yield bound_subjects
     after = bound_subjects.contents()
     for path in (*OBJECTS, CLUSTER):
-        bound_subjects.admin.send(tries.delete("", path)).raise_for_status()
+        bound_subjects.admin.send(api_requests.delete("", path)).raise_for_status()
     assert after == before
 
 
@@ -155,22 +155,22 @@ def names(attempts: tuple[Try, ...]) -> Any:
     return pytest.mark.parametrize("attempt", attempts, ids=lambda a: a.title)
 
 
-@names(tries.AGENT_TRIES)
+@names(api_requests.AGENT_TRIES)
 def test_agent_is_refused_other_requests(fence: Clients, attempt: Try) -> None:
     refused(fence, fence.agent, attempt)
 
 
-@names(tries.OPERATOR_TRIES)
+@names(api_requests.OPERATOR_TRIES)
 def test_operator_is_refused_other_requests(fence: Clients, attempt: Try) -> None:
     refused(fence, fence.operator, attempt)
 
 
-@names(tries.STRANGER_TRIES)
+@names(api_requests.STRANGER_TRIES)
 def test_account_without_roles_is_refused(fence: Clients, attempt: Try) -> None:
     refused(fence, fence.no_roles, attempt)
 
 
-@names(tries.STRANGER_TRIES)
+@names(api_requests.STRANGER_TRIES)
 def test_anonymous_user_is_refused(fence: Clients, attempt: Try) -> None:
     """A request without a login gets 401 if the server allows no anonymous users, otherwise 403."""
     refused(fence, fence.anonymous, attempt, (401, 403))
@@ -185,12 +185,14 @@ def test_no_account_may_impersonate(fence: Clients) -> None:
 
 def test_status_write_changes_only_the_status(fence: Clients) -> None:
     """The API server ignores finalizers, labels and specs in a write to the status."""
-    before = fence.admin.send(tries.read("", CLUSTER)).json()
-    smuggled = {"metadata": {"finalizers": ["example.com/wedge"]} | tries.LABEL["metadata"]} | {"spec": {"groups": []}}
+    before = fence.admin.send(api_requests.read("", CLUSTER)).json()
+    smuggled = {"metadata": {"finalizers": ["example.com/wedge"]} | api_requests.LABEL["metadata"]} | {
+        "spec": {"groups": []}
+    }
     for who in (fence.agent, fence.operator):
-        answer = who.send(tries.patch("", STATUS, smuggled))
+        answer = who.send(api_requests.patch("", STATUS, smuggled))
         assert answer.status_code in (200, 403), answer.text
-        after = fence.admin.send(tries.read("", CLUSTER)).json()
+        after = fence.admin.send(api_requests.read("", CLUSTER)).json()
         assert after["spec"] == before["spec"]
         assert {"finalizers", "labels"}.isdisjoint(after["metadata"])
 
@@ -198,17 +200,17 @@ def test_status_write_changes_only_the_status(fence: Clients) -> None:
 def test_accounts_have_the_permissions_that_they_need(fence: Clients) -> None:
     """The same clients can do what they need. An agent can read the configurations of all members."""
     for name in ("fenced.node1", "fenced.node2"):
-        assert fence.agent.send(tries.read("", core(AGENT_NAMESPACE, "configmaps", name))).status_code == 200
-    assert fence.agent.send(tries.read("", CLUSTER)).status_code == 200
+        assert fence.agent.send(api_requests.read("", core(AGENT_NAMESPACE, "configmaps", name))).status_code == 200
+    assert fence.agent.send(api_requests.read("", CLUSTER)).status_code == 200
     entry = [{"op": "replace", "path": "/status/nodes/0/peers", "value": "0/1"}]
-    own = fence.agent.send(tries.patch("", STATUS, entry, tries.JSON_PATCH), dryRun="All")
+    own = fence.agent.send(api_requests.patch("", STATUS, entry, api_requests.JSON_PATCH), dryRun="All")
     assert own.status_code == 200, own.text
-    made = tries.CHILDREN[2]
+    made = api_requests.CHILDREN[2]
     assert fence.operator.send(made, dryRun="All").status_code == 201
-    assert fence.operator.send(tries.read("", core(RELEASE_NAMESPACE, "secrets", "psk"))).status_code == 200
-    assert fence.operator.send(tries.read("", core(AGENT_NAMESPACE, "pods"))).status_code == 200
-    assert fence.operator.send(tries.event("default"), dryRun="All").status_code == 201
-    assert fence.operator.send(tries.OTHERS_STATUS[0], dryRun="All").status_code == 200
+    assert fence.operator.send(api_requests.read("", core(RELEASE_NAMESPACE, "secrets", "psk"))).status_code == 200
+    assert fence.operator.send(api_requests.read("", core(AGENT_NAMESPACE, "pods"))).status_code == 200
+    assert fence.operator.send(api_requests.event("default"), dryRun="All").status_code == 201
+    assert fence.operator.send(api_requests.OTHERS_STATUS[0], dryRun="All").status_code == 200
 
 
 def test_editing_clusters_does_not_reveal_secrets(fence: Clients, apiserver: ApiServer) -> None:
@@ -221,11 +223,11 @@ def test_editing_clusters_does_not_reveal_secrets(fence: Clients, apiserver: Api
     try:
         token = helm.token(apiserver, namespace="default", account="editor")
         with account_client(apiserver, token) as editor:
-            label = tries.patch("", CLUSTER)
+            label = api_requests.patch("", CLUSTER)
             wait(lambda: editor.send(label, dryRun="All").status_code == 200, 30, "the right to count")
-            for attempt in (*tries.CHILDREN, *tries.EVERYTHING_ELSE, tries.OTHERS_STATUS[0]):
+            for attempt in (*api_requests.CHILDREN, *api_requests.EVERYTHING_ELSE, api_requests.OTHERS_STATUS[0]):
                 assert editor.send(attempt, dryRun="All").status_code == 403, attempt.title
             for path in OBJECTS:
-                assert editor.send(tries.read("", path)).status_code == 403
+                assert editor.send(api_requests.read("", path)).status_code == 403
     finally:
         apiserver.kubectl("delete", "clusterrole,clusterrolebinding,serviceaccount", "editor", "--ignore-not-found")

@@ -94,8 +94,8 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
         {'vyos_cluster_routing_refused{cluster="c",group="g",instance="a"}': "0x40"},
     ),
     "VyosClusterNotFailoverReady": (
-        {'vyos_cluster_connection_sync_problem{cluster="c",group="g",reason="NotInSync",instance="a"}': "1x40"},
-        {'vyos_cluster_connection_sync_problem{cluster="c",group="g",reason="NotInSync",instance="a"}': "1 stale"},
+        {'vyos_cluster_failover_problem{cluster="c",group="g",reason="NotInSync",instance="a"}': "1x40"},
+        {'vyos_cluster_failover_problem{cluster="c",group="g",reason="NotInSync",instance="a"}': "1 stale"},
     ),
     "VyosClusterBadTag": (
         {'vyos_cluster_frames_dropped_total{cluster="c",reason="BadTag",instance="a"}': "0+5x40"},

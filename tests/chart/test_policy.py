@@ -9,8 +9,8 @@ import pytest
 from lightkube.types import PatchType
 
 from chart import helm
+from chart.api_requests import OPERATOR
 from chart.helm import AGENT, AGENT_NAMESPACE, RELEASE_NAMESPACE, token
-from chart.tries import OPERATOR
 from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.shell import TestbedError, wait
 from vyos_agent.kube_sync.api.kube_client import VyosCluster

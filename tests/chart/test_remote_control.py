@@ -14,10 +14,10 @@ from urllib.parse import urlencode
 import httpx2
 import pytest
 
-from chart import helm, tries
+from chart import api_requests, helm
+from chart.api_requests import Try, core
 from chart.helm import AGENT_NAMESPACE
 from chart.test_fences import AccountClient, account_client
-from chart.tries import Try, core
 from testbed.apiserver import ApiServer
 from testbed.shell import wait
 from vyos_cluster.connect import agent_pod as asked
@@ -121,9 +121,9 @@ def test_other_commands_are_refused(mover: AccountClient, apiserver: ApiServer, 
     [
         Try("attach", "POST", f"{core(AGENT_NAMESPACE, 'pods', POD)}/attach?stdin=true&container=heartbeat"),
         Try("forward", "POST", f"{core(AGENT_NAMESPACE, 'pods', POD)}/portforward?ports=80"),
-        tries.read("secrets", core(AGENT_NAMESPACE, "secrets")),
-        tries.read("config maps", core(AGENT_NAMESPACE, "configmaps")),
-        tries.delete("the pod", core(AGENT_NAMESPACE, "pods", POD)),
+        api_requests.read("secrets", core(AGENT_NAMESPACE, "secrets")),
+        api_requests.read("config maps", core(AGENT_NAMESPACE, "configmaps")),
+        api_requests.delete("the pod", core(AGENT_NAMESPACE, "pods", POD)),
         run(*op("report"), namespace="kube-system"),
     ],
     ids=lambda a: a.title,

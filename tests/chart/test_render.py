@@ -15,8 +15,8 @@ from testbed.shell import TestbedError
 from vyos_agent.daemon.config import command_line
 from vyos_agent.kube_sync import settings as sync_settings
 from vyos_agent.kube_sync.status import status_entries
+from vyos_operator.controllers.cluster.status import agent_pods
 from vyos_operator.kube import election, resources
-from vyos_operator.status import agent_pods
 
 pytestmark = pytest.mark.apiserver  # the fixture also installs helm
 
@@ -170,6 +170,7 @@ def test_permissions(objects: list[dict[str, Any]]) -> None:
         ("operator", AGENT_NAMESPACE, "configmaps"): read | write,
         ("operator", AGENT_NAMESPACE, "secrets"): read | write,
         ("operator", AGENT_NAMESPACE, "pods"): read,
+        ("operator", AGENT_NAMESPACE, "events"): {"list", "watch"},
         ("operator", AGENT_NAMESPACE, "pods/status"): {"patch"},
         ("operator", AGENT_NAMESPACE, "controllerrevisions"): {"list", "watch"},
         ("operator", AGENT_NAMESPACE, "leases"): read | {"create", "patch"},

@@ -10,12 +10,12 @@ import pytest
 from chart import helm
 from chart.helm import AGENT_NAMESPACE
 from chart.test_release import release
-from testbed.apiserver import CLUSTERS, ApiServer
+from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
-from testbed.product import Manifest, group, manifest
+from testbed.product import Manifest
 from testbed.shell import TestbedError, wait
+from vyos_operator.controllers.rollout.pod_protection import CONDITION
 from vyos_operator.kube.kube_client import MERGE
-from vyos_operator.pod_protection import CONDITION
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.e2e_long]
 
@@ -75,22 +75,3 @@ def test_broken_pod_is_replaced_without_the_operator(
 ) -> None:
     protect(api, state, restarts)
     assert may_delete(api, CONTROLLER) == broken
-
-
-def test_first_upgrade_is_refused_while_only_one_member_has_a_fault(api: ApiServer) -> None:
-    def report(*faulty: str) -> None:
-        fault = {"kind": "Check", "name": "uplink", "state": "Failed"}
-        nodes = [{"name": node, "deviations": [fault] if node in faulty else None} for node in ("node1", "node2")]
-        api.request("PATCH", f"{CLUSTERS}/edge/status", {"status": {"nodes": nodes}}, MERGE)
-
-    helm.apply(api, manifest("edge", group("g", ("node1", "node2"), "192.168.0.123/24/eth0")))
-    report("node2")
-    release(api, "upgrade", "--dry-run=server")
-    # The chart recognizes 0.1.0 by a missing permission
-    api.kubectl("patch", "role/vyos-cluster-operator", f"-n{AGENT_NAMESPACE}", '--patch={"rules": []}')
-    with pytest.raises(TestbedError, match=r"agents\.protectLastMember"):
-        release(api, "upgrade", "--dry-run=server")
-    release(api, "upgrade", "--dry-run=server", "--set=agents.protectLastMember=false")
-    for faulty in ((), ("node1", "node2")):
-        report(*faulty)
-        release(api, "upgrade", "--dry-run=server")

@@ -23,15 +23,15 @@ def spec(*members: str, name: str = "cluster", **more: Any) -> dict[str, Any]:
     return built | more
 
 
-def entry(name: str, state: str | None, owner: str | None, *deviations: dict[str, str], **more: Any) -> dict[str, Any]:
+def entry(name: str, state: str | None, owner: str | None, *problems: dict[str, str], **more: Any) -> dict[str, Any]:
     """Return a node's status entry, with its state in one group."""
     seen = {"owner": owner} if owner else {}
     groups = [] if state is None else [{"name": "cluster", "state": state, **seen}]
-    lost = sum(d["kind"] == "Monitor" for d in deviations)
-    return {"name": name, "groups": groups, "monitors": f"{1 - lost}/1", "deviations": list(deviations), **more}
+    lost = sum(d["kind"] == "Monitor" for d in problems)
+    return {"name": name, "groups": groups, "monitors": f"{1 - lost}/1", "deviations": list(problems), **more}
 
 
-def deviation(kind: str, name: str, state: str, **more: str) -> dict[str, str]:
+def problem(kind: str, name: str, state: str, **more: str) -> dict[str, str]:
     return {"kind": kind, "name": name, "state": state, "since": SINCE, **more}
 
 

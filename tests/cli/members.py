@@ -52,7 +52,7 @@ def group(owner: str | None, *rows: dict[str, Any], state: str = "Owner", **chan
 def status(
     node: str,
     *groups: dict[str, Any],
-    deviations: Sequence[dict[str, Any]] = (),
+    problems: Sequence[dict[str, Any]] = (),
     refused: Sequence[dict[str, Any]] = (),
     **peers: str,
 ) -> dict[str, Any]:
@@ -65,7 +65,7 @@ def status(
         "groups": list(groups),
         "peers": reported,
         "interfaces": {"eth0": True},
-        "deviations": [{"sinceMs": 1, **d} for d in deviations],
+        "deviations": [{"sinceMs": 1, **d} for d in problems],
     }
     return {"ok": True, "node": node, "revision": 1, "clusters": [cluster], "refused": list(refused)}
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -66,14 +65,3 @@ def test_kubectl_times_out(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> N
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(KubectlError, match="--socket"):
         Kubectl(limit_s=0.2).clusters()
-
-
-def test_module_is_run_under_the_name_that_the_agent_has(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """`support-bundle` needs this for agents of an earlier release. The fake kubectl runs a local Python."""
-    (tmp_path / "kubectl").write_text(f'#!/bin/sh\nshift 7\necho {{}} | {sys.executable} "$@"\n')
-    (tmp_path / "kubectl").chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path))
-    agent = agent_pod.AgentPod(Kubectl(), "r1", "pod", "socket")
-    assert agent.run_module(["json.renamed.tool", "json.tool"]) == "{}\n"
-    with pytest.raises(KubectlError, match="r1"):
-        agent.run_module(["json.missing"])

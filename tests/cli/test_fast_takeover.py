@@ -7,9 +7,10 @@ import pytest
 
 from cli.clusters import cluster, entry, record, spec
 from cli.members import group, row, status
+from cli.test_explanation import explained
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.linting import manifest_lint
-from vyos_cluster.views import explanation, from_daemon, from_resource, status_report
+from vyos_cluster.views import from_daemon, from_resource, status_report
 
 EXAMPLE = (Path(__file__).parents[2] / "examples/gateway.yaml").read_text().replace("#fastTakeover", "fastTakeover")
 
@@ -40,4 +41,4 @@ def test_state_is_shown_from_the_resource_and_from_the_daemon() -> None:
     raw["clusters"][0]["fastTakeover"] = state
     groups = [view.group(), *from_daemon.groups(msgspec.convert(raw, StatusAnswer))]
     assert status_report.text(groups).count("TooFewLinks") == 2
-    assert [explanation.row(shown)["fastTakeover"] for shown in groups] == [{"r1": "TooFewLinks"}] * 2
+    assert explained(msgspec.convert(raw, StatusAnswer)).row()["fastTakeover"] == {"r1": "TooFewLinks"}

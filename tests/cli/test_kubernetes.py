@@ -82,8 +82,19 @@ def test_structured_output(edge: str) -> None:
     data = json.loads(run("show", "status", "-o", "json").stdout)
     assert (data["node"], data["groups"][0]["owner"]) == (None, "r1")
     assert [c["reason"] for c in data["conditions"]] == ["MemberDown"]
-    (row,) = json.loads(run("explain", "cluster", "-o", "json").stdout)
-    assert (row["owner"], row["epoch"], row["reason"]) == ("r1", 7, "PeerDead")
+
+
+def test_explain_without_a_daemon_refers_to_status(edge: str) -> None:
+    result = run("explain")
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "vyos-cluster status" in result.stderr
+
+
+def test_ready_is_what_the_condition_says(client: Client) -> None:
+    for status, code in (("True", 0), ("False", 4), ("Unknown", 4)):
+        conditions = [condition("FailoverReady", status, "Reason", "message")]
+        for _ in _stored(client, [spec("r1", "r2")], **STATUS | {"conditions": conditions}):
+            assert run("status", "--require-ready").exit_code == code
 
 
 def test_secret_in_the_spec_is_not_printed(edge: str) -> None:
@@ -95,7 +106,6 @@ def test_secret_in_the_spec_is_not_printed(edge: str) -> None:
 def test_group_without_an_owner_has_an_exit_code(client: Client) -> None:
     for _ in _stored(client, [spec("r1", "r2")]):
         assert run("show", "status").exit_code == 3
-        assert run("explain").exit_code == 3
 
 
 def test_no_clusters(client: Client) -> None:

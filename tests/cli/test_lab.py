@@ -141,7 +141,7 @@ def test_watch_shows_a_failover_without_colour_in_a_pipe(up: Callable[[], Up], t
     try:
         until(lambda: "edge/cluster  node1" in seen.read_text())
         lab.play("kill", "node1", "--guardian")
-        until(lambda: "PeerDead" in seen.read_text() and "Peer node1: Dead" in seen.read_text())
+        until(lambda: "PeerDead" in seen.read_text() and "Dead for Peer node1" in seen.read_text())
         watch.send_signal(signal.SIGINT)
         assert watch.wait(TIMEOUT_S) == 0
     finally:

@@ -48,20 +48,20 @@ def test_report_of_one_group(fake_daemon: Daemon) -> None:
 
 @pytest.mark.parametrize(("form", "load"), [("json", json.loads), ("yaml", yaml.safe_load)])
 def test_structured_report(fake_daemon: Daemon, form: str, load: Any) -> None:
-    down = {"kind": "Interface", "name": "eth1", "state": "Down"}
-    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", deviations=[down])
+    down = {"kind": "Interface", "name": "eth1", "state": "Down", "message": "why", "effect": "None"}
+    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", problems=[down])
     data = load(run(fake_daemon, "show", "status", "-o", form).stdout)
     assert data["node"] == "R1"
     assert [m["status"] for m in data["groups"][0]["members"]] == ["Active", "Down (at least 1 monitor not reachable)"]
-    assert data["deviations"] == [{"cluster": "edge", "kind": "Interface", "name": "eth1", "state": "Down"}]
+    assert data["deviations"] == [{"cluster": "edge", "member": "R1", "reason": "Down", **down}]
     assert data["refused"] == []
 
 
-def test_deviations_are_listed_below_the_vyos_report(fake_daemon: Daemon) -> None:
+def test_problems_are_listed_below_the_vyos_report(fake_daemon: Daemon) -> None:
     dead = {"kind": "Peer", "name": "R2", "state": "Dead"}
     down = {"kind": "Interface", "name": "eth1", "state": "Down"}
     refused = {"cluster": "edge", "generation": 4, "message": "ttl: must be at most 255, not 256"}
-    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", deviations=[dead, down], refused=[refused])
+    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", problems=[dead, down], refused=[refused])
     below = run(fake_daemon, "show", "status").stdout.removeprefix((GOLDEN / "peer-monitor-dead.txt").read_text())
     assert ("eth1" in below, refused["message"] in below, "R2" in below) == (True, True, False)
 
@@ -69,6 +69,13 @@ def test_deviations_are_listed_below_the_vyos_report(fake_daemon: Daemon) -> Non
 def test_group_without_an_owner_has_an_exit_code(fake_daemon: Daemon) -> None:
     fake_daemon.answers["status"] = status("R1", group(None, row("R1", "Standby"), row("R2", None)), R2="Dead")
     assert run(fake_daemon, "show", "status").exit_code == run(fake_daemon, "explain").exit_code == 3
+
+
+@pytest.mark.parametrize(("effect", "code"), [("None", 0), ("RanksLower", 4), ("OfALaterRelease", 4), ("", 4)])
+def test_only_the_effect_decides_whether_a_failover_is_ready(fake_daemon: Daemon, effect: str, code: int) -> None:
+    problem = {"kind": "Future", "name": "", "state": "Broken", "effect": effect}
+    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", problems=[problem])
+    assert (run(fake_daemon, "status").exit_code, run(fake_daemon, "status", "--require-ready").exit_code) == (0, code)
 
 
 def test_router_without_clusters(fake_daemon: Daemon) -> None:

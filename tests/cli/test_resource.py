@@ -1,4 +1,4 @@
-"""Status report and explanation from a VyosCluster's status: as on a member, with less detail in some cases."""
+"""The status report from a VyosCluster's status: as on a member, with less detail in some cases."""
 
 from __future__ import annotations
 
@@ -9,35 +9,34 @@ import pytest
 from typer.testing import CliRunner
 
 from api import objects
-from cli.clusters import MONITOR, cluster, deviation, entry, manifest, record, spec
-from cli.conftest import Golden
+from cli.clusters import MONITOR, cluster, entry, manifest, problem, record, spec
 from vyos_api.models.v1alpha1 import VyosCluster, parse
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.kubectl import Kubectl
-from vyos_cluster.views import explanation, from_resource, status_report
+from vyos_cluster.views import from_resource, status_report
 
 GOLDEN = Path(__file__).parent / "status"
 CHECKS = [{"name": "dns", "tcp": {"port": 53}}, {"name": "web", "tcp": {"port": 80}, "onFailure": "Release"}]
-FAILED = deviation("Check", "web", "Failed", group="cluster", message="port 80: Connection refused")
-LOST = deviation("Monitor", MONITOR, "Unreachable")
+FAILED = problem("Check", "web", "Failed", group="cluster", message="port 80: Connection refused")
+LOST = problem("Monitor", MONITOR, "Unreachable")
 
 
 def two(owner: str | None, one: Any, two: Any, recorded: str | None = None, **group: Any) -> VyosCluster:
     """Return a cluster with the primary r1 and the secondary r2.
 
-    `one` and `two` are their states, optionally with deviations.
+    `one` and `two` are their states, optionally with problems.
     """
     entries = []
     for name, message in (("r1", one), ("r2", two)):
         if message is not None:
-            state, *deviations = message if isinstance(message, tuple) else (message,)
-            entries.append(entry(name, state, owner, *deviations))
+            state, *problems = message if isinstance(message, tuple) else (message,)
+            entries.append(entry(name, state, owner, *problems))
     last_owner = recorded or owner
     return cluster([spec("r1", "r2", **group)], groups=[record(last_owner)] if last_owner else [], nodes=entries)
 
 
 def dead(name: str, state: str = "Dead") -> dict[str, str]:
-    return deviation("Peer", name, state)
+    return problem("Peer", name, state)
 
 
 def shown(resource: VyosCluster, node: str | None = None) -> str:
@@ -139,36 +138,28 @@ def test_previous_owner_that_released_is_not_shown_as_owner() -> None:
 
 
 def test_no_member_can_take_the_group() -> None:
-    down = deviation("Interface", "eth0", "Down")
-    resource = two(None, ("Standby", down), ("Standby", dead("r1")), recorded="r1", maintenance=["r2"])
+    resource = two(None, "Standby", ("Standby", dead("r1")), recorded="r1", maintenance=["r2"])
     assert "Active on no node: no member can take them" in shown(resource)
 
 
 @pytest.mark.parametrize(
-    ("message", "hinders"),
+    ("group", "effect", "text"),
     [
-        (deviation("Interface", "eth0", "Missing"), True),
-        (deviation("Interface", "eth1", "Missing"), False),
-        (deviation("Service", "", "Absent", group="cluster", message="ipsec.service"), True),
-        (deviation("Service", "", "Absent", group="lan", message="ipsec.service"), False),
-        (deviation("Address", "192.168.0.123/24", "NoInterface"), True),
-        (deviation("Address", "192.168.0.123/24/eth0", "Failed"), False),
-        (deviation("Fence", "", "Failed", message="no nftables"), False),
+        ("cluster", "None", "Active (standby)"),
+        ("lan", "BlocksTakeover", "Active (standby)"),
+        ("", "BlocksTakeover", "Active (standby, not a candidate)"),
+        ("cluster", "LosesConnections", "Active (standby, not ready for a failover)"),
     ],
 )
-def test_reason_why_a_standby_is_not_a_candidate(message: dict[str, str], hinders: bool) -> None:
-    text = shown(two("r1", "Owner", ("Standby", message)))
-    assert ("r2: Active (standby, not a candidate)" in text) is hinders
+def test_effect_of_a_problem_decides_how_a_standby_is_shown(group: str, effect: str, text: str) -> None:
+    reported = problem("Future", "", "Broken", group=group, effect=effect)
+    assert f"r2: {text}\n" in shown(two("r1", "Owner", ("Standby", reported)))
 
 
-@pytest.mark.parametrize(
-    ("count", "message", "word"),
-    [("1/1", (), "Reachable"), ("0/1", (LOST,), "Unreachable"), ("0/1", (), "Unknown"), (None, (), "Unknown")],
-)
-def test_undecided_monitor_is_unknown(count: str | None, message: Any, word: str) -> None:
-    nodes = [entry("r1", "Owner", "r1", *message, monitors=count), entry("r2", "Standby", "r1")]
-    resource = cluster([spec("r1", "r2")], groups=[record("r1")], nodes=nodes)
-    assert f"Monitor {MONITOR}: {word}\n" in shown(resource)
+def test_undecided_monitor_is_unknown() -> None:
+    nodes = [entry("r1", "Owner", "r1"), entry("r2", "Standby", "r1")]
+    nodes[0]["groups"][0]["undecided"] = [MONITOR]
+    assert f"Monitor {MONITOR}: Unknown\n" in shown(cluster([spec("r1", "r2")], groups=[record("r1")], nodes=nodes))
 
 
 def test_member_that_never_reported_is_unknown() -> None:
@@ -188,34 +179,6 @@ def test_member_view_has_only_its_own_groups() -> None:
     assert [view.spec.name for view in from_resource.views([resource], None)] == ["cluster", "lan"]
 
 
-# -- explain
-
-
-def explained(resource: VyosCluster) -> str:
-    return "".join(explanation.text(view.group()) for view in from_resource.views([resource], None))
-
-
-def test_golden_explain_from_resource(golden: Golden) -> None:
-    nodes = [entry("r1", "Standby", "r2", FAILED, checks="1/2"), entry("r2", "Owner", "r2", checks="2/2")]
-    demoted = [CHECKS[0], {**CHECKS[1], "onFailure": "Demote"}]
-    cases = {
-        "no failback": two("r2", "Standby", "Owner"),
-        "failback": two("r2", "Standby", "Owner", autoFailback=True),
-        "primary starts": two("r2", "Listening", "Owner"),
-        "maintenance": two("r2", "Standby", "Owner", maintenance=["r1"]),
-        "released": two(None, "Standby", "Standby", recorded="r1"),
-        "dead owner": two("r2", ("Standby", dead("r2")), "Owner", recorded="r1"),
-        "not recorded": two("r2", None, "Owner", recorded="r1"),
-        "partition": two("r1", ("Owner", dead("r2")), ("Owner", dead("r1"))),
-        "too few votes": two("r2", ("Standby", dead("r2"), FEW_VOTES), ("Owner", dead("r1"))),
-        "Release": cluster([spec("r1", "r2", checks=CHECKS)], groups=[record("r2")], nodes=nodes),
-        "Demote": cluster([spec("r1", "r2", checks=demoted)], groups=[record("r2")], nodes=nodes),
-    }
-    rows = {name: explanation.row(from_resource.views([case], None)[0].group()) for name, case in cases.items()}
-    sentences = "".join(f"[{name}] {' '.join(row['why'] + row['order'])}\n" for name, row in rows.items())
-    golden(explained(two("r2", ("Standby", LOST), "Owner")) + sentences)
-
-
 def test_members_have_the_order_of_placement_spread() -> None:
     spread = parse(objects.changed(objects.cluster("edge"), {"spec.placement": "Spread"}))
     assert from_resource.views([spread], None)[0].spec.members == ("node1", "node3", "node2")
@@ -223,38 +186,29 @@ def test_members_have_the_order_of_placement_spread() -> None:
 
 def test_service_without_a_local_pod_is_a_failed_check() -> None:
     """The spec does not have this check, so its name comes from the members' reports."""
-    failed = deviation("Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399")
+    failed = problem("Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399")
     nodes = [entry("r1", "Standby", "r2", failed, checks="0/1"), entry("r2", "Owner", "r2", checks="1/1")]
     resource = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)
-    text = explained(resource)
-    assert "fewer Services" in text
     assert "  Check Service default/web: Fails (status 503, not 200 to 399)\n" in shown(resource, "r1")
     assert "  Check Service default/web: Passes\n" in shown(resource, "r2")
 
 
-@pytest.mark.parametrize("command", [("show", "status"), ("explain",)])
-def test_reported_texts_cannot_control_the_terminal(command: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reported_texts_cannot_control_the_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     """The status contains texts from the nodes."""
-    occupied = deviation("Address", "192.168.0.123/24/eth0", "Occupied", message="\x1b[2J")
+    occupied = problem("Address", "192.168.0.123/24/eth0", "Occupied", message="\x1b[2J")
     resource = two(None, ("Standby", occupied), "Standby")
     monkeypatch.setattr(Kubectl, "clusters", lambda *_: ([resource], []))
-    text = CliRunner().invoke(app, [*command, "--api"]).stdout
-    assert "192.168.0.123/24/eth0: \\x1b[2J" in text
+    text = CliRunner().invoke(app, ["status", "--api"]).stdout
+    assert "\\x1b[2J" in text
     assert "\x1b" not in text
-
-
-NO_ETH9 = deviation("Heartbeat", "eth9", "Missing", message="there is no such interface: correct spec.interfaces")
-FEW_VOTES = deviation("Quorum", "", "Missing", message="1 of 2 votes")
-TAKEN = deviation("Address", "192.168.0.123/24/eth0", "Occupied", message="eth0 has it permanently: remove it there")
 
 
 @pytest.mark.parametrize(
     ("args", "shown", "code"),
     [
         (("show", "status"), "=== Status report ===\n\n  Primary r1: Active\n", 1),
-        (("explain",), "edge/cluster: r1 ", 1),
         (("watch", "--once"), "edge/cluster  r1     7 ", 0),
-        (("explain", "edge/cluster"), "edge/cluster: r1 ", 0),
+        (("status", "edge/cluster"), "Primary r1: Active", 0),
     ],
 )
 def test_invalid_cluster_does_not_hide_the_others(
@@ -267,57 +221,16 @@ def test_invalid_cluster_does_not_hide_the_others(
     result = CliRunner().invoke(app, [*args, "--api"])
     assert shown in result.stdout
     assert result.exit_code == code
-    assert ("spec.groups[1].services[0]" in result.output) is (args != ("explain", "edge/cluster"))
+    assert ("spec.groups[1].services[0]" in result.output) is (args != ("status", "edge/cluster"))
 
 
-def test_explanation_mentions_paused_and_spread() -> None:
-    resource = two("r2", "Standby", "Owner", autoFailback=True)
-    paused, spread = (
-        explained(resource.model_copy(update={"spec": resource.spec.model_copy(update=change)}))
-        for change in ({"paused": True}, {"placement": "Spread"})
-    )
-    assert "autoFailback" in explained(resource)
-    assert "autoFailback" not in paused
-    assert (explanation.PAUSED in paused, explanation.SPREAD in paused) == (True, False)
-    assert (explanation.PAUSED in spread, explanation.SPREAD in spread) == (False, True)
-
-
-def test_address_in_use_by_another_host_is_named() -> None:
-    message = "02:00:00:00:00:99 has it: remove it there, or take it out of the cluster"
-    others = deviation("Address", "192.168.0.9/24/eth0", "InUse", message="02:00:00:00:00:99 has it")
-    text = explained(
-        two("r1", ("Owner", deviation("Address", "192.168.0.123/24/eth0", "InUse", message=message), others), "Standby")
-    )
-    assert f"192.168.0.123/24/eth0: {message}.\n" in text
-    assert "192.168.0.9/" not in text
-
-
-@pytest.mark.parametrize("node", [None, "r1"])
-@pytest.mark.parametrize(
-    ("one", "two_", "message"),
-    [
-        (NO_ETH9, NO_ETH9, [f"r1: eth9: {NO_ETH9['message']}", f"r2: eth9: {NO_ETH9['message']}"]),
-        (NO_ETH9, None, []),
-        (FEW_VOTES, FEW_VOTES, ["r1: 1 of 2 votes", "r2: 1 of 2 votes"]),
-        (FEW_VOTES, None, []),
-        (None, TAKEN, [f"r2: {TAKEN['name']}: {TAKEN['message']}"]),
-        (None, deviation("Address", "192.168.0.9/24/eth0", "Occupied", message="eth0 has it permanently"), []),
-    ],
-)
-def test_reason_why_no_member_claims_a_group(one: Any, two_: Any, message: list[str], node: str | None) -> None:
-    resource = two(None, *(("Standby", *([d] if d else [])) for d in (one, two_)))
-    (view,) = from_resource.views([resource], node)
-    assert list(view.waits) == message
-    text = shown(resource, node)
-    if message:
-        assert f"    Active on no node: {'; '.join(message)}\n" in text
-        assert f"{'; '.join(message)}.\n" in explained(resource)
-    if two_ is TAKEN:
-        assert view.hindrances("r2") == [f"{TAKEN['name']}: {TAKEN['message']}"]
+def test_reason_why_no_member_claims_a_group() -> None:
+    blocked = problem("Quorum", "", "Missing", message="too few votes", effect="BlocksTakeover")
+    assert "    Active on no node: too few votes\n" in shown(two(None, ("Standby", blocked), "Standby"))
 
 
 def test_only_the_refused_route_is_shown_as_missing() -> None:
     routes = [{"to": "0.0.0.0/0", "via": "192.168.0.1", "metric": metric} for metric in (1, 10)]
     good, bad = (f"route 0.0.0.0/0 via 192.168.0.1 metric {metric}" for metric in (1, 10))
-    refused = deviation("Routing", bad, "Refused", group="cluster", message="File exists")
+    refused = problem("Routing", bad, "Refused", group="cluster", message="File exists")
     assert f"    with {good}\n    wants {bad}\n" in shown(two("r1", ("Owner", refused), "Standby", routes=routes))

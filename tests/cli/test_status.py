@@ -144,5 +144,5 @@ def test_only_refused_kernel_objects_are_shown_as_missing() -> None:
     refused = {"kind": "Routing", "name": f"{mac} on eth0v7v4", "state": "Refused", "group": "cluster"}
     reported = group("r1", row("r1", "Owner"), row("r2", "Standby"), objects=[mac, route])
     reported["checks"] = {"kernel objects": {"passes": False}}
-    text = status_report.text(from_daemon.groups(seen("r1", reported, deviations=[refused])))
+    text = status_report.text(from_daemon.groups(seen("r1", reported, problems=[refused])))
     assert f"    wants {mac}\n    with {route}\n" in text

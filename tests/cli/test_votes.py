@@ -6,8 +6,9 @@ from rich.console import Console, RenderableType
 
 from cli.clusters import cluster, entry, record, spec
 from cli.members import group, row, status
+from cli.test_explanation import explained
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_cluster.views import daemon_table, explanation, from_daemon, from_resource, resource_table, status_report
+from vyos_cluster.views import daemon_table, from_daemon, from_resource, resource_table, status_report
 
 
 def printed(picture: RenderableType) -> str:
@@ -30,7 +31,7 @@ def test_votes_are_shown(witness: str | None, suffix: str) -> None:
 
     assert status_report.text(groups).count(f"  {line}\n") == 2
     assert [fields["quorum"] for fields in status_report.rows(groups)] == [{"r1": quorum}] * 2
-    for fields in map(explanation.row, (view.group(), *from_daemon.groups(answer))):
-        assert (fields["why"][-1], fields["quorum"]) == (f"{line}.", {"r1": quorum})
+    fields = explained(answer).row()
+    assert (fields["why"][-1], fields["quorum"]) == (f"{line}.", {"r1": quorum})
     for picture in (resource_table.render([resource]), daemon_table.render(answer)):
         assert f"edge: {line}\n" in printed(picture)

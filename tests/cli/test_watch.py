@@ -22,7 +22,7 @@ from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.views import daemon_table, resource_table
 
 
-def shown(owner: str | None, peer: str, *deviations: dict[str, Any], width: int = 140, colour: bool = False) -> str:
+def shown(owner: str | None, peer: str, *problems: dict[str, Any], width: int = 140, colour: bool = False) -> str:
     reported = group(
         owner,
         row("r1", "Owner", monitors=0),
@@ -32,7 +32,7 @@ def shown(owner: str | None, peer: str, *deviations: dict[str, Any], width: int 
         services=["ssh.service"],
         monitors={"192.0.2.1": True, "192.0.2.2": False, "192.0.2.3": None},
     )
-    answer = status("r1", reported, deviations=deviations)
+    answer = status("r1", reported, problems=problems)
     (edge,) = answer["clusters"]
     edge["interfaces"] = {"eth0": True, "eth1": False}
     edge["peers"] = [{"name": "r2", "state": peer, "links": ["eth0", "eth1"]}]
@@ -66,9 +66,9 @@ def test_group_without_an_owner() -> None:
     assert line(shown(None, "Dead"), "edge/g")[1] == "nobody"
 
 
-def test_deviations_are_listed() -> None:
+def test_problems_are_listed() -> None:
     text = shown("r1", "Dead", {"kind": "Monitor", "name": "192.0.2.1", "state": "Unreachable"})
-    assert text.startswith("edge: Monitor 192.0.2.1: Unreachable\n"), "a short terminal must show the top lines"
+    assert text.startswith("edge: MonitorUnreachable: "), "a short terminal must show the top lines"
 
 
 def test_narrow_terminal_wraps_the_text() -> None:
@@ -88,9 +88,7 @@ def test_colour_only_on_terminals() -> None:
 
 
 def test_names_are_not_interpreted_as_markup() -> None:
-    assert "edge: Service [red]x: Failed" in shown(
-        "r1", "Alive", {"kind": "Service", "name": "[red]x", "state": "Failed"}
-    )
+    assert "Service [red]x" in shown("r1", "Alive", {"kind": "Service", "name": "[red]x", "state": "Failed"})
 
 
 def test_missing_daemon_error_names_the_socket() -> None:

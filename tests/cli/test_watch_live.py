@@ -78,9 +78,9 @@ def command(*args: str) -> list[str]:
     return ["env", "--default-signal=INT", sys.executable, "-P", "-m", "vyos_cluster", *args]
 
 
-def seen(*deviations: dict[str, Any], revision: int = 1) -> dict[str, Any]:
-    """Return the state of one group, and these deviations."""
-    reply = status("r1", group("r1", row("r1", "Owner"), row("r2", "Standby")), r2="Alive", deviations=deviations)
+def seen(*problems: dict[str, Any], revision: int = 1) -> dict[str, Any]:
+    """Return the state of one group, and these problems."""
+    reply = status("r1", group("r1", row("r1", "Owner"), row("r2", "Standby")), r2="Alive", problems=problems)
     return reply | {"revision": revision}
 
 
@@ -95,10 +95,10 @@ def test_short_terminal_shows_problems_and_ctrl_c_ends_the_command(fake_daemon: 
     with terminal("watch", "--socket", fake_daemon.path) as shown:
         shown.shows("Groups, seen by r1")
         shown.shows("...")
-        assert "edge: Monitor 192.0.2.254: Unreachable" in shown.text
+        assert "edge: MonitorUnreachable: " in shown.text
         assert "Links" not in shown.text, "the terminal is too short for the whole view"
         fake_daemon.answers["status"] = seen({"kind": "Peer", "name": "r2", "state": "Dead"})
-        shown.shows("edge: Peer r2: Dead")
+        shown.shows("Dead for Peer r2")
         fake_daemon.answers["status"] = {"ok": False, "error": "it is leaving"}
         shown.shows("waiting for the daemon")
         shown.type(INTERRUPT)

@@ -70,6 +70,11 @@ class Member:
     def state(self) -> GroupState:
         return next((state for state in self.report.groups if state.key == KEY), GroupState(KEY, None))
 
+    @property
+    def reasons(self) -> set[str]:
+        """The reasons of the problems in the latest report."""
+        return {problem.reason for problem in self.state.problems}
+
     def exec(self, *command: str) -> str:
         return netns.run("ip", "netns", "exec", self.place, *command)
 

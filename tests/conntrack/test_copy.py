@@ -60,7 +60,7 @@ def test_sender_passes_on_each_kind_of_flow_from_its_dump_and_its_events(r1: Mem
     r2.stand_by_for("r1")
     packets |= {kind: begin(r1.router, kind) for kind in list(KINDS)[1::2]}
     r2.catch_up(r1)
-    assert r2.state.problems == r1.state.problems == {}
+    assert r2.reasons == r1.reasons == set()
     r2.configure("r2")
     forwarded = {kind: r2.router.forward(packet) for kind, packet in packets.items()}
     assert forwarded == {kind: r1.router.forward(packet) or None for kind, packet in packets.items()}
@@ -91,7 +91,7 @@ def test_damaged_entries_neither_end_the_stream_nor_delete_other_connections(r1:
             message[rng.randrange(4, len(message))] = rng.choice((0, 1, 4, 8, 255, rng.randrange(256)))
     last = RECORDED["udp"].dump
     r1.play_owner(r2)(complete_copy(*map(bytes, damaged)) + complete_copy(last))
-    wait(lambda: r2.state.counts.refused and "EntriesRefused" not in r2.state.problems, "the second copy")
+    wait(lambda: r2.state.counts.refused and "EntriesRefused" not in r2.reasons, "the second copy")
     assert r2.report.errors == {}
     assert own.passes(r2.router, "<A")
 

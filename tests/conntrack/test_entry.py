@@ -129,15 +129,13 @@ def test_connection_belongs_to_the_group_of_the_first_matching_rule(ends: tuple[
     assert CLASSIFIER.group((a, b, c, d)) == (group and ("c", group))
 
 
-def test_standby_lacks_only_what_the_owner_has_and_the_group_needs() -> None:
+def test_standby_with_a_smaller_table_is_reported() -> None:
     """The size of the table is the same in all network namespaces, so no test with daemons can show this."""
     owners = host.Host(262_144, (4, 6), translates=False)
-    v4, both = (GroupSyncConfig("g", ("10.0.0.1",), networks, owner="r1") for networks in ((), ("2001:db8::/64",)))
-    assert host.compare(host.Host(524_288, (4,)), owners, v4) == {}
-    assert host.compare(host.Host(65_536, (4,)), owners, both).keys() == {"TableTooSmall", "NotForwarding"}
+    assert not list(host.compare(host.Host(524_288, (4,)), owners, "r1"))
+    assert [problem.reason for problem in host.compare(host.Host(65_536, (4,)), owners, "r1")] == ["TableTooSmall"]
 
 
 def test_nat_for_an_address_that_only_one_member_knows_yet_is_not_compared() -> None:
     old, new = host.Host(translates=True), host.Host(translates=True, snat={"10.0.0.1": True})
-    group = GroupSyncConfig("g", ("10.0.0.1",), owner="r1")
-    assert host.compare(old, new, group) == host.compare(new, old, group) == {}
+    assert [*host.compare(old, new, "r1"), *host.compare(new, old, "r1")] == []

@@ -32,7 +32,7 @@ def reasons(member: Member, *flows: Flow) -> set[str]:
     assert all(flow.passes(member.router, OPEN) for flow in flows)
     for _ in range(2):  # the first one may be older than the events
         wait(lambda last=member.report: member.report is not last, "a report")  # type: ignore[misc]
-    return set(member.state.problems)
+    return member.reasons
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ def test_hairpin_nat_and_unlisted_clients_are_reported_until_that_ends(owner: Me
     assert reasons(owner, *flows) == {"OwnAddress", "UnlistedNetwork"}
     owner.configure("r1", networks=(*SUBNETS, "10.7.0.0/16"))
     owner.exec("conntrack", "-D", "-p", "tcp", "--dport", "91")
-    wait(lambda: not owner.state.problems, "the end of both reports", 10)
+    wait(lambda: not owner.reasons, "the end of both reports", 10)
 
 
 @pytest.mark.e2e_long
@@ -95,5 +95,5 @@ def test_replies_that_arrive_at_the_standby_are_reported(r1: Member, r2: Member)
     r2.catch_up(r1)
     assert reasons(r2, to_pod) | reasons(r2) == set()
     reply = flow.packet("<SA")  # the server repeats it, because the owner drops the client's ACK
-    wait(lambda: r2.router.forward(reply) and "AsymmetricPath" in r2.state.problems, "the report", 10)
+    wait(lambda: r2.router.forward(reply) and "AsymmetricPath" in r2.reasons, "the report", 10)
     assert r2.state.in_sync, "a move may be the fix"

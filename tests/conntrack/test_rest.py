@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import time
 
 import msgspec
 import pytest
 
-from conntrack.members import CLUSTER, LINK, PORT, SECRET, SUBNETS, Member, new_flow, record, sync_config
+from conntrack.members import LINK, SUBNETS, Member, new_flow, sync_config
 from conntrack.router import CLIENT, KINDS, OPEN, POLICY, ROUTED_PORT, SERVER, UDP, Flow, begin
-from stability.record import read_record
 from testbed.lan.waiting import wait
-from vyos_agent.conntrack import entry, stream
-from vyos_agent.conntrack.stream import Kind
-from vyos_agent.conntrack.tls import Credentials
+from vyos_agent.conntrack import entry
 from vyos_agent.sync_protocol import GroupSyncConfig
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
@@ -71,23 +67,6 @@ def test_busy_udp_flow_that_is_older_than_all_timeouts_survives(r1: Member, r2: 
     assert call.passes(r2.router, "<")
 
 
-@pytest.mark.parametrize("cause", ["time", "shortening"])
-def test_standby_of_release_0_1_gets_frequent_copies(r1: Member, r2: Member, cause: str) -> None:
-    if cause == "time":
-        r1.constants["schedule.CHECK_S"] = CHECK_S
-    else:
-        copied(r2, r1)
-    r1.configure("r1")
-    sock = r2.socket()
-    sock.connect((LINK["r1"], PORT))
-    sock.sendall(stream.MAGIC + bytes.fromhex(CLUSTER))
-    with Credentials([SECRET]).client.wrap_socket(sock) as secured:
-        hello = {"group": "gateway", "member": "r2", "owner": "r1", "epoch": 0}
-        secured.sendall(record(Kind.HELLO, json.dumps(hello).encode()))
-        for _ in range(2):
-            wait(lambda: read_record(secured)[0] == Kind.END, "a complete copy")
-
-
 def test_refused_entry_is_sent_until_the_standby_accepts_it(r1: Member, r2: Member) -> None:
     r2.constants["writer.DEFERRED_MAX"] = 0
     r2.exec("nft", "insert rule inet gateway postrouting accept")
@@ -96,8 +75,8 @@ def test_refused_entry_is_sent_until_the_standby_accepts_it(r1: Member, r2: Memb
     flow = new_flow(UDP)
     assert flow.passes(r2.router, ">")
     assert flow.passes(r1.router, ">")
-    wait(lambda: "EntriesRefused" in r2.state.problems, "the report", 10)
-    wait(lambda: not r2.state.problems, "its end", 10)
+    wait(lambda: "EntriesRefused" in r2.reasons, "the report", 10)
+    wait(lambda: not r2.reasons, "its end", 10)
     assert flow.passes(r2.router, "<")
 
 
@@ -137,9 +116,9 @@ def test_entries_that_end_without_events_leave_the_copy_the_count_and_the_report
     assert new_flow(server=(SERVER, 90)).passes(r1.router, OPEN)
     sysctls(r1, events=1)
     copied(r1, r2)
-    wait(lambda: "OwnAddress" in r1.state.problems and r1.state.counts.entries == 2, "the report", 10)
+    wait(lambda: "OwnAddress" in r1.reasons and r1.state.counts.entries == 2, "the report", 10)
     r1.exec("conntrack", "-D", "-p", "tcp", "--dport", "90")
-    wait(lambda: not r1.state.problems, "the end of the report", 10)
+    wait(lambda: not r1.reasons, "the end of the report", 10)
     r1.exec("conntrack", "-D", "-p", "udp", "--dport", "53")
     wait(lambda: not r2.has(old) and r1.state.counts.entries == 1, "the sweep", 10)
     wait(lambda: is_at_rest(r2), "rest", 10)

@@ -20,8 +20,8 @@ def test_candidates_are_reported_in_order_of_preference() -> None:
     lab.meet(b, c)
     assert lab.node.report().groups[0].candidates == (
         CandidateReport("b", State.STANDBY, 1, True, True, 2, 0),
-        CandidateReport("a", State.LISTENING, 0, True, False, 1, 0),
-        CandidateReport("c", State.STANDBY, 2, False, False, None),
+        CandidateReport("a", State.LISTENING, 0, True, False, 1, 0, worse_in="Monitors"),
+        CandidateReport("c", State.STANDBY, 2, False, False, None, worse_in="Preference"),
         CandidateReport("d", None, 3, False, False, None),
     )
     assert lab.node.report().monitors == {MONITORS[0]: True, MONITORS[1]: False}

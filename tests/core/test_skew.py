@@ -442,5 +442,14 @@ def test_unauthenticated_replies_enter_the_core_only_by_known_events() -> None:
         "EchoesChanged", "EchoesMissed", "EchoesStopped", "Listing", "ObjectsRejected", "ConflictEnded",
         "NeighborsReplied", "AddressUsed",
         "Woke", "Sent", "Held", "LinkChanged", "Occupied", "Monitored", "Checked", "Served", "Forced", "Configured",
-        "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "InSync", "Examined",
+        "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "InSync", "GatewaysChecked",
     }  # fmt: skip
+
+
+@pytest.mark.rule("SKEW-14")
+def test_digest_shows_another_address_but_not_another_interface_or_order() -> None:
+    def digest(members: str = "ab", address: Address = SHARED) -> int:
+        return config(groups=[group(members=members, addresses=[address])]).digest
+
+    assert digest() == digest("ba") == digest(address=Address(SHARED.ip, SHARED.prefix, "enp1s0"))
+    assert len({digest(), digest("abc"), digest(address=Address("10.0.0.1", 24, "eth0"))}) == 3

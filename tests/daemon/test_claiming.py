@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from daemon.support import values, wire
-from daemon.support.daemondesk import Desk, at_work
+from daemon.support.in_process_daemon import Desk, at_work
 from testbed import netns
 from testbed.lan.waiting import TIMEOUT_S, until
 from testbed.netns import ip

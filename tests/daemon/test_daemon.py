@@ -15,7 +15,7 @@ from unittest import mock
 import pytest
 
 from daemon.support import values
-from daemon.support.daemondesk import ALONE, Desk, at_work, first, second
+from daemon.support.in_process_daemon import ALONE, Desk, at_work, first, second
 from daemon.support.observing import instances, udp_sockets
 from testbed.lan.waiting import until
 from testbed.netns import ip, veth
@@ -339,8 +339,8 @@ async def test_interface_of_an_address_that_appears_without_a_carrier(desk: Desk
     group = values.group("cluster", "192.168.0.123/24/late0")
 
     def late(report: dict[str, Any]) -> str | None:
-        deviations = report["clusters"][0]["deviations"]
-        return next((d["state"] for d in deviations if (d["kind"], d["name"]) == ("Interface", "late0")), None)
+        problems = report["clusters"][0]["deviations"]
+        return next((d["state"] for d in problems if (d["kind"], d["name"]) == ("Interface", "late0")), None)
 
     await desk.configure(first(groups=(group,)))
     await desk.reports(lambda report: late(report) == "Missing")
@@ -434,8 +434,8 @@ async def test_address_that_the_node_has_permanently(desk: Desk) -> None:
     await desk.configure(second())
 
     def occupied(report: dict[str, Any]) -> bool:
-        deviations = [d for c in report["clusters"] for d in c["deviations"]]
-        return [d["state"] for d in deviations if d["kind"] == "Address"] == ["Occupied"]
+        problems = [d for c in report["clusters"] for d in c["deviations"]]
+        return [d["state"] for d in problems if d["kind"] == "Address"] == ["Occupied"]
 
     (cluster,) = (await desk.reports(occupied))["clusters"]
     assert cluster["groups"][0]["addresses"] == []

@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 from daemon.support import hosts, values
-from daemon.support.daemondesk import Desk, at_work, first, second
+from daemon.support.in_process_daemon import Desk, at_work, first, second
 from daemon.support.observing import instances
 from testbed.lan.waiting import until
 from testbed.netns import ip, veth

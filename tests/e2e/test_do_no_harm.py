@@ -86,7 +86,7 @@ def test_holder_keeps_the_address_against_a_standby_that_restarted_deaf(product:
         testbed.fault.pause("node2", "heartbeat")
         drop_on_the_lan("udp dport 694")
         testbed.fault.kill("node2", "heartbeat")
-        testbed.wait(lambda: "InUse" in product.deviation_states(name, "node2"), 60, "node2 to find the address in use")
+        testbed.wait(lambda: "InUse" in product.problem_states(name, "node2"), 60, "node2 to find the address in use")
         product.wait_condition(name, "Degraded")
         assert nodes.container("node2", "heartbeat") != before
         testbed.fault.heal()

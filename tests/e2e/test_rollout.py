@@ -5,18 +5,21 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from e2e.test_gateway import example
 from e2e.test_upgrade import PODS
 from e2e.watch import Holders, stays_available
-from testbed import gateway
+from testbed import gateway, layout
 from testbed.gateway import NAME, PUBLIC, ROUTERS
+from testbed.machines import network
 from testbed.product import AGENTS_NAMESPACE, CHART, NAMESPACE, OPERATOR, OPERATORS, Manifest, Product, secret_for
 from testbed.product import NAME as RELEASE
+from testbed.shell import run
 from vyos_cluster.lab.traffic import Connections
-from vyos_operator import pod_protection
+from vyos_operator.controllers.rollout import decision, pod_protection
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(400, func_only=True)]
 
@@ -48,7 +51,7 @@ def pod(product: Product, node: str) -> Manifest:
 
 
 def has(body: Manifest, condition: str) -> bool:
-    return condition in pod_protection.conditions(body)
+    return bool(body) and condition in pod_protection.trim(body)["conditions"]
 
 
 def upgrade(product: Product, *options: str) -> None:
@@ -84,8 +87,15 @@ def operator_down(product: Product) -> Iterator[None]:
 
 
 def test_helm_waits_for_the_upgrade_of_a_healthy_pair(product: Product, traffic: Connections) -> None:
-    with stays_available(product, NAME), replaced(product, *ROUTERS):
-        upgrade(product, "--wait")
+    messages = set()
+    with stays_available(product, NAME), replaced(product, *ROUTERS), ThreadPoolExecutor() as threads:
+        helm = threads.submit(upgrade, product, "--wait")
+        while not helm.done():
+            messages.add(product.condition(NAME, "Degraded")["message"])
+            time.sleep(0.2)
+        helm.result()
+    assert any("restarting" in message for message in messages)
+    assert [message for message in messages if "is down" in message or "nodeSelector" in message] == []
     assert traffic.check().survived == CONNECTIONS
     product.wait_condition(NAME, "Degraded", "False")
 
@@ -129,6 +139,30 @@ def test_rollout_waits_while_the_standby_has_no_uplink(product: Product, traffic
             testbed.fault.pull("node1", "eth1")
     if end == "repair":
         assert traffic.check().survived == CONNECTIONS
+
+
+@pytest.mark.parametrize(
+    ("rule", "reason"), [("forward tcp dport 443 drop", "RulesetDiffers"), ("output tcp dport 694 drop", "NotInSync")]
+)
+def test_rollout_waits_for_a_standby_that_is_worse_than_the_owner(
+    product: Product, traffic: Connections, rule: str, reason: str
+) -> None:
+    hook, _, statement = rule.partition(" ")
+    table = "mistake" if reason == "RulesetDiffers" else "f2b-mistake"  # the second one is not compared
+    nft, owner = network.inside(layout.netns("node2"), "nft"), product.agent("node1")
+    run(*nft, f"table ip {table} {{ chain c {{ type filter hook {hook} priority 0; {statement}; }}; }}")
+    try:
+        product.wait_condition(NAME, "FailoverReady", "False", reason=reason)
+        with replaced(product, "node2", "node3"):
+            upgrade(product)
+        time.sleep(decision.REDETECTION_S + REACTION_S)
+        product.wait_condition(NAME, "Degraded", reason="RolloutWaiting", says="node2")
+        assert product.agent("node1") == owner
+    finally:
+        run(*nft, f"delete table ip {table}")
+    product.testbed.wait(lambda: pod(product, "node1").get("metadata", {}).get("name", owner) != owner, 90, "the rest")
+    product.wait_rollout()
+    assert traffic.check().survived == CONNECTIONS
 
 
 @pytest.mark.usefixtures("traffic")

@@ -23,7 +23,7 @@ from vyos_cluster.lab.traffic import Connections
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
-PREVIOUS, PREVIOUS_COMMIT = "0.1.0", "f74d9c72"
+PREVIOUS, PREVIOUS_COMMIT = "0.2.0", "e61c0042"
 
 
 @pytest.fixture

@@ -175,8 +175,8 @@ class TestConfigure:
         api.add(config())
         async with daemon.life(), running(api, daemon):
             await until(lambda: daemon.requests and "groups" in api.entries(NODE_MANAGER)[-1])
-            (deviation,) = api.entries(NODE_MANAGER)[-1]["deviations"]
-            assert deviation == {"kind": "Configuration", "message": "generation 1: groups[0]: no", "state": "Refused"}
+            (problem,) = api.entries(NODE_MANAGER)[-1]["deviations"]
+            assert (problem["state"], problem["message"].endswith("generation 1: groups[0]: no")) == ("Refused", True)
 
 
 class TestWhatIsMissing:

@@ -13,7 +13,7 @@ from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.status import status_entries
 from vyos_agent.kube_sync.status.status_entries import RecordedClaim
 from vyos_api import __version__, limits
-from vyos_api.agent.control_protocol import ClusterReport, Count, Deviation, GroupReport, Refusal, Report, Votes
+from vyos_api.agent.control_protocol import ClusterReport, Count, GroupReport, Problem, Refusal, Report, Votes
 from vyos_api.models.status import GroupRecord, NodeStatus
 from vyos_api.states_and_reasons import OWNING
 
@@ -82,18 +82,18 @@ def test_group_without_an_owner_is_omitted() -> None:
     assert entries_for(cluster(alone))["vyos-cluster-node-node1"]["groups"] == [{"name": "g1", "state": "Listening"}]
 
 
-def test_deviation_has_only_the_fields_that_apply() -> None:
-    check = Deviation("Check", "web", "Failed", "g1", "port 80: Connection refused", since_ms=SINCE_MS)
-    in_use = Deviation("Address", "10.0.0.9/24/eth0", "InUse", cause="02:00:00:00:00:99", since_ms=SINCE_MS)
-    assert entries_for(cluster(deviations=(check, in_use)))["vyos-cluster-node-node1"]["deviations"] == [
+def test_problem_has_only_the_fields_that_apply() -> None:
+    check = Problem("Check", "web", "Failed", "g1", "port 80: Connection refused", since_ms=SINCE_MS)
+    in_use = Problem("Address", "10.0.0.9/24/eth0", "InUse", cause="02:00:00:00:00:99", since_ms=SINCE_MS)
+    assert entries_for(cluster(problems=(check, in_use)))["vyos-cluster-node-node1"]["deviations"] == [
         {"kind": "Check", "group": "g1", "name": "web", "state": "Failed", "message": check.message, "since": SINCE},
         {"kind": "Address", "name": in_use.name, "state": "InUse", "cause": in_use.cause, "since": SINCE},
     ]
 
 
 def test_entries_match_the_schema() -> None:
-    dead = Deviation("Peer", "node2", "Dead", since_ms=SINCE_MS)
-    made = entries_for(cluster(OWNER, deviations=(dead,)), refused=(Refusal("edge", 4, "no"),))
+    dead = Problem("Peer", "node2", "Dead", since_ms=SINCE_MS)
+    made = entries_for(cluster(OWNER, problems=(dead,)), refused=(Refusal("edge", 4, "no"),))
     GroupRecord.model_validate(made["vyos-cluster-group-g1"])
     assert NodeStatus.model_validate(made["vyos-cluster-node-node1"]).config_generation == 3
 
@@ -193,28 +193,28 @@ def test_unknown_claims_are_sent_to_a_standby(group: GroupReport | None, claimed
 
 def test_refused_configuration_is_reported() -> None:
     refused = (Refusal("edge", 4, "groups[0]: " + "x" * 300), Refusal("lab", 1, "other"))
-    (deviation,) = entries_for(cluster(), refused=refused)["vyos-cluster-node-node1"]["deviations"]
-    assert (deviation["kind"], deviation["state"]) == ("Configuration", "Refused")
-    assert deviation["message"].startswith("generation 4: groups[0]: xxx")
-    assert len(deviation["message"]) == limits.DEVIATION_TEXT
+    (problem,) = entries_for(cluster(), refused=refused)["vyos-cluster-node-node1"]["deviations"]
+    assert (problem["kind"], problem["state"]) == ("Configuration", "Refused")
+    assert "generation 4: groups[0]: xxx" in problem["message"]
+    assert len(problem["message"]) == limits.PROBLEM_TEXT
 
 
 def test_cluster_that_never_ran_has_no_generation() -> None:
-    unserved = ClusterReport.unserved("edge", "uid-1")
+    unserved = ClusterReport.not_running("edge", "uid-1")
     made = entries_for(unserved, refused=(Refusal("edge", 1, "no"),))["vyos-cluster-node-node1"]
     assert "configGeneration" not in made
     assert len(made["deviations"]) == 1
 
 
-def test_number_of_deviations_is_limited() -> None:
-    many = tuple(Deviation("Peer", f"n{i}", "Dead", since_ms=SINCE_MS) for i in range(limits.DEVIATIONS + 1))
-    made = entries_for(cluster(deviations=many))["vyos-cluster-node-node1"]
-    assert len(made["deviations"]) == limits.DEVIATIONS
+def test_number_of_problems_is_limited() -> None:
+    many = tuple(Problem("Peer", f"n{i}", "Dead", since_ms=SINCE_MS) for i in range(limits.PROBLEMS + 1))
+    made = entries_for(cluster(problems=many))["vyos-cluster-node-node1"]
+    assert len(made["deviations"]) == limits.PROBLEMS
 
 
 LONG = "ü" * 300
 ADDRESSES = tuple(f"10.0.0.{n}/24/{link}" for link in ("eth1", "eth0") for n in range(limits.SERVICES))
-LONGEST = Deviation(LONG, LONG, LONG, LONG, LONG, LONG, SINCE_MS)
+LONGEST = Problem(LONG, LONG, LONG, LONG, LONG, LONG, SINCE_MS)
 
 
 @pytest.mark.parametrize(
@@ -233,7 +233,7 @@ LONGEST = Deviation(LONG, LONG, LONG, LONG, LONG, LONG, SINCE_MS)
             cluster(
                 msgspec.structs.replace(OWNER, reason=LONG, addresses=(LONG,), services=(LONG,) * 99),
                 GroupReport(LONG, LONG, LONG, None, SINCE_MS, None, (), ()),
-                deviations=(LONGEST,) * 999,
+                problems=(LONGEST,) * 999,
                 votes=Votes(1, 2, LONG),
             ),
             id="everything too long",
@@ -245,11 +245,11 @@ def test_entries_stay_within_the_limits_of_the_schema(report: ClusterReport) -> 
         (GroupRecord if entry.field == "groups" else NodeStatus).model_validate(entry.value)
 
 
-def test_deviations_of_all_members_fit_into_one_object() -> None:
+def test_problems_of_all_members_fit_into_one_object() -> None:
     members = [f"node{n}" for n in range(limits.MEMBERS)]
-    dead = [Deviation("Peer", name, "Dead", since_ms=SINCE_MS) for name in members[1:]]
+    dead = [Problem("Peer", name, "Dead", since_ms=SINCE_MS) for name in members[1:]]
     view = dataclasses.replace(EMPTY, members=frozenset(members))
-    made = entries_for(cluster(deviations=(*dead, *[LONGEST] * 99)), view)["vyos-cluster-node-node1"]["deviations"]
+    made = entries_for(cluster(problems=(*dead, *[LONGEST] * 99)), view)["vyos-cluster-node-node1"]["deviations"]
     assert len(json.dumps(made, ensure_ascii=False, separators=(",", ":")).encode()) * len(members) <= 1024 * 1024
     assert [d["name"] for d in made if d["kind"] == "Peer"] == members[1:], "they determine which members are alive"
 

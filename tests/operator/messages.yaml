@@ -17,7 +17,7 @@ test_accepted_condition[newer CRD]:
 test_accepted_condition[no Secret]:
 - 'spec.preSharedSecret.secretKeyRef: there is no Secret release/psk: create it with the key ''secret''.'
 test_accepted_condition[no agent on a node]:
-- 'spec.groups[0].primary: there is no agent pod on node1: check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. The other members run the cluster.'
+- 'spec.groups[0].primary: there is no agent pod on node1: check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. The other members run the cluster.'
 test_accepted_condition[no data]:
 - 'spec.preSharedSecret.secretKeyRef: Secret release/psk has no key ''secret'': add it to the Secret, or correct secretKeyRef.key.'
 test_accepted_condition[no key]:
@@ -41,13 +41,13 @@ test_address_in_use_by_kubernetes_is_refused[taken2]:
 test_address_in_use_by_kubernetes_is_refused[taken3]:
 - 'spec.groups[0].services[0]: 192.168.0.123 is in the pod network of node3: choose an unused address.'
 test_agent_that_refuses_the_configuration:
-- 'node2 rejects its configuration: generation 3: groups[0].members: node1 twice'
+- 'node2 reports Refused for Configuration (generation 3: groups[0].members: node1 twice).'
 test_available_and_degraded_conditions[a host service that the node needs]:
 - Every group has one owner, and all live members agree on it.
-- 'kubelet.service of group cluster is neither started nor stopped on node1, because a node needs it: remove spec.groups, or allow the unit in agents.hostServices.allow of the chart.'
+- "Group cluster: node1 reports NotAllowed for Service kubelet.service (\u2026)."
 test_available_and_degraded_conditions[a kind that is not known here]:
 - Every group has one owner, and all live members agree on it.
-- 'Clock wall is Late on node1: this operator is too old to explain it, so update the operator.'
+- node1 reports Late for Clock wall.
 test_available_and_degraded_conditions[a living member is not heard by another]:
 - Every group has one owner, and all live members agree on it.
 - 'Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
@@ -59,10 +59,10 @@ test_available_and_degraded_conditions[all listen]:
 - No member reports a problem.
 test_available_and_degraded_conditions[an address without its interface]:
 - Every group has one owner, and all live members agree on it.
-- 'No interface of node1 is in the subnet of 10.0.0.9/24: add the interface''s name to spec.groups.'
+- node1 reports NoInterface for Address 10.0.0.9/24.
 test_available_and_degraded_conditions[an interface is down]:
 - Every group has one owner, and all live members agree on it.
-- 'eth1 is down on node1: connect it and set it up, or correct spec.interfaces.'
+- node1 reports Down for Interface eth1.
 test_available_and_degraded_conditions[in a handover]:
 - Every group has one owner, and all live members agree on it.
 - No member reports a problem.
@@ -73,14 +73,14 @@ test_available_and_degraded_conditions[just after a handover, only the new owner
 - Every group has one owner, and all live members agree on it.
 - No member reports a problem.
 test_available_and_degraded_conditions[no member has reported]:
-- No member has reported yet. If this lasts, check the agent pods.
-- 'node1, node2 and node3 have not reported yet: if this lasts, check the agent pods.'
+- 'No member has reported yet: if this lasts, see the Programmed condition.'
+- 'node1, node2 and node3 have not reported yet: if this lasts, see the Programmed condition.'
 test_available_and_degraded_conditions[no record yet]:
 - node1 owns group cluster, but has not recorded this in status.groups yet. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
 - No member reports a problem.
 test_available_and_degraded_conditions[no side has a quorum]:
-- 'node1 and node2 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down. Until then, no member claims group cluster.'
-- 'node3 has not reported yet: if this lasts, check the agent pods. node1 and node2 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down.'
+- node1 reports Missing for Quorum (1 of 2 votes). node2 reports Missing for Quorum (1 of 2 votes). Until then, no member claims group cluster.
+- 'node3 has not reported yet: if this lasts, see the Programmed condition. node1 reports Missing for Quorum (1 of 2 votes). node2 reports Missing for Quorum (1 of 2 votes).'
 'test_available_and_degraded_conditions[no split brain: the last report of a dead owner]':
 - Every group has one owner, and all live members agree on it.
 - 'node2 is down (node1 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node2.'
@@ -92,16 +92,16 @@ test_available_and_degraded_conditions[one does not see the owner]:
 - No member reports a problem.
 test_available_and_degraded_conditions[one has not reported]:
 - Every group has one owner, and all live members agree on it.
-- 'node3 has not reported yet: if this lasts, check the agent pods.'
+- 'node3 has not reported yet: if this lasts, see the Programmed condition.'
 test_available_and_degraded_conditions[one side has a quorum]:
 - Every group has one owner, and all live members agree on it.
-- 'node2 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down.'
+- node2 reports Missing for Quorum (1 of 2 votes).
 test_available_and_degraded_conditions[only unicast arrives]:
 - Every group has one owner, and all live members agree on it.
-- 'Multicast heartbeats from node2 do not reach node1, only unicast does: check IGMP snooping on the switches, which needs a querier.'
+- node1 reports Lost for Multicast node2.
 test_available_and_degraded_conditions[several things]:
 - Every group has one owner, and all live members agree on it.
-- 'eth1 is down on node1: connect it and set it up, or correct spec.interfaces. Monitor 10.0.0.1 is unreachable from node1: check it and its route, or correct spec.groups.'
+- node1 reports Down for Interface eth1. node1 reports Silent for Monitor 10.0.0.1.
 test_available_and_degraded_conditions[split brain]:
 - 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them.'
 - 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
@@ -116,7 +116,7 @@ test_available_and_degraded_conditions[the owner released the group]:
 - No member reports a problem.
 test_available_and_degraded_conditions[the owner's entry is gone]:
 - node1, the last owner of group cluster, does not report. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
-- 'node1 has not reported yet: if this lasts, check the agent pods.'
+- 'node1 has not reported yet: if this lasts, see the Programmed condition.'
 test_available_and_degraded_conditions[the record is behind]:
 - node2 owns group cluster, but status.groups still names node1. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
 - No member reports a problem.
@@ -127,56 +127,20 @@ test_cluster_created_paused_starts_when_resumed:
 - Generation 3 is not applied, because spec.paused is true. No member runs this cluster yet.
 test_conflict_with_a_new_node_is_reported_and_the_address_kept:
 - 'spec.groups[0].services[0]: 192.168.0.123 is now the InternalIP of node3, too: set the kubelet''s --node-ip, or use another shared address.'
-test_deviation_is_explained_with_cause_and_fix[reported0]:
-- 'eth7 does not exist on node1: correct spec.groups[0].services[0], or create the interface.'
-test_deviation_is_explained_with_cause_and_fix[reported10]:
-- 'node1 cannot add 192.168.0.123/24/eth7: the log of the agent''s heartbeat container there gives the reason.'
-test_deviation_is_explained_with_cause_and_fix[reported11]:
-- 'ssh.service of group cluster is neither started nor stopped on node1, because it is not allowed: remove spec.groups[0].services[2], or allow the unit in agents.hostServices.allow of the chart.'
-test_deviation_is_explained_with_cause_and_fix[reported12]:
-- 'A host service of group cluster failed on node1 (ssh.service does not exist): check it there with systemctl status.'
-test_deviation_is_explained_with_cause_and_fix[reported13]:
-- 'node1 cannot own a group with only 1 of 2 votes: restore the network between the members, or start those that are down.'
-test_deviation_is_explained_with_cause_and_fix[reported14]:
-- 'The nftables fence failed on node1 (nft: not found): correct this there, or change spec.fence.'
-test_deviation_is_explained_with_cause_and_fix[reported1]:
-- 'eth1 is down on node1: connect it and set it up, or correct spec.interfaces[1].'
-test_deviation_is_explained_with_cause_and_fix[reported2]:
-- 'eth1 on node1 has no address of the same IP version as spec.mcastGroup 239.251.252.253: add an address to the interface, or change spec.mcastGroup.'
-test_deviation_is_explained_with_cause_and_fix[reported3]:
-- 'node1 cannot send heartbeats on eth1 (EPERM): check the firewall and the agent''s log there.'
-test_deviation_is_explained_with_cause_and_fix[reported4]:
-- 'node1 cannot send heartbeats: check the firewall and the agent''s log there.'
-test_deviation_is_explained_with_cause_and_fix[reported5]:
-- 'Monitor 192.168.0.1 is unreachable from node1: check it and its route, or correct spec.groups[0].monitors[0].'
-test_deviation_is_explained_with_cause_and_fix[reported6]:
-- 'Health check web of group cluster fails on node1 (port 80: Connection refused): correct this there, or change spec.groups[0].checks[0].'
-test_deviation_is_explained_with_cause_and_fix[reported7]:
-- 'Service default/web fails its health check on node1 (status 503, not 200 to 399). Status 503 means that it has no ready pod there: run one, or set its externalTrafficPolicy to Cluster. For any other error, check that kube-proxy runs.'
-test_deviation_is_explained_with_cause_and_fix[reported8]:
-- 'Service default/web fails its health check on node1 (port 30001: Connection refused). Status 503 means that it has no ready pod there: run one, or set its externalTrafficPolicy to Cluster. For any other error, check that kube-proxy runs.'
-test_deviation_is_explained_with_cause_and_fix[reported9]:
-- 'No interface of node1 is in the subnet of 10.0.0.9/24: add the interface''s name to spec.groups[0].services[1].'
-test_deviation_without_a_readable_spec_names_the_list:
-- 'eth7 does not exist on node1: correct spec.interfaces, or create the interface.'
-test_equal_deviations_of_several_members_are_merged:
-- 'eth7 does not exist on node1, node2 and node3: correct spec.groups[0].services[0], or create the interface.'
 test_invalid_edit_keeps_the_previous_configuration_and_its_conditions:
 - 'Generation 4 is not accepted (InvalidSpec): see the Accepted condition. The members keep generation 3.'
-test_link_local_address_is_identified_by_its_interface:
-- 'fe80::1 is configured permanently on eth1 of node1: remove it there, or remove spec.groups[1].services[0].'
 test_member_heard_by_its_peers_is_alive_without_its_node[deleted]:
 - 'node2 is not a Node of this Kubernetes cluster (spec.groups[0].secondaries[0]): correct its name, or add the Node. status.nodes may be out of date for node2.'
 test_member_heard_by_its_peers_is_alive_without_its_node[silent]:
 - 'node2 has a kubelet that does not report: check the Node and its connection to the API server. status.nodes may be out of date for node2.'
 test_members_without_heartbeat_links_are_not_reported_as_dead:
-- 'eth9 does not exist on node1 and node2: correct spec.interfaces, or create the interface. Until then, no member claims group cluster.'
+- node1 reports Missing for Heartbeat eth9. node2 reports Missing for Heartbeat eth9. Until then, no member claims group cluster.
 test_message_names_only_the_first_members:
-- 'node00, node01, node02, node03, node04, node05, node06, node07 and 12 more have not reported yet: if this lasts, check the agent pods.'
+- 'node00, node01, node02, node03, node04, node05, node06, node07 and 12 more have not reported yet: if this lasts, see the Programmed condition.'
 test_missing_agent_that_reported_before_keeps_the_spec_accepted:
-- 'spec.groups[0].secondaries[1]: there is no agent pod on node3: check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. The other members run the cluster.'
+- 'spec.groups[0].secondaries[1]: there is no agent pod on node3: check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. The other members run the cluster.'
 test_missing_member_is_reported_with_the_reason:
-- 'node1 has a heartbeat container that crashes: read its log. node2 has a kubelet that does not report: check the Node and its connection to the API server. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. No agent is left to report who owns the groups.'
+- 'node1 has a heartbeat container that crashes: read its log. node2 has a kubelet that does not report: check the Node and its connection to the API server. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. No agent is left to report who owns the groups.'
 test_move_creates_an_event[entry0-previous0-Takeover-Warning]:
 - node1 sent no heartbeats for the dead interval, so node2 took over group cluster (epoch 7).
 test_move_creates_an_event[entry1-previous1-Takeover-Warning]:
@@ -201,31 +165,31 @@ test_move_creates_an_event[entry8-previous8-Handover-Normal]:
 - node1 reaches more monitors than node2, so it took over group cluster (epoch 7).
 test_move_creates_an_event[entry9-previous9-Handover-Normal]:
 - A health check failed on node2, so node1 took over group cluster (epoch 7).
-test_obstacle_to_a_first_claim_creates_one_event[deviation0-NoHeartbeatLink]:
-- 'eth0 does not exist on node1: correct spec.interfaces[0] and spec.groups[0].services[0], or create the interface.'
-test_obstacle_to_a_first_claim_creates_one_event[deviation1-AddressOccupied]:
-- '192.168.0.123 is configured permanently on eth0 of node1: remove it there, or remove spec.groups[0].services[0].'
-test_obstacle_to_a_first_claim_creates_one_event[deviation2-AddressOccupied]:
-- '192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: if that is a member, repair the heartbeats; otherwise remove it there, or remove spec.groups[0].services[0].'
-test_obstacle_to_a_first_claim_creates_one_event[deviation3-None]: []
+test_obstacle_to_a_first_claim_creates_one_event[problem0-NoHeartbeatLink]:
+- node1 reports Missing for Heartbeat eth0 (spec.interfaces[0] and spec.groups[0].services[0]).
+test_obstacle_to_a_first_claim_creates_one_event[problem1-AddressOccupied]:
+- "node1 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+test_obstacle_to_a_first_claim_creates_one_event[problem2-AddressOccupied]:
+- "node1 reports InUse for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+test_obstacle_to_a_first_claim_creates_one_event[problem3-None]: []
 test_obstacles_to_a_first_claim_set_conditions[an address of another host]:
-- '192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: if that is a member, repair the heartbeats; otherwise remove it there, or remove spec.groups[0].services[0].'
-- '192.168.0.123 belongs to 02:00:00:00:00:99 on the LAN, so node1 does not add it: if that is a member, repair the heartbeats; otherwise remove it there, or remove spec.groups[0].services[0].'
+- "node1 reports InUse for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+- "node1 reports InUse for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
 test_obstacles_to_a_first_claim_set_conditions[an address that a member has permanently]:
-- '192.168.0.123 is configured permanently on eth0 of node2: remove it there, or remove spec.groups[0].services[0]. Until then, no member claims group cluster.'
-- '192.168.0.123 is configured permanently on eth0 of node2: remove it there, or remove spec.groups[0].services[0].'
+- "node2 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0]). Until then, no member claims group cluster."
+- "node2 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
 test_obstacles_to_a_first_claim_set_conditions[an address that the owner has permanently]:
 - Every group has one owner, and all live members agree on it.
-- '192.168.0.123 is configured permanently on eth0 of node1: remove it there, or remove spec.groups[0].services[0].'
+- "node1 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
 test_obstacles_to_a_first_claim_set_conditions[an owner goes on without a link]:
 - Every group has one owner, and all live members agree on it.
-- 'eth9 does not exist on node1: correct spec.interfaces, or create the interface.'
+- node1 reports Missing for Heartbeat eth9.
 test_obstacles_to_a_first_claim_set_conditions[no heartbeat link anywhere]:
-- 'eth9 does not exist on node1, node2 and node3: correct spec.interfaces, or create the interface. Until then, no member claims group cluster.'
-- 'eth9 does not exist on node1, node2 and node3: correct spec.interfaces, or create the interface.'
+- node1 reports Missing for Heartbeat eth9. node2 reports Missing for Heartbeat eth9. node3 reports Missing for Heartbeat eth9. Until then, no member claims group cluster.
+- node1 reports Missing for Heartbeat eth9. node2 reports Missing for Heartbeat eth9. node3 reports Missing for Heartbeat eth9.
 test_obstacles_to_a_first_claim_set_conditions[no heartbeat link at one]:
 - No member has claimed group cluster yet. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
-- 'eth9 does not exist on node1: correct spec.interfaces, or create the interface.'
+- node1 reports Missing for Heartbeat eth9.
 test_older_service_has_precedence[another address]: []
 test_older_service_has_precedence[another port]: []
 test_older_service_has_precedence[another protocol]: []
@@ -277,15 +241,15 @@ test_refusal_names_the_field[body9-InvalidAnnotation]:
 test_shared_address_that_is_also_a_monitor_is_refused:
 - 'spec.groups[0].services[0]: 192.168.0.123 is also spec.groups[0].monitors[0]: monitor an address of another machine.'
 test_status_entry_of_a_dead_agent_is_out_of_date[a standby has lost its pod]:
-- 'node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. status.nodes is out of date for node3.'
+- 'node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. status.nodes is out of date for node3.'
 test_status_entry_of_a_dead_agent_is_out_of_date[its peers report it as dead, and it cannot report]:
 - 'node3 is down (node1 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node3.'
 test_status_entry_of_a_dead_agent_is_out_of_date[no agent is left]:
-- 'node1 has no agent pod (spec.groups[0].primary): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. node2 has no agent pod (spec.groups[0].secondaries[0]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. status.nodes is out of date for node1, node2 and node3.'
+- 'node1 has no agent pod (spec.groups[0].primary): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. node2 has no agent pod (spec.groups[0].secondaries[0]): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. status.nodes is out of date for node1, node2 and node3.'
 test_status_entry_of_a_dead_agent_is_out_of_date[one is dead, and another cannot report]:
 - 'node3 has a heartbeat container that crashes: read its log. node2 has a kube-sync container that crashes: read its log. status.nodes is out of date for node3. status.nodes may be out of date for node2.'
 test_status_entry_of_a_dead_agent_is_out_of_date[one never had an agent, so has no entry that could be stale]:
-- 'node1 has a heartbeat container that crashes: read its log. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector and tolerations of the agents'' DaemonSet, or name another Node. status.nodes is out of date for node1.'
+- 'node1 has a heartbeat container that crashes: read its log. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. status.nodes is out of date for node1.'
 test_status_entry_of_a_dead_agent_is_out_of_date[the owner is alive and cannot report]:
 - 'node1 has a kube-sync container that crashes: read its log. status.nodes may be out of date for node1.'
 test_status_entry_of_a_dead_agent_is_out_of_date[the owner is dead, and its peers have not reported it yet]:
@@ -295,11 +259,11 @@ test_status_entry_of_a_dead_agent_is_out_of_date[the report of a dead member is 
 test_unusable_public_key_is_reported_without_affecting_other_members:
 - 'The publicKey of node1 in status.nodes is invalid, so the operator cannot send heartbeat keys there: restart the agent pod, which publishes a new one.'
 test_vanished_member_does_not_count_as_split_brain[a partition in which all members restarted]:
-- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2, node3 and node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node3: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
 test_vanished_member_does_not_count_as_split_brain[a partition that also separates one Node from Kubernetes]:
-- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. node1 has a kubelet that does not report: check the Node and its connection to the API server. status.nodes may be out of date for node1. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2, node3 and node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. node1 has a kubelet that does not report: check the Node and its connection to the API server. status.nodes may be out of date for node1. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node3: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. There is 1 more problem.'
 'test_vanished_member_does_not_count_as_split_brain[a partition: its pod runs and its Node answers]':
-- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2, node3 and node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node3 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node4 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node3: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node4: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
 test_vanished_member_does_not_count_as_split_brain[a third member hears it]:
 - 'Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
 test_vanished_member_does_not_count_as_split_brain[the last member failed with its Node after the others, which are back]:
@@ -309,9 +273,9 @@ test_vanished_member_does_not_count_as_split_brain[the other members restarted a
 test_vanished_member_does_not_count_as_split_brain[two members failed that had heard each other]:
 - 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. node4 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1 and node4.'
 test_verified_condition[a rival]:
-- 'Two hosts reply for 192.168.0.123 (seen by node1): remove the address from the one that is not the owner. A host other than the owner replies for 192.168.0.123 (seen by node2): remove the address from it.'
+- node1 reports TwoMACs for Answer 192.168.0.123. node2 reports WrongMAC for Answer 192.168.0.123.
 test_verified_condition[no answer]:
-- 'node2 got no reply from 192.168.0.123: check the switch port and VLAN of node2, those of the owner, and the network between them.'
+- node2 reports NoAnswer for Answer 192.168.0.123.
 test_verified_condition[no member reports a problem]:
 - Only the owner replies for each address.
 test_verified_condition[no other member]:

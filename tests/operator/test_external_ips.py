@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from vyos_operator import plan
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Store
-from vyos_operator.settings import Settings
 
-from .kube.test_store import body, child, news
 from .test_load_balancer import service
-from .worlds import NOW, Json, group
+from .watched import Watched, body, child
+from .worlds import Json, group
 
 
 @pytest.mark.parametrize(
@@ -24,15 +21,12 @@ from .worlds import NOW, Json, group
     ],
 )
 def test_only_a_gateway_reports_an_address_that_is_neither_shared_nor_allowed(fields: Json) -> None:
-    marked: list[str] = []
-    settings = Settings("release", "agents", report_external_ips=True, allowed_external_ips=frozenset({"2001:db8::1"}))
-    store, edge, thief = Store(settings, marked.append), body("edge", group() | fields), service()
-    store.put(resources.CLUSTERS, edge)
-    store.put(resources.CONFIG_MAPS, child(edge, "node1"))
-    news(marked)
+    watched = Watched(report_external_ips=True, allowed_external_ips=frozenset({"2001:db8::1"}))
+    edge, thief = body("edge", group() | fields), service()
+    watched.put(resources.CLUSTERS, edge)
+    watched.put(resources.CONFIG_MAPS, child(edge, "node1"))
+    watched.news()
     thief["spec"]["externalIPs"] = ["192.168.0.123", "2001:DB8:0::1", "198.51.100.1"]
-    store.put(resources.SERVICES, thief)
-    assert news(marked) == {"edge"}
-    world = store.world("edge", NOW)
-    assert world is not None
-    assert ("shop/web (198.51.100.1)" in str(plan.plan_for(world).status)) == bool(fields)
+    watched.put(resources.SERVICES, thief)
+    assert watched.news() == {"edge"}
+    assert ("shop/web (198.51.100.1)" in str(watched.plan("edge").status)) == bool(fields)

@@ -16,10 +16,21 @@ import yaml
 from documents import reading
 from testbed.paths import cache, digest, locked
 from testbed.programs import golang
-from vyos_operator import plan
-from vyos_operator.observed import World
+from vyos_operator.controllers.cluster.observed import World
 
-from .worlds import Json, carried_out, cluster, conditions, edited, group, node_entry, reported, working, world
+from .worlds import (
+    Json,
+    carried_out,
+    cluster,
+    conditions,
+    edited,
+    group,
+    node_entry,
+    plan_for,
+    reported,
+    working,
+    world,
+)
 
 KSTATUS = Path(__file__).parent / "kstatus"
 """The source of a program that applies the library kstatus."""
@@ -76,7 +87,7 @@ def test_argo_cd_health_check(body: Json, status: str, message: str) -> None:
 )
 def test_kstatus_conditions(found: World, expected: dict[str, tuple[str, str]]) -> None:
     found.cluster.get("status", {}).pop("conditions", None)
-    shown = conditions(plan.plan_for(found))
+    shown = conditions(plan_for(found))
     assert {kind: shown[kind] for kind in ("Reconciling", "Stalled") if kind in shown} == expected
 
 
@@ -127,7 +138,7 @@ def test_kstatus_result_matches_the_documentation(kstatus: Path) -> None:
 
 def test_kstatus_condition_is_removed_when_it_no_longer_applies() -> None:
     before = dataclasses.replace(HEALTHY, cluster=written(HEALTHY))
-    assert plan.plan_for(before).status is None
+    assert plan_for(before).status is None
     stalled = {"type": "Stalled", "status": "True", "reason": "InvalidSpec", "message": "", "observedGeneration": 3}
     before.cluster["status"]["conditions"].append(stalled | {"lastTransitionTime": "2026-11-24T12:00:00Z"})
-    assert "Stalled" not in conditions(plan.plan_for(before))
+    assert "Stalled" not in conditions(plan_for(before))

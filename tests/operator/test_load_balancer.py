@@ -10,13 +10,12 @@ import pytest
 
 from vyos_api import names
 from vyos_api.agent.node_config import Requirement
-from vyos_operator import load_balancer
+from vyos_operator.controllers.services import load_balancer
+from vyos_operator.controllers.services.controller import ALL as SERVICES
+from vyos_operator.controllers.services.load_balancer import AddressPool, Assignment, Groups
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import SERVICES, Store
-from vyos_operator.load_balancer import AddressPool, Assignment, Groups
-from vyos_operator.settings import Settings
 
-from .kube.test_store import body, child, news
+from .watched import Watched, body, child
 from .worlds import Golden
 
 Json = dict[str, Any]
@@ -216,62 +215,54 @@ def test_events_about_a_service_are_repeated_every_hour() -> None:
     assert name(0) == name(59) != name(60)
 
 
-class TestStore:
+class TestController:
     """Services depend on the configuration that the members have, not on the newest spec, which may be refused."""
 
     @pytest.fixture
-    def marked(self) -> list[str]:
-        return []
-
-    @pytest.fixture
-    def store(self, marked: list[str]) -> Store:
-        new_store = Store(Settings("release", "agents", services=True), marked.append)
-        new_store.put(resources.NAMESPACES, {"metadata": {"name": "shop", "uid": "n", "resourceVersion": "1"}})
-        marked.clear()
-        return new_store
+    def watched(self) -> Watched:
+        new = Watched(services=True)
+        new.put(resources.NAMESPACES, {"metadata": {"name": "shop", "uid": "n", "resourceVersion": "1"}})
+        new.news()
+        return new
 
     @staticmethod
-    def addresses(store: Store) -> list[tuple[str, ...]]:
-        return [a.addresses for a in store.services_plan(NOW).writes]
+    def addresses(watched: Watched) -> list[tuple[str, ...]]:
+        return [a.addresses for a in watched.manager.services.plan(NOW).writes]
 
-    def test_service_follows_the_creation_and_removal_of_its_group(self, store: Store, marked: list[str]) -> None:
+    def test_service_follows_the_creation_and_removal_of_its_group(self, watched: Watched) -> None:
         edge = body("edge", {**body("x")["spec"]["groups"][0], "namespaceSelector": {}})
-        store.put(resources.SERVICES, service())
-        assert news(marked) == {SERVICES}
-        assert [e["reason"] for e in store.services_plan(NOW).events] == ["GroupNotFound"]
-        store.put(resources.CLUSTERS, edge)
-        assert news(marked) == {"edge", SERVICES}
-        assert store.services_plan(NOW) == load_balancer.ServicesPlan()
-        store.put(resources.CONFIG_MAPS, child(edge, "node1"))
-        assert SERVICES in news(marked)
-        assert self.addresses(store) == [(V4,)]
-        store.put(resources.CLUSTERS, edge | {"metadata": edge["metadata"] | {"resourceVersion": "2"}, "status": {}})
-        assert news(marked) == {"edge"}, "a status does not affect Services"
-        store.drop(resources.CLUSTERS, None, "edge", "uid-of-edge")
-        assert SERVICES in news(marked)
-        assert [e["reason"] for e in store.services_plan(NOW).events] == ["GroupNotFound"]
+        watched.put(resources.SERVICES, service())
+        assert watched.news() == {SERVICES}
+        assert [e["reason"] for e in watched.manager.services.plan(NOW).events] == ["GroupNotFound"]
+        watched.put(resources.CLUSTERS, edge)
+        assert watched.news() == {"edge", SERVICES}
+        assert watched.manager.services.plan(NOW) == load_balancer.ServicesPlan()
+        watched.put(resources.CONFIG_MAPS, child(edge, "node1"))
+        assert SERVICES in watched.news()
+        assert self.addresses(watched) == [(V4,)]
+        watched.put(resources.CLUSTERS, edge | {"metadata": edge["metadata"] | {"resourceVersion": "2"}, "status": {}})
+        assert watched.news() == {"edge"}, "a status does not affect Services"
+        watched.drop(resources.CLUSTERS, None, "edge", "uid-of-edge")
+        assert SERVICES in watched.news()
+        assert [e["reason"] for e in watched.manager.services.plan(NOW).events] == ["GroupNotFound"]
 
-    def test_newest_configuration_of_the_members_is_used(self, store: Store) -> None:
+    def test_newest_configuration_of_the_members_is_used(self, watched: Watched) -> None:
         new = body(
             "edge",
             {**body("x")["spec"]["groups"][0], "services": [f"{V4B}/24/eth0"], "namespaceSelector": {}},
             generation=4,
         )
-        store.put(resources.SERVICES, service())
-        store.put(resources.CLUSTERS, new)
-        store.put(resources.CONFIG_MAPS, child(new, "node1"))
-        store.put(resources.CONFIG_MAPS, child(body("edge"), "node2"))
-        assert self.addresses(store) == [(V4B,)]
+        watched.put(resources.SERVICES, service())
+        watched.put(resources.CLUSTERS, new)
+        watched.put(resources.CONFIG_MAPS, child(new, "node1"))
+        watched.put(resources.CONFIG_MAPS, child(body("edge"), "node2"))
+        assert self.addresses(watched) == [(V4B,)]
         other = body("edge", uid="another life", generation=9)
-        store.put(resources.CONFIG_MAPS, child(other, "node2", version=2))
-        assert self.addresses(store) == [(V4B,)], "a ConfigMap of a deleted cluster with the same name does not count"
+        watched.put(resources.CONFIG_MAPS, child(other, "node2", version=2))
+        assert self.addresses(watched) == [(V4B,)], "a ConfigMap of a deleted cluster with the same name does not count"
 
-    def test_address_assignment_can_be_disabled(self, marked: list[str]) -> None:
-        off = Store(Settings("release", "agents"), marked.append)
+    def test_address_assignment_can_be_disabled(self, watched: Watched) -> None:
+        off = Watched()
         off.put(resources.CLUSTERS, body("edge"))
-        assert news(marked) == {"edge"}
-        assert None not in resources.watches(Settings("release", "agents"))
-        assert [str(w) for w in resources.watches(Settings("release", "agents", services=True))[None]] == [
-            "services",
-            "namespaces",
-        ]
+        assert off.news() == {"edge"}
+        assert {str(watch) for watch in {*watched.watches} - {*off.watches}} == {"services", "namespaces"}

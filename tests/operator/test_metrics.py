@@ -15,7 +15,7 @@ def samples(metrics: OperatorMetrics) -> dict[tuple[str, tuple[str, ...]], float
 
 
 async def test_reconciles_and_failures_are_counted() -> None:
-    metrics = OperatorMetrics(lambda: ())
+    metrics = OperatorMetrics(())
 
     async def look(fail: bool) -> None:
         if fail:
@@ -32,7 +32,7 @@ async def test_reconciles_and_failures_are_counted() -> None:
 
 def test_clusters_are_counted_by_known_conditions_only() -> None:
     conditions = [("Available", "True"), ("Available", "True"), ("Available", "False"), ("Stranger", "True")]
-    values = samples(OperatorMetrics(lambda: conditions))
+    values = samples(OperatorMetrics([{"status": {"conditions": [{"type": t, "status": s}]}} for t, s in conditions]))
     assert values[CLUSTERS, ("Available", "True")] == 2
     assert values[CLUSTERS, ("Available", "False")] == 1
     assert values[CLUSTERS, ("Degraded", "True")] == 0, "the series must exist with the value 0"
@@ -40,7 +40,7 @@ def test_clusters_are_counted_by_known_conditions_only() -> None:
 
 
 def test_leader_metric() -> None:
-    metrics, answers = OperatorMetrics(lambda: ()), [True, False]
+    metrics, answers = OperatorMetrics(()), [True, False]
     assert samples(metrics)[LEADER, ()] == 0
     metrics.follow(lambda: answers.pop(0))
     assert [samples(metrics)[LEADER, ()] for _ in range(2)] == [1, 0]

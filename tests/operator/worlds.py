@@ -9,10 +9,11 @@ import datetime
 from collections.abc import Callable
 from typing import Any
 
-from vyos_operator import manifests, plan
-from vyos_operator.observed import Body, Plan, World
-from vyos_operator.spec import address_conflicts
-from vyos_operator.spec.address_conflicts import AddressOnNode, AddressRequest
+from vyos_operator.controllers.cluster import manifests, plan
+from vyos_operator.controllers.cluster.observed import Plan, World
+from vyos_operator.controllers.cluster.spec import address_conflicts
+from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode, AddressRequest
+from vyos_operator.kube.resources import Body
 
 Json = dict[str, Any]
 Golden = Callable[..., None]
@@ -70,9 +71,14 @@ def world(body: Json | None = None, **more: Any) -> World:
     return dataclasses.replace(default, **{"agents": dict.fromkeys(more.get("nodes", default.nodes)), **more})
 
 
+def plan_for(observed: World) -> Plan:
+    """Plan a cluster, without the problems that the other controllers add."""
+    return plan.plan_for(plan.assess(observed))
+
+
 def carried_out(before: World, done: Plan | None = None) -> World:
     """Return the world after its plan was carried out, as the watches show it."""
-    done = done or plan.plan_for(before)
+    done = done or plan_for(before)
     maps = {b["metadata"]["name"]: b for b in before.config_maps}
     keys, witness = before.key_secret, before.witness
     for body in done.apply:
@@ -100,16 +106,17 @@ def node_entry(
     node: str,
     generation: int = 3,
     dead: dict[str, int] | None = None,
-    deviations: tuple[tuple[str, ...], ...] = (),
+    problems: tuple[tuple[str, ...], ...] = (),
     **groups: tuple[str, str | None],
 ) -> Json:
     """Return a node's status entry: its state and the owner it sees by group, and since when peers are dead.
 
-    A deviation is its kind, name and state, optionally followed by its group, message and cause.
+    A problem is its kind, name and state, optionally followed by its group, message, cause, effect and reason.
+    Without an effect, it is one from an agent of 0.2.
     """
-    fields = ("kind", "name", "state", "group", "message", "cause")
+    fields = ("kind", "name", "state", "group", "message", "cause", "effect", "reason")
     entries = [{"kind": "Peer", "name": n, "state": "Dead", "since": at(s)} for n, s in (dead or {}).items()]
-    entries += [dict(zip(fields, values, strict=False), since=at(9)) for values in deviations]
+    entries += [dict(zip(fields, values, strict=False), since=at(9)) for values in problems]
     return {
         "name": node,
         "configGeneration": generation,
@@ -174,7 +181,7 @@ def names(bodies: tuple[Body, ...]) -> list[str]:
 def says(observed: World, expected: str, golden: Golden) -> Plan:
     """Check Available and Degraded, given as in `True Available, False Healthy`, and return the plan."""
     observed.cluster["status"].pop("conditions", None)  # so that each case's plan contains a status
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     assert ", ".join(" ".join(conditions(done)[kind]) for kind in ("Available", "Degraded")) == expected
     golden(message(done, "Available"), message(done, "Degraded"))
     return done

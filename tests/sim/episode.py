@@ -10,7 +10,7 @@ import dataclasses
 import itertools
 from collections.abc import Iterable
 
-from sim.checks import bounds
+from sim.checks import bounds, failover_ready
 from sim.checks.frame_checks import Broken
 from sim.faults import api, fast_takeover, gateway, life, net, spec, work
 from sim.faults.driver import Driver
@@ -78,6 +78,9 @@ def play(
 
 def _suffer(driver: Driver, burst: Burst) -> None:
     world = driver.world
+    if burst.quiet == "owner-dies":
+        _judge_the_status(driver, burst)
+        return
     for fault in burst.faults:
         driver.inflict(fault)
     if burst.quiet == "none":
@@ -88,6 +91,14 @@ def _suffer(driver: Driver, burst: Burst) -> None:
     world.run((limits.settled_ms if burst.quiet == "settled" else limits.placed_ms) + 2 * delayed_ms + 100)
     if world.invariants is not None:
         world.invariants.settled()
+
+
+def _judge_the_status(driver: Driver, burst: Burst) -> None:
+    driver.world.invariants, driver.lasting = None, True  # the other invariants expect each fault to end
+    trial = failover_ready.Trial(driver)
+    for fault in burst.faults:
+        driver.inflict(fault)
+    trial.kill_an_owner_if_ready()
 
 
 def write(seed: str, bursts: Iterable[Burst]) -> str:

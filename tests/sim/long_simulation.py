@@ -28,7 +28,7 @@ from sim import episode, shrink
 from sim.episode import Outcome
 from sim.faults.kinds import KINDS
 from sim.memo import shared_decoding
-from sim.scenario import FORWARDING, GATEWAY, HOUR_MS, LAN, PINGS, QUORUM, Scenario
+from sim.scenario import FORWARDING, GATEWAY, HOUR_MS, LAN, PINGS, QUORUM, READY, Scenario
 from sim.witness import COUNTED
 from vyos_api.runtime import env_settings
 
@@ -103,6 +103,8 @@ class Total:
         for what in COUNTED:
             print(f"  witness {what:<26} {self.facts[f'witness {what}']:>8}")
         print(f"  asked the LAN for new addresses    {self.facts['asked the LAN']:>8}")
+        for verdict in ("not ready", "ready, and taken over"):
+            print(f"  FailoverReady: {verdict:<21} {self.facts[verdict]:>6}")
         for row in ROWS:
             print(f"  {row.count(self.transitions, self.facts):>8}  {row.text}")
         print("\nexcuses and waits that were used")
@@ -119,10 +121,11 @@ def seeds(seed: str) -> Iterator[str]:
 
     After every second scenario, there is an additional one whose members vote, and after every sixth, one with
     strangers on the LAN, two of gateways, two with forwarding checks, and three with a fast
-    takeover. The seeds of the other scenarios do not depend on these.
+    takeover. Three short ones after each judge FailoverReady. The seeds of the other scenarios do not depend on these.
     """
     for index in itertools.count():
         yield f"{seed}/{index}/{'any' if index % 3 == 0 else 'fast'}"
+        yield from (f"{seed}/{index}{READY}{rest}any" for rest in ("", QUORUM[1:], QUORUM[1:] + GATEWAY[1:]))
         if index % 2:
             yield f"{seed}/{index}{QUORUM}{'any' if index % 3 == 0 else 'fast'}"
         if index % 6 == 0:

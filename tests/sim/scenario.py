@@ -38,6 +38,14 @@ FORWARDING = "/forwarding/"
 """All groups have a forwarding check if the seed contains this."""
 PINGS = "/pings/"
 """The cluster is a pair with two links and a fast takeover if the seed contains this."""
+READY = "/ready/"
+"""If the seed contains this, a few faults never end, and an owner dies if FailoverReady is True all the same."""
+LASTING = (
+    *("power", "power", "power", "kill", "freeze", "pause", "cut", "cut-one-way", "partition", "cut-on", "carrier"),
+    *("switch", "unnumbered", "occupy", "unit-absent", "monitors", "monitor-down", "check-fails", "maintenance"),
+    *("cordon", "no-config", "add-address", "move-address", "sync-stalls", "forwarding-off", "api-away"),
+)
+"""The kinds of those faults. A fault that only an owner can find, such as a rejected address, is not among them."""
 FENCES = (Fence.NFTABLES, Fence.NONE, Fence.LIFETIME)
 """With a quorum rule, the API refuses None, and the daemon treats it like Lifetime."""
 MONITORS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
@@ -64,7 +72,7 @@ class Burst:
 
     faults: tuple[Fault, ...]
     quiet: str
-    """How long the quiet period is: none, settled or placed."""
+    """How long the quiet period is: none, settled or placed. With owner-dies, the faults last, and the run ends."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -139,8 +147,12 @@ class Scenario:
         return int(min(1.0, max(hours, 0.02)) * HOUR_MS)
 
     def bursts(self) -> Iterator[Burst]:
-        """Yield bursts without end."""
+        """Yield bursts without end, unless the seed has READY."""
         rng, api = random.Random(f"faults {self.seed}"), random.Random(f"api {self.seed}")
+        if READY in self.seed:
+            names = rng.choices(LASTING, k=rng.choice((1, 1, 2, 3)))
+            yield Burst(tuple(Fault(1_000, n, faults.KINDS[n].draw(rng, self.shape)) for n in names), "owner-dies")
+            return
         while True:
             count = rng.choice((1, 1, 2, 2, 3, 4, 6, 8))
             wait_ms = rng.choice((0, 100, self.shape.keepalive_ms, self.shape.dead_ms, 2 * self.shape.dead_ms))

@@ -192,6 +192,12 @@ def test_renamed_group_is_handed_over_while_its_former_owner_removes_the_address
     assert episode.play(Scenario.drawn("179210770/13/fast"), until_ms=1_260_000).broken is None
 
 
+@pytest.mark.parametrize(("fault", "verdict"), [("cordon c 1", "ready, and taken over"), ("power c 1", "not ready")])
+def test_failover_ready_counts_the_votes_of_three_members(fault: str, verdict: str) -> None:
+    outcome = episode.play(*episode.read(f"scenario 1/12/ready/quorum/any\n+0 {fault}\nquiet owner-dies"))
+    assert (outcome.broken, outcome.facts[verdict]) == (None, 1)
+
+
 def test_transcript_reproduces_its_run() -> None:
     scenario = Scenario.drawn(SMALL[0])
     first = episode.play(scenario, until_ms=3 * bounds.of(scenario.driver().world).placed_ms)

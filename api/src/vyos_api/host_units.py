@@ -15,14 +15,14 @@ TYPES = ("service", "socket", "timer", "target", "path", "mount", "automount", "
 PATTERN = re.compile(r"[A-Za-z0-9:_.\\@*?\[\]!-]+")
 """The characters of a unit's name (systemd.unit(5)) and of a glob."""
 NOT_ALLOWED = "NotAllowed"
-"""State of a Service deviation for a unit that is not allowed."""
+"""State of a Service problem for a unit that is not allowed."""
 TRIGGERED = "Triggered"
-"""State of a Service deviation for a unit that activation by a socket, path or timer lets run on a standby."""
+"""State of a Service problem for a unit that activation by a socket, path or timer lets run on a standby."""
 HINT = "remove it from the group, or allow it (agents.hostServices.allow)"
 ENABLE_HINT = "in the chart, set agents.hostServices.enabled=true"
 """The fix for everything that needs the node's systemd."""
 NONE_ALLOWED = "no unit is allowed"
-"""The cause of that deviation if host services are turned off."""
+"""The cause of that problem if host services are turned off."""
 ALL = ("*",)
 """The list that allows every unit except those of NEEDED."""
 

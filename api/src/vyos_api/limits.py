@@ -44,6 +44,8 @@ CHECK_RUNS = 100
 """The maximum of a check's `fall` and `rise`."""
 GROUP_CHECKS = 14
 """The maximum number of checks in one group, including the checks for Kubernetes Services."""
+UNDECIDED = MONITORS + GROUP_CHECKS
+"""The maximum number of monitors and checks of one group that the status lists as undecided."""
 SERVICE_CHECK_NAME = 135
 """`Service NAMESPACE/NAME`. Both names are DNS labels with at most 63 characters (RFC 1123)."""
 FORWARDING_ADDRESSES = 8
@@ -68,12 +70,12 @@ EPOCH_MAX = 2**53 - 1
 """The largest integer that all JSON readers represent exactly (RFC 8259 section 6)."""
 OWNERS_TEXT = 256
 """The maximum length of status.owners, the summary for `kubectl get`. The operator cuts longer text."""
-DEVIATIONS = 256
-"""The maximum number of deviations in one node's entry. The agent omits the rest."""
-DEVIATION_TEXT = 256
-"""The maximum length of a deviation's name, message or cause. The agent truncates longer text."""
-DEVIATION_BYTES = 768 * 1024
-"""The maximum total size of all members' deviations. It is half of etcd's default object limit of 1.5 MiB."""
+PROBLEMS = 256
+"""The maximum number of problems in one node's entry. The agent omits the rest."""
+PROBLEM_TEXT = 256
+"""The maximum length of a problem's name, message or cause. The agent truncates longer text."""
+PROBLEM_BYTES = 768 * 1024
+"""The maximum total size of all members' problems. It is half of etcd's default object limit of 1.5 MiB."""
 PUBLIC_KEY_TEXT = 44
 """The 32 bytes of an X25519 key in Base64."""
 REASON_TEXT = 64

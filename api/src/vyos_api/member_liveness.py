@@ -12,8 +12,8 @@ import dataclasses
 import datetime
 from collections.abc import Collection, Iterable, Mapping
 
-from vyos_api.models.status import Deviation, NodeStatus
-from vyos_api.states_and_reasons import AWAY, DeviationKind, Liveness
+from vyos_api.models.status import NodeStatus, ProblemStatus
+from vyos_api.states_and_reasons import AWAY, Liveness, ProblemKind
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[D
     all others hear still hears the unheard member. If neither of two members hears the other, both may be alive in the
     two parts of a partition. Then neither report counts, unless Kubernetes reports the unheard member as absent.
     """
-    away = {(r, d.name): d for r, entry in entries.items() for d in entry.deviations or () if is_away(d)}
+    away = {(r, d.name): d for r, entry in entries.items() for d in entry.problems or () if is_away(d)}
     unheard = {pair for pair, d in away.items() if d.state == Liveness.UNHEARD and pair[1] in entries}
     vanished = {subject for reporter, subject in unheard if (subject, reporter) not in away}
     reports = [Death(r, s, milliseconds(d.since)) for (r, s), d in away.items() if d.state != Liveness.UNHEARD]
@@ -95,11 +95,11 @@ def milliseconds(timestamp: str | None) -> int:
         return 0
 
 
-def is_away(deviation: Deviation) -> bool:
-    """Return whether a deviation says that the heartbeats of another member do not arrive."""
-    return deviation.kind == DeviationKind.PEER and deviation.state in AWAY
+def is_away(problem: ProblemStatus) -> bool:
+    """Return whether a problem says that the heartbeats of another member do not arrive."""
+    return problem.kind == ProblemKind.PEER and problem.state in AWAY
 
 
 def misses(entry: NodeStatus, member: str) -> bool:
     """Return whether a member reports that the heartbeats of `member` do not arrive."""
-    return any(is_away(d) and d.name == member for d in entry.deviations or ())
+    return any(is_away(d) and d.name == member for d in entry.problems or ())

@@ -15,12 +15,9 @@ def name(service: str) -> str:
     return f"{PREFIX}{service}"
 
 
-def explain(check: str, problem: str, members: str) -> str | None:
-    """Return the cause and the fix of a failed check as a sentence; None for a user's check."""
-    if not check.startswith(PREFIX):
-        return None
-    cause = f" ({problem})" if problem else ""
+def explain(check: str, error: str, member: str) -> str:
+    """Return the cause and the fix of a Service's failed check, without a full stop."""
     return (
-        f"{check} fails its health check on {members}{cause}. Status 503 means that it has no ready pod there: run "
-        "one, or set its externalTrafficPolicy to Cluster. For any other error, check that kube-proxy runs."
+        f"{check} fails its health check on {member} ({error}). Status 503 means no ready pod there: run one, or set "
+        "externalTrafficPolicy to Cluster. Otherwise, check that kube-proxy runs"
     )

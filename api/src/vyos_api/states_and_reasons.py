@@ -64,6 +64,7 @@ class ProgrammedReason(enum.StrEnum):
     ROTATING_KEY = "RotatingKey"
     PENDING = "Pending"
     NOT_ACCEPTED = "NotAccepted"
+    WRITE_DENIED = "WriteDenied"
     REFUSED = "Refused"
     DEFERRED = "Deferred"
     PAUSED = "Paused"
@@ -86,7 +87,7 @@ class AvailableReason(enum.StrEnum):
 
 
 class VerifiedReason(enum.StrEnum):
-    """Whether the addresses respond on the LAN. Agents report problems under these names, as deviations."""
+    """Whether the addresses respond on the LAN. Agents report problems under these names."""
 
     VERIFIED = "Verified"
     NOT_CHECKED = "NotChecked"
@@ -109,6 +110,7 @@ class FailoverReason(enum.StrEnum):
     OWNER_UNHEALTHY = "OwnerUnhealthy"
     NO_STANDBY = "NoStandby"
     STANDBY_UNHEALTHY = "StandbyUnhealthy"
+    NO_SPARE_VOTE = "NoSpareVote"
     PORT_FAILED = "PortFailed"
     HEARTBEATS_LOST = "HeartbeatsLost"
     NOT_RUNNING = "NotRunning"
@@ -133,32 +135,32 @@ class FailoverReason(enum.StrEnum):
     OWN_ADDRESS = "OwnAddress"
     NAT_NOT_SYNCED = "NATNotSynced"
     UNLISTED_NETWORK = "UnlistedNetwork"
+    NODE_HAS_ADDRESS = "NodeHasAddress"
+    NOT_VERIFIED = "NotVerified"
     OTHER = "Other"
 
 
-UNFIT = frozenset({FailoverReason.NOT_IN_SYNC, FailoverReason.NOT_FORWARDING, FailoverReason.NO_NAT})
-"""A standby with one of these problems does not count as in sync: it lacks the entries, or cannot use them."""
-UNABLE_TO_FORWARD = frozenset(
-    {
-        FailoverReason.NOT_FORWARDING,
-        FailoverReason.NO_NAT,
-        FailoverReason.PORT_FAILED,
-        FailoverReason.UPLINK_DOWN,
-        FailoverReason.NEXT_HOP_UNREACHABLE,
-        FailoverReason.FORWARDING_FAILED,
-    }
-)
-"""A member with a deviation of the kind Gateway in one of these states ranks below members without such a deviation."""
+class FailoverEffect(enum.StrEnum):
+    """What a problem means for a failover. Whoever observes the problem states this; all others only filter by it."""
+
+    NONE = "None"
+    """A failover works as it would without the problem."""
+    BLOCKS_TAKEOVER = "BlocksTakeover"
+    """The member would not take the group."""
+    RANKS_LOWER = "RanksLower"
+    """The member gives the group to a healthier one, and takes it only if there is none."""
+    IMPAIRS_SERVICE = "ImpairsService"
+    """The member would take the group, but may not serve all clients. No group moves because of this."""
+    LOSES_CONNECTIONS = "LosesConnections"
+    """The member does not send, or does not have, a usable copy of the conntrack entries."""
+    LOSES_SOME_CONNECTIONS = "LosesSomeConnections"
+    """Some connections would not survive a failover."""
+    RISKS_OUTAGE = "RisksOutage"
+    """Clients may be cut off now or in a failover, and another member may do no better, as when the provider fails."""
+
+
 CONNECTIONS_LOST = "ConnectionsLost"
-"""The Event reason and deviation state for connections lost when a split brain ends. FailoverReady ignores it."""
-
-
-def connections_outcome(reason: str) -> str:
-    """Return what a problem with this FailoverReason means for connections, as the predicate of a sentence."""
-    if reason == CONNECTIONS_LOST:
-        return "may have been lost when a split brain ended"
-    failing = reason in (FailoverReason.OWNER_UNHEALTHY, FailoverReason.ASYMMETRIC_PATH)
-    return "may be failing now" if failing else "would not survive a failover"
+"""The Event reason and problem state for connections lost when a split brain ends. FailoverReady ignores it."""
 
 
 class Arming(_Explained):
@@ -401,6 +403,19 @@ class Force(enum.StrEnum):
     """Give the group to the best other member."""
 
 
+class RankingCriterion(_Explained):
+    """Why a member ranks below the best member of a group. The criteria are compared in this order."""
+
+    DAMAGE = "Damage", "a port is broken, or it cannot forward traffic"
+    FORWARDING = "Forwarding", "it has failed a forwarding check"
+    CHECKS = "Checks", "it passes fewer health checks"
+    MONITORS = "Monitors", "it reaches fewer monitors"
+    SERVICES = "Services", "it has ready pods of fewer Services"
+    NODE_READY = "NodeReady", "its Node is not Ready, and the group has Services"
+    IN_SYNC = "InSync", "its conntrack entries are not in sync"
+    PREFERENCE = "Preference", "it is less preferred"
+
+
 class LinkProblem(enum.StrEnum):
     """What is wrong between two members on an interface that has a carrier."""
 
@@ -412,8 +427,8 @@ class LinkProblem(enum.StrEnum):
     """On an interface without heartbeats, the owner rarely or never replies for a shared address."""
 
 
-class DeviationKind(enum.StrEnum):
-    """The kind of a deviation. A report lists them in this order."""
+class ProblemKind(enum.StrEnum):
+    """The kind of a problem. A report lists them in this order."""
 
     PEER = "Peer"
     """The heartbeats of another member do not arrive. The state is a Liveness."""
@@ -427,12 +442,14 @@ class DeviationKind(enum.StrEnum):
     """No heartbeat link works."""
     QUORUM = "Quorum"
     """This member has too few votes to own a group."""
+    VOTES = "Votes"
+    """The members would have too few votes if one more of them died."""
     ADDRESS = "Address"
     """This member cannot add a shared address. The state is an AddressProblem."""
     ROUTING = "Routing"
     """This member cannot add a route, a rule or a virtual MAC address."""
     GATEWAY = "Gateway"
-    """This member may not forward the traffic of a group as the others do. The state is a FailoverReason."""
+    """This member may not serve the clients of a group as the others do. The state is a FailoverReason."""
     CONNECTIONS = "Connections"
     """Connections would not survive a failover. The state is a FailoverReason, or CONNECTIONS_LOST."""
     FENCE = "Fence"
@@ -449,10 +466,12 @@ class DeviationKind(enum.StrEnum):
     """The daemon itself has a problem. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"
     """The agent rejects a configuration, or defers a part of it. The state is a ProgrammedReason."""
+    KUBERNETES = "Kubernetes"
+    """The operator has observed the problem. No agent reports this kind."""
 
 
 class AddressProblem(enum.StrEnum):
-    """The state of a deviation of the kind Address."""
+    """The state of a problem of the kind Address."""
 
     FAILED = "Failed"
     """The kernel rejects the address."""

@@ -328,7 +328,7 @@ spec:
                 - Report
                 type: string
               ignoredChains:
-                description: Tables, chains, sets and maps of nftables that may differ between the members of a gateway, as NAME or TABLE/NAME, with * for any text. Those of Kubernetes and of the common network plugins are always ignored.
+                description: Tables, chains, sets and maps of nftables that may differ between the members of a gateway, as NAME or TABLE/NAME, with * for any text. Those of Kubernetes, the common network plugins, fail2ban and the like are always ignored.
                 items:
                   maxLength: 256
                   minLength: 1
@@ -1239,7 +1239,7 @@ spec:
                       maxLength: 44
                       type: string
                     renewsLease:
-                      description: Whether the agent renews a Lease while this entry is up to date. Agents of 0.1 do not.
+                      description: Whether the agent renews a Lease while this entry is up to date.
                       type: boolean
                     sendKey:
                       description: The ID of the heartbeat key with which the member sends.
@@ -1278,6 +1278,14 @@ spec:
                           favored:
                             description: Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not.
                             type: boolean
+                          undecided:
+                            description: The monitors and health checks that have no result on the member yet.
+                            items:
+                              maxLength: 256
+                              type: string
+                            maxItems: 30
+                            type: array
+                            x-kubernetes-list-type: atomic
                         required:
                         - name
                         - state
@@ -1387,7 +1395,7 @@ spec:
                             maxLength: 32
                             type: string
                           message:
-                            description: What is wrong, in plain English, if the state does not say it all. It may include the fix.
+                            description: The cause and the fix, in plain English.
                             maxLength: 256
                             type: string
                           cause:
@@ -1398,6 +1406,18 @@ spec:
                             description: When the problem started.
                             format: date-time
                             maxLength: 35
+                            type: string
+                          effect:
+                            description: 'What the problem means for a failover: None, BlocksTakeover, RanksLower, ImpairsService, LosesConnections, LosesSomeConnections or RisksOutage. Any effect but None makes FailoverReady False.'
+                            maxLength: 32
+                            type: string
+                          reason:
+                            description: The reason for a condition, if that is not the state.
+                            maxLength: 32
+                            type: string
+                          member:
+                            description: The member that has the problem, if that is not the one that reports it.
+                            maxLength: 253
                             type: string
                         required:
                         - kind

@@ -69,6 +69,7 @@ spec:
             - name: OPERATOR_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - {name: AGENT_NAMESPACE, value: {{ include "vyos-cluster.agentsNamespace" . | quote }}}
+            - {name: AGENT_DAEMON_SET, value: {{ include "vyos-cluster.agentName" . | quote }}}
             {{- if (.Values.operator.apiServer).host }}
             {{- include "vyos-cluster.apiServerEnv" .Values.operator.apiServer | nindent 12 }}
             {{- end }}
@@ -105,7 +106,8 @@ spec:
             periodSeconds: 20
             timeoutSeconds: 10
             failureThreshold: 3
-          # Standbys are ready, too. An upgrade continues when the new pod could take over.
+          # Standbys are ready, too. An upgrade continues when the new pod could take over. No pod is ready without
+          # the API server.
           readinessProbe:
             httpGet: {port: health, path: /readyz}
             periodSeconds: 5

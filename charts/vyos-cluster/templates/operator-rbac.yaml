@@ -61,6 +61,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
+  # The Events of the DaemonSet say why the API server has rejected a pod.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list, watch]
   # To protect a working member from a rollout, until another one runs the newest template. Without
   # agents.protectLastMember, the operator only removes that protection.
   - apiGroups: [""]

@@ -1,29 +1,6 @@
 {{- if dig "protectLastMember" true .Values.agents }}
 {{- $name := printf "%s-rollout" (include "vyos-cluster.agentName" .) }}
 {{- $agents := include "vyos-cluster.agentsNamespace" . }}
-{{- /*
-Helm updates the DaemonSet before it creates this policy, so the upgrade from 0.1.0 cannot wait. Refuse it if a member
-has a fault that another one does not have. The operator of 0.1.0 is the one that may not read ControllerRevisions.
-*/}}
-{{- $role := lookup "rbac.authorization.k8s.io/v1" "Role" $agents (include "vyos-cluster.operatorName" .) }}
-{{- if and $role (not (contains "controllerrevisions" (toJson $role.rules))) (.Capabilities.APIVersions.Has "cluster.vyos.io/v1alpha1") }}
-{{- range $cluster := (lookup "cluster.vyos.io/v1alpha1" "VyosCluster" "" "").items }}
-{{- $reports := list }}
-{{- range dig "status" "nodes" list $cluster }}
-{{- $faults := list }}
-{{- range .deviations }}
-{{- $grave := or (has .kind (list "Peer" "Interface" "Address" "Monitor" "Check")) (has .state (list "NoNAT" "NotForwarding")) }}
-{{- if and $grave (not (hasPrefix "Service " (toString .name))) }}
-{{- $faults = append $faults (toJson (list .kind .name .state)) }}
-{{- end }}
-{{- end }}
-{{- $reports = append $reports (sortAlpha $faults) }}
-{{- end }}
-{{- if gt (len (uniq $reports)) 1 }}
-{{- fail (printf "a member of a cluster has a fault, and the upgrade from 0.1.0 could restart the last working one: repair what `kubectl describe vyoscluster %s` reports, or set agents.protectLastMember=false" $cluster.metadata.name) }}
-{{- end }}
-{{- end }}
-{{- end }}
 # The operator sets a condition on the pod of one working member of each group (docs/decisions/0019).
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

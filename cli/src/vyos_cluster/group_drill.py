@@ -8,26 +8,28 @@ from __future__ import annotations
 
 import enum
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import msgspec
 
 from vyos_agent.control_client import ControlError
 from vyos_api.agent.control_protocol import (
-    CandidateReport,
     ForceAnswer,
     ForceRequest,
     GroupStatus,
     HistoryAnswer,
     HistoryRequest,
+    Problem,
     StatusAnswer,
     StatusRequest,
 )
-from vyos_api.states_and_reasons import OWNING, FailoverReason, Force, Reason, Serving, State
+from vyos_api.states_and_reasons import OWNING, FailoverEffect, Force, Reason, Serving, State
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.output.diagnostics import CommandError
-from vyos_cluster.views.group_summary import problems
+from vyos_cluster.views import from_daemon
+from vyos_cluster.views.from_daemon import candidate_of
+from vyos_cluster.views.group_summary import of_member, problem_line
 
 POLL_S = 0.1
 REPEAT_S = 1.0
@@ -103,9 +105,10 @@ class GroupDrill:
         return ""
 
     def _test(self, trial: Trial) -> None:
-        epoch = None
+        epoch, before = None, list[Problem]()
         try:
             epoch = self._await_ready(trial.member)
+            before = self._problems(trial.member)
             began_s = time.monotonic()
             self._move_out(trial.member, epoch)
             trial.move_ms, began_s = _since_ms(began_s), time.monotonic()
@@ -120,8 +123,8 @@ class GroupDrill:
         finally:
             if epoch is not None:
                 self._move_back(trial)
-        if trial.result is not DrillOutcome.INTERRUPTED:  # the checks may pass although a ruleset differs
-            trial.messages += self._problems(trial)
+        if trial.result is not DrillOutcome.INTERRUPTED:
+            self._judge(trial, before)
 
     # -- the steps
 
@@ -132,7 +135,7 @@ class GroupDrill:
             self._end_if_interrupted()
             if group.owner != self._owner:
                 raise CommandError(f"the group has left {self._owner} for another reason; repeat the drill")
-            candidate = _candidate(group, member)
+            candidate = candidate_of(group, member)
             if candidate.ready and candidate.in_sync is not False:
                 return group.epoch or 0
         raise CommandError(f"{member} is not {'in sync' if candidate.ready else 'ready'}, so the group has not moved")
@@ -163,7 +166,7 @@ class GroupDrill:
         for elapsed_s in _polls(limit_s):
             self._end_if_interrupted()
             group = self._status(member)
-            candidate, direct = _candidate(group, member), member in self._daemons
+            candidate, direct = candidate_of(group, member), member in self._daemons
             owns = group.owner == member and candidate.state in OWNING
             results = {name: check.passes for name, check in group.checks.items()} if direct else _remote(group, member)
             # A previous owner counts the checks that it does not run as passed.
@@ -203,6 +206,27 @@ class GroupDrill:
         trial.result, trial.returned = DrillOutcome.FAILED, False
         trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
 
+    def _judge(self, trial: Trial, before: Sequence[Problem]) -> None:
+        """Add the problems to a trial. It fails if one that endangers a failover has outlasted the moves."""
+        try:
+            after = self._problems(trial.member)
+        except ERRORS as error:
+            trial.messages.append(str(error))
+            after = list(before)
+        known = set(map(_identity, before))
+        for problem in after:
+            if problem.endangers_failover and _identity(problem) in known:
+                trial.result = DrillOutcome.FAILED
+            # A member that has just given the group back has no copy yet.
+            if (
+                trial.move_ms is None
+                or problem.effect != FailoverEffect.LOSES_CONNECTIONS
+                or _identity(problem) in known
+            ):
+                trial.messages.append(problem_line(problem))
+        if trial.result is DrillOutcome.FAILED and trial.member not in self._daemons:
+            trial.messages.append(f"vyos-cluster status on {trial.member} has the details")
+
     def _end_if_interrupted(self) -> None:
         if self._interrupted():
             raise CommandError("the drill was interrupted")
@@ -235,33 +259,26 @@ class GroupDrill:
         history = ask(self._nearest(member), HistoryRequest(*self._names), HistoryAnswer)
         return next((move.reason for cluster in history.clusters for move in cluster.moves), "its daemon has restarted")
 
-    def _problems(self, trial: Trial) -> list[str]:
-        """Return the group's problems on the tested member. With --socket, only those known locally are available."""
-        member, moved = trial.member, trial.move_ms is not None
-        try:
-            status = ask(self._nearest(member), StatusRequest(), StatusAnswer)
-        except ERRORS as error:
-            return [str(error)]
-        cluster, group = self._names
-        if status.node != member and trial.result is DrillOutcome.FAILED:
-            groups = (g for c in status.clusters if c.cluster == cluster for g in c.groups if g.name == group)
-            known = [g.peer_problems[member] for g in groups if member in g.peer_problems and not moved]
-            return known or [f"vyos-cluster status on {member} has the details"]
-        deviations = (d for c in status.clusters if c.cluster == cluster for d in c.deviations)
-        # A member that has just given the group back is not in sync yet.
-        lasting = (d for d in deviations if not (moved and d.state == FailoverReason.NOT_IN_SYNC))
-        return list(problems(group, self._initial.resources, lasting))
+    def _problems(self, member: str) -> list[Problem]:
+        """Return the problems of a member and of the owner, as their daemons know them. Raises one of ERRORS."""
+        observed = []
+        for daemon in dict.fromkeys(map(self._nearest, (member, self._owner))):
+            status = ask(daemon, StatusRequest(), StatusAnswer)
+            for cluster in status.clusters:
+                for group in (group for group in cluster.groups if (cluster.cluster, group.name) == self._names):
+                    observed += from_daemon.problems(status.node, cluster, group)
+        problems = (*of_member(member, self._names[1], observed), *of_member(self._owner, self._names[1], observed))
+        return list({problem.message: problem for problem in problems}.values())
 
 
-def _candidate(group: GroupStatus, member: str) -> CandidateReport:
-    unknown = CandidateReport(member, None, 0, candidate=False, ready=False, monitors=None)
-    return next((candidate for candidate in group.candidates if candidate.name == member), unknown)
+def _identity(problem: Problem) -> tuple[str, str, str, str]:
+    return problem.member, problem.kind, problem.name, problem.state
 
 
 def _remote(group: GroupStatus, member: str) -> dict[str, bool | None]:
     """Return the check results of a remote owner. Its heartbeats carry only the number of checks that do not fail."""
     failures = sum(passes is False for passes in group.owner_forwarding.values())
-    others_pass = _candidate(group, member).checks == len(group.checks) - failures
+    others_pass = candidate_of(group, member).checks == len(group.checks) - failures
     return dict.fromkeys(group.checks, others_pass or None) | group.owner_forwarding
 
 

@@ -10,6 +10,7 @@ import functools
 import msgspec
 
 from vyos_api.agent.control_protocol import ConnectionCounts
+from vyos_api.states_and_reasons import FailoverEffect
 
 REPORT_S = 0.5
 """The maximum time between two reports. If reports stop, the daemon assumes that the sync process hangs."""
@@ -103,6 +104,15 @@ class MergeResult(msgspec.Struct, frozen=True):
     """A message that says why connections may be lost and how to fix it; "" if the merge was complete."""
 
 
+class SyncProblem(msgspec.Struct, frozen=True):
+    """A problem that the sync process has observed. The daemon adds the group and the member's name."""
+
+    reason: str
+    effect: FailoverEffect
+    message: str
+    """The cause and the fix. "it" is this member."""
+
+
 class GroupState(msgspec.Struct, frozen=True):
     """The state of one group's connection sync."""
 
@@ -110,8 +120,7 @@ class GroupState(msgspec.Struct, frozen=True):
     owner: str | None
     """The owner to which the other fields refer."""
     in_sync: bool = False
-    problems: dict[str, str] = {}
-    """Human-readable messages, by FailoverReason."""
+    problems: tuple[SyncProblem, ...] = ()
     counts: ConnectionCounts = ConnectionCounts()
     merged: MergeResult = MergeResult()
     peer_problems: dict[str, str] = {}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import logging
 import os
 import signal
@@ -20,15 +19,15 @@ from vyos_api import __version__
 from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
 from vyos_operator import handlers, logs
+from vyos_operator.controllers.manager import Manager
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import kube_client, resources
-from vyos_operator.kube.cache import POLICY, ROLLOUT, SERVICES, Store
+from vyos_operator.kube.cache import Cache
 from vyos_operator.kube.election import Election
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.watch_audit import WatchAudit
-from vyos_operator.kube.workqueue import Retry, WorkQueue
+from vyos_operator.kube.workqueue import Retry
 from vyos_operator.metrics import OperatorMetrics
-from vyos_operator.reconcile import reconcile
 from vyos_operator.settings import Settings, from_environment
 
 logger = logging.getLogger(__name__)
@@ -39,7 +38,7 @@ Configures the agents of each VyosCluster, and writes its conditions and Events.
 
 Settings are environment variables: OPERATOR_NAMESPACE and AGENT_NAMESPACE (required), POD_NAME, LIVENESS_PORT,
 LIVENESS_ADDRESS, RESYNC_SECONDS, AUDIT_SECONDS, LOG_FORMAT (text or json), SERVICES_ENABLED, REPORT_EXTERNAL_IPS,
-OWNER_LABELS and PROTECT_LAST_MEMBER (false or true), ALLOWED_EXTERNAL_IPS (separated by commas).
+OWNER_LABELS and PROTECT_LAST_MEMBER (false or true), ALLOWED_EXTERNAL_IPS (separated by commas), AGENT_DAEMON_SET.
 KUBERNETES_PORT_443_TCP_ADDR or else KUBERNETES_SERVICE_HOST, set by Kubernetes, is an address that no cluster may
 share.
 The operator uses the ServiceAccount of its pod, or KUBECONFIG.
@@ -70,9 +69,10 @@ async def run(settings: Settings) -> None:
     """Run the operator until SIGTERM or SIGINT cancels the task."""
     _cancel_at_signal()
     liveness = ProcessHealth()
-    queue = WorkQueue()
-    store = Store(settings, queue.enqueue)
-    metrics = OperatorMetrics(store.conditions, store.paused, store.assignments, lambda: len(store.label_changes()))
+    cache = Cache()
+    manager = Manager(settings, cache)
+    clusters = manager.clusters.watches.clusters.rows.values()
+    metrics = OperatorMetrics(clusters, manager.services.assignments, lambda: len(manager.owner_labels.plan()))
     async with contextlib.AsyncExitStack() as stack:
         try:
             await stack.enter_async_context(
@@ -88,49 +88,41 @@ async def run(settings: Settings) -> None:
             sys.exit(f"vyos-cluster-operator: found neither a ServiceAccount nor a kubeconfig to log in with: {error}")
         election = Election(connection, settings.operator_namespace, settings.instance)
         metrics.follow(lambda: election.leading)
-        api = KubeClient(connection, may_write=lambda: election.leading)
+        api = KubeClient(connection, cache, may_write=lambda: election.leading)
         stack.push_async_callback(api.close)
         logger.info("vyos-cluster-operator %s: agents in namespace %s", __version__, settings.agent_namespace)
         await _wait_for_crd(api)
-        await _operate(settings, api, election, liveness, store, queue, metrics)
+        await _operate(
+            settings, api=api, election=election, liveness=liveness, cache=cache, manager=manager, metrics=metrics
+        )
 
 
 async def _operate(
     settings: Settings,
+    *,
     api: KubeClient,
     election: Election,
     liveness: ProcessHealth,
-    store: Store,
-    queue: WorkQueue,
+    cache: Cache,
+    manager: Manager,
     metrics: OperatorMetrics,
 ) -> None:
-    watches = resources.watches(settings)
-    audit = WatchAudit(api, store, liveness, itertools.chain(*watches.values()), every_s=settings.audit_s)
-
-    def enqueue_all() -> None:
-        for name in (*store.clusters(), POLICY, ROLLOUT, *([SERVICES] if settings.services else [])):
-            queue.enqueue(name)
-        store.enqueue_labels()
-
-    async def lead() -> None:
-        store.forget_plans()
-        store.extend_leases()
-        enqueue_all()  # the previous leader, which may be this process, may not have completed its work
-        await queue.run(lambda name: metrics.timed(reconcile(name, store, api, queue)))
+    watches = handlers.by_operator(cache.watches, settings.agent_namespace)
+    audit = WatchAudit(api, cache, liveness, cache.watches, every_s=settings.audit_s)
 
     async def resync() -> None:
         while True:
             await asyncio.sleep(settings.resync_s)
-            enqueue_all()
+            manager.enqueue_all()
 
     async def expire_leases() -> None:
         while True:
             await asyncio.sleep(POLL_S)
-            store.expire_leases()
+            manager.clusters.watches.expire_leases()
 
     async def watch(namespace: str | None) -> None:
         await kopf.operator(
-            registry=handlers.register(store, watches[namespace], audit.relisted),
+            registry=handlers.register(cache, watches[namespace], audit.relisted),
             identity=IDENTITY,
             clusterwide=namespace is None,
             namespaces=[] if namespace is None else [namespace],
@@ -144,8 +136,8 @@ async def _operate(
         # This is not a task of the group, so that it releases the Lease before kopf stops. kopf then cancels all tasks
         # that were created after its start, including the one in which aiohttp sends the body of a request.
         await audit.complete()
-        liveness.ready()
-        await election.lead(lead)
+        liveness.ready(lambda: election.connected)
+        await election.lead(lambda: manager.lead(api, metrics.timed))
 
 
 async def _wait_for_crd(api: KubeClient) -> None:

@@ -1,4 +1,4 @@
-"""The kopf handlers. Each watch event updates the cache, which enqueues the affected clusters for `reconcile`.
+"""The kopf handlers. Each watch event updates the cache, whose tables tell the controllers what has changed.
 
 kopf logs in and watches, but never writes: see docs/decisions/0022-kopf-watches.md.
 """
@@ -12,17 +12,30 @@ from typing import Any
 
 import kopf
 
-from vyos_operator.kube import kopf_support, resources
-from vyos_operator.kube.cache import Store
+from vyos_operator.kube import kopf_support
+from vyos_operator.kube.cache import Cache
 from vyos_operator.kube.resources import ResourceWatch
 
 LOGIN_AGAIN_S = 2.0
 """The wait before a new login after the API server has rejected the token."""
 
 
-def register(store: Store, watches: Iterable[ResourceWatch], on_listed: Callable[[], None]) -> kopf.OperatorRegistry:
-    """Return handlers that put watched objects into `store`. They call `on_listed` when kopf lists a resource."""
+def by_operator(watches: Iterable[ResourceWatch], agent_namespace: str) -> dict[str | None, list[ResourceWatch]]:
+    """Return the watches by namespace, or None for all namespaces. Each key needs its own kopf operator.
+
+    A single kopf operator would watch ConfigMaps in both namespaces, which RBAC forbids in the operator's namespace.
+    The kopf operator for the agents' namespace also watches the resources that have no namespace.
+    """
+    grouped: dict[str | None, list[ResourceWatch]] = {}
+    for watch in watches:
+        grouped.setdefault(watch.namespace if watch.kind.namespaced else agent_namespace, []).append(watch)
+    return grouped
+
+
+def register(cache: Cache, watches: Iterable[ResourceWatch], on_listed: Callable[[], None]) -> kopf.OperatorRegistry:
+    """Return handlers that put watched objects into `cache`. They call `on_listed` when kopf lists a resource."""
     registry = kopf.OperatorRegistry()
+    kinds = [watch.kind for watch in watches]
     logins = itertools.count()
 
     @kopf.on.startup(id="configure", registry=registry)
@@ -34,7 +47,7 @@ def register(store: Store, watches: Iterable[ResourceWatch], on_listed: Callable
         settings.networking.error_backoffs = kopf_support.EndlessBackoff()
         settings.networking.request_timeout = 30.0
         settings.watching.server_timeout = 300  # the API server then closes the watch, and kopf starts another
-        for kind in resources.WATCHED:
+        for kind in kinds:
             if kind.label_selector:
                 settings.watching.label_selectors[kind.group, kind.version, kind.plural] = kind.label_selector
             if kind.field_selector:
@@ -46,7 +59,7 @@ def register(store: Store, watches: Iterable[ResourceWatch], on_listed: Callable
             await asyncio.sleep(LOGIN_AGAIN_S)
         return await kopf_support.new_session()
 
-    for kind in (watch.kind for watch in watches):
+    for kind in kinds:
 
         @kopf.on.event(kind.group, kind.version, kind.plural, id=kind.plural, param=kind, registry=registry)
         async def update_cache(event: kopf.RawEvent, param: Any = None, **_: Any) -> None:
@@ -54,8 +67,8 @@ def register(store: Store, watches: Iterable[ResourceWatch], on_listed: Callable
                 on_listed()
             if event["type"] == "DELETED":
                 meta = event["object"]["metadata"]
-                store.drop(param, meta.get("namespace"), meta["name"], meta["uid"])
+                cache.drop(param, meta.get("namespace"), meta["name"], meta["uid"])
             else:
-                store.put(param, event["object"])
+                cache.put(param, event["object"])
 
     return registry

@@ -1,6 +1,6 @@
 """The HTTP server for the probes (200, or 503 with the problems) and for /metrics.
 
-An unreachable API server does not fail the probes, because a restart does not help.
+An unreachable API server fails only the readiness probe, because a restart does not help.
 """
 
 from __future__ import annotations
@@ -10,8 +10,7 @@ import logging
 from collections.abc import AsyncIterator, Callable
 
 from aiohttp import web
-
-from vyos_operator.metrics import CONTENT_TYPE
+from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 
 logger = logging.getLogger(__name__)
 
@@ -21,7 +20,7 @@ class ProcessHealth:
 
     def __init__(self) -> None:
         self._problems: dict[str, str] = {}
-        self._ready = False
+        self._is_connected: Callable[[], bool] | None = None
 
     @property
     def problems(self) -> dict[str, str]:
@@ -39,16 +38,16 @@ class ProcessHealth:
         if self._problems.pop(topic, None) is not None:
             logger.info("%s: problem solved", topic)
 
-    def ready(self) -> None:
-        """Report that this process can reconcile clusters as soon as it is the leader."""
-        self._ready = True
+    def ready(self, is_connected: Callable[[], bool]) -> None:
+        """Report that this process can reconcile clusters as soon as it is the leader, while `is_connected()`."""
+        self._is_connected = is_connected
 
     @contextlib.asynccontextmanager
     async def served(self, address: str, port: int, metrics: Callable[[], bytes]) -> AsyncIterator[None]:
         """Serve the probes and /metrics while the context is open. An empty `address` means all addresses."""
 
         async def page(request: web.Request) -> web.Response:
-            return web.Response(body=metrics(), headers={"Content-Type": CONTENT_TYPE})
+            return web.Response(body=metrics(), headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})
 
         app = web.Application()
         app.router.add_get("/healthz", self._health)
@@ -63,8 +62,10 @@ class ProcessHealth:
             await runner.cleanup()
 
     async def _readiness(self, request: web.Request) -> web.Response:
-        if not self._ready:
+        if self._is_connected is None:
             return web.Response(status=503, text="the cache is not synced yet\n")
+        if not self._is_connected():
+            return web.Response(status=503, text="cannot read its Lease from the API server: see the log\n")
         return await self._health(request)
 
     async def _health(self, request: web.Request) -> web.Response:

@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import collections
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, exposition
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from vyos_api.states_and_reasons import ConditionType
-from vyos_operator.load_balancer import Assignment
+from vyos_operator.controllers.services.load_balancer import Assignment
+from vyos_operator.kube.resources import Body
 
-CONTENT_TYPE = exposition.CONTENT_TYPE_PLAIN_0_0_4
 BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
 """Histogram buckets, from a reconciliation without changes (below 1 ms) to one that waits for the API server."""
 SECONDS = "vyos_cluster_operator_reconcile_seconds"
@@ -28,29 +28,26 @@ MISLABELED = "vyos_cluster_operator_mislabeled_nodes"
 SERVICES = "vyos_cluster_operator_services"
 STATUSES = ("True", "False", "Unknown")
 
-Condition = tuple[str, str]
-"""The type and the status of a condition."""
-
 
 class OperatorMetrics:
     """The metrics of this process."""
 
     def __init__(
         self,
-        conditions: Callable[[], Iterable[Condition]],
-        paused: Callable[[], int] = lambda: 0,
+        clusters: Collection[Body],
         assignments: Callable[[], Iterable[Assignment]] = lambda: (),
         mislabeled: Callable[[], int] = lambda: 0,
     ) -> None:
-        """Register the metrics. Each argument is a callback that provides current values at each scrape."""
+        """Register the metrics. `clusters` is a live view, and the callbacks are called at each scrape."""
         self._registry = CollectorRegistry()
         self._seconds = Histogram(
             SECONDS, "Duration of reconciliations of a cluster.", registry=self._registry, buckets=BUCKETS_S
         )
         self._errors = Counter(ERRORS, "Failed reconciliations, which are retried.", registry=self._registry)
         self._leader = Gauge(LEADER, "Whether this operator is the leader.", registry=self._registry)
-        self._registry.register(_Conditions(conditions))
-        Gauge(PAUSED, "Clusters with spec.paused.", registry=self._registry).set_function(paused)
+        self._registry.register(_Conditions(clusters))
+        paused = Gauge(PAUSED, "Clusters with spec.paused.", registry=self._registry)
+        paused.set_function(lambda: sum(bool((body.get("spec") or {}).get("paused")) for body in clusters))
         Gauge(MISLABELED, "Nodes whose owner labels are out of date.", registry=self._registry).set_function(mislabeled)
         self._registry.register(_Services(assignments))
 
@@ -75,12 +72,13 @@ class OperatorMetrics:
 
 
 class _Conditions(Collector):
-    def __init__(self, conditions: Callable[[], Iterable[Condition]]) -> None:
-        self._conditions = conditions
+    def __init__(self, clusters: Collection[Body]) -> None:
+        self._clusters = clusters
 
     def collect(self) -> Iterable[Metric]:
         """Return a series for every condition and status, including those without clusters."""
-        counted = collections.Counter(self._conditions())
+        conditions = (c for body in self._clusters for c in (body.get("status") or {}).get("conditions") or ())
+        counted = collections.Counter((condition.get("type"), condition.get("status")) for condition in conditions)
         family = GaugeMetricFamily(CLUSTERS, "Clusters by condition.", labels=("condition", "status"))
         for kind in ConditionType:
             for status in STATUSES:

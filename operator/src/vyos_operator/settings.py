@@ -40,6 +40,8 @@ class Settings:
     """Whether to protect the pod of a working member of each group from rollouts."""
     owner_labels: bool = False
     """Whether the operator may label the Nodes of owners."""
+    agent_daemon_set: str = ""
+    """The name of the agents' DaemonSet, whose Events say why a pod was rejected; empty to watch no Events."""
 
 
 def from_environment(environ: Mapping[str, str]) -> Settings:
@@ -60,6 +62,7 @@ def from_environment(environ: Mapping[str, str]) -> Settings:
         allowed_external_ips=_addresses(environ, "ALLOWED_EXTERNAL_IPS"),
         owner_labels=_flag(environ, "OWNER_LABELS"),
         protect_last_member=_flag(environ, "PROTECT_LAST_MEMBER"),
+        agent_daemon_set=environ.get("AGENT_DAEMON_SET", ""),
     )
 
 

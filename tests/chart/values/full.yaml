@@ -2,7 +2,6 @@
 imagePullSecrets: [{name: registry}]
 policy: {restrictExternalIPs: true, allowedExternalIPs: [192.0.2.1]}
 remoteControl: {enabled: true}
-test: {interface: eth1, address: 2001:db8::1/128, nodes: [a, b]}  # values of 0.1.0, now ignored
 metrics:
   podMonitor: {enabled: true}
   rules: {enabled: true}

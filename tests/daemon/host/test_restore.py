@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from daemon.support import hosts, values
-from daemon.support.daemondesk import Desk, at_work, first, second
 from daemon.support.hosts import Host
+from daemon.support.in_process_daemon import Desk, at_work, first, second
 from testbed.lan.waiting import until
 from testbed.netns import ip
 from vyos_agent.daemon import state_store

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from daemon.support import hosts
+from daemon.support.host_services import TIMES, Desk, config
 from daemon.support.hosts import Host
-from daemon.support.servicedesk import TIMES, Desk, config
 from testbed.lan.waiting import until
 from vyos_agent.core.events import Served
 from vyos_agent.daemon.host import service_lease

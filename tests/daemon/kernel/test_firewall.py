@@ -13,7 +13,7 @@ from testbed import netns
 from testbed.programs import packages
 from testbed.shell import run
 from vyos_agent.daemon.gateway import profile
-from vyos_agent.daemon.gateway.profile import Inspection, Profile
+from vyos_agent.daemon.gateway.profile import LocalProfile, Profile, RulesetDigest
 from vyos_agent.daemon.kernel.nftables import firewall
 from vyos_api.agent.node_config import Address
 
@@ -28,15 +28,15 @@ def rule(text: str, before: str = "") -> str:
     return f"nft 'table inet t {{ {before} chain c {{ type nat hook postrouting priority 0; {text}; }}; }}'"
 
 
-def inspect(script: str, *, second: bool = False) -> Inspection:
+def inspect(script: str, *, second: bool = False) -> LocalProfile:
     """Run a script in a new namespace. Of each <A|B> in it, the `second` router gets B, and it has other indexes."""
     packages.install(["iptables", "nftables"])
     with netns.private(), contextlib.closing(firewall.open_socket()) as netlink:
         links = f"ip link add eth{int(second)} type veth peer name eth{int(not second)}; "
         run("sh", "-ec", links + re.sub(r"<(.*?)\|(.*?)>", r"\2" if second else r"\1", script))
         ruleset = firewall.read(netlink, ["t/local*"])
-    whole = firewall.digest(sorted(ruleset.digests.values()))
-    return Inspection(Profile(ruleset=whole, sketch=profile.sketch(ruleset)), ruleset)
+    whole = RulesetDigest(firewall.DIGEST_METHOD, ruleset.digest)
+    return LocalProfile(Profile(ruleset=whole, sketch=profile.sketch(ruleset)), ruleset)
 
 
 @pytest.mark.parametrize(
@@ -48,6 +48,7 @@ def inspect(script: str, *, second: bool = False) -> Inspection:
         rule("accept", "chain d { fib saddr oif eth0 accept; };"),
         rule("tcp dport { <1, 2, 3|3, 2, 1> } accept", "<chain local { tcp dport { 8, 9 } drop; };|>"),
         rule("ip saddr @s drop", "set s { type ipv4_addr; flags <dynamic|timeout>; elements = { 10.0.0.<1|2> }; };"),
+        "<:|nft 'table inet f2b-table { chain f2b-chain { type filter hook input priority -1; drop; }; }'>",
         f"{NAT} -A POSTROUTING -p tcp -j SNAT --to 203.0.113.2:<1-9|10-19>",
         f"<:|{NAT} -N KUBE-SERVICES; {NAT} -A KUBE-SERVICES -j RETURN; {NAT} -A OUTPUT -j KUBE-SERVICES>",
         f"{NAT} -A POSTROUTING -s 10.244.<1|2>.0/24 -m comment --comment 'flanneld masq' -j MASQUERADE",
@@ -77,9 +78,18 @@ def test_differences_that_are_left_out(script: str) -> None:
 )
 def test_difference_names_only_its_chain(script: str, name: str) -> None:
     received = msgspec.msgpack.decode(msgspec.msgpack.encode(inspect(script, second=True).profile), type=Profile)
-    (problem,) = profile.compare(GROUP, "r1", inspect(script), "r2", received)
+    (problem,) = profile.compare_rulesets("r1", inspect(script), "r2", received, owns=False)
     assert re.findall(r"(?:chain|map) \w+ \w+ \w+", problem.message) == [name]
-    assert not problem.unfit
+
+
+def test_digests_of_different_methods_are_not_compared() -> None:
+    mine = Profile(ruleset=RulesetDigest(1, b"one"))
+    others = (
+        Profile(ruleset=RulesetDigest(1, b"two")),
+        Profile(ruleset=RulesetDigest(2, b"two")),
+        Profile(ruleset_of_0_2=b"two"),
+    )
+    assert [mine.has_other_ruleset(other) for other in others] == [True, False, False]
 
 
 @pytest.mark.parametrize(

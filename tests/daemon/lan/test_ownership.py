@@ -11,8 +11,8 @@ import pytest
 from daemon.support import values
 from daemon.support.fakes import Clock
 from vyos_agent.core.report import CoreGroupReport
+from vyos_agent.daemon.lan.address_checks import GAP_MS, AddressChecks
 from vyos_agent.daemon.lan.prober import AddressProbe, ClusterProbes, Role
-from vyos_agent.daemon.lan.verifier import GAP_MS, Verifier
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
 
@@ -64,8 +64,8 @@ def clock() -> Clock:
 
 
 @pytest.fixture
-def ownership(stub: Stub, clock: Clock) -> Verifier:
-    made = Verifier(
+def ownership(stub: Stub, clock: Clock) -> AddressChecks:
+    made = AddressChecks(
         stub,  # type: ignore[arg-type]
         lambda address: stub.announce((address,)),
         "edge",
@@ -80,7 +80,7 @@ def ownership(stub: Stub, clock: Clock) -> Verifier:
 
 
 @pytest.mark.rule("ARP-4")
-def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: Verifier, stub: Stub, clock: Clock) -> None:
+def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: AddressChecks, stub: Stub, clock: Clock) -> None:
     for _ in range(5):
         stub.on_duplicate(SHARED, MAC)
         clock.ms += GAP_MS // 5
@@ -92,13 +92,15 @@ def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: Verifier, s
 
 @pytest.mark.rule("ARP-4")
 @pytest.mark.parametrize("state", [s for s in State if s is not State.OWNER])
-def test_only_an_owner_without_a_pending_move_answers_a_conflict(ownership: Verifier, stub: Stub, state: State) -> None:
+def test_only_an_owner_without_a_pending_move_answers_a_conflict(
+    ownership: AddressChecks, stub: Stub, state: State
+) -> None:
     stub.state = state
     stub.on_duplicate(SHARED, MAC)
     assert stub.announced == []
 
 
-def test_owner_without_authority_does_not_answer_a_conflict(ownership: Verifier, stub: Stub) -> None:
+def test_owner_without_authority_does_not_answer_a_conflict(ownership: AddressChecks, stub: Stub) -> None:
     stub.authority = False
     stub.on_duplicate(SHARED, MAC)
     assert stub.announced == []
@@ -108,7 +110,7 @@ def test_owner_without_authority_does_not_answer_a_conflict(ownership: Verifier,
     assert stub.announced == []
 
 
-def test_expected_owner_of_each_address(ownership: Verifier, stub: Stub) -> None:
+def test_expected_owner_of_each_address(ownership: AddressChecks, stub: Stub) -> None:
     assert stub.roles == {SHARED: Role("r1", mine=True)}
     stub.state = State.STANDBY
     ownership.update(values.desired().core, stub)  # type: ignore[arg-type]

@@ -28,7 +28,7 @@ def test_clock_step_moves_no_group_and_failover_works(two: Lan, by_s: int) -> No
         time.sleep(2 * D / 1000)
         assert two.watcher.without_holder_s(SHARED, at) == 0
         assert [router.state() for router in two.routers.values()] == states == ["Owner", "Standby"]
-        assert all(router.deviations() == [] for router in two.routers.values())
+        assert all(router.problems() == [] for router in two.routers.values())
         two["r1"].end(signal.SIGKILL)
         two.held_by("r2")
         assert two.watcher.most(SHARED, at) == 1
@@ -39,4 +39,4 @@ def test_clock_step_moves_no_group_and_failover_works(two: Lan, by_s: int) -> No
     time.sleep(2 * D / 1000)
     assert two.watcher.without_holder_s(SHARED, back) == 0
     assert two.watcher.holders(SHARED) == {"r2"}
-    assert all(router.deviations() == [] for router in two.routers.values())
+    assert all(router.problems() == [] for router in two.routers.values())

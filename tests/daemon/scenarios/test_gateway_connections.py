@@ -50,7 +50,7 @@ def entries(router: Router, *match: str) -> list[str]:
 
 
 def problems(router: Router) -> dict[str, str]:
-    return {state: text for kind, text, state in router.deviations() if kind == "Connections"}
+    return {problem.state: problem.message for problem in router.reported("Connections")}
 
 
 @pytest.mark.e2e_long

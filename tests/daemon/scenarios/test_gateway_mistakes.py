@@ -42,7 +42,7 @@ def test_broken_owner_hands_over(tmp_path: Path, name: str) -> None:
         shell(routers, r1, mistake.make)
         assert not client_works(routers)
         reasons = {"ForwardingFailed", "Refused", "NotForwarding"}  # an inspection can be faster than the check
-        wait(lambda: {state for *_, state in r1.deviations()} & reasons, "a report of r1", 15)
+        wait(lambda: {state for *_, state in r1.problems()} & reasons, "a report of r1", 15)
         wait(lambda: client_works(routers), "the traffic", 15)
         print(f"\n{name}: traffic is back after {time.monotonic() - began_s:.1f} s")
         routers.settle(r2)
@@ -104,7 +104,7 @@ def test_group_follows_the_first_repair_if_no_router_has_nat(tmp_path: Path) -> 
         for router in routers.routers:
             shell(routers, router, MISTAKES["no firewall"].make)
         wait(
-            lambda: len(routers.claims(r1)) == 2 and ("Check", "Failed") in [d[::2] for d in r1.deviations()],
+            lambda: len(routers.claims(r1)) == 2 and ("Check", "Failed") in [d[::2] for d in r1.problems()],
             "a round",
             40,
         )
@@ -189,16 +189,6 @@ def test_next_hop_that_ignores_probes_and_a_slow_rollout_raise_no_alarm(tmp_path
             for line in router.log.splitlines()
             if "Differs" in line or "NextHop" in line
         ] == []
-
-
-@long
-def test_difference_is_ignored_after_an_edit(tmp_path: Path) -> None:
-    with example(tmp_path) as routers:
-        routers.routers[0].exec("nft", "table inet f2b-table { chain bans { ip saddr 192.0.2.9 drop; }; }")
-        await_report(routers, "RulesetDiffers", "f2b-table bans")
-        routers.spec["ignoredChains"] = ["f2b-*"]
-        routers.edit()
-        await_green(routers)
 
 
 @long

@@ -52,7 +52,7 @@ def objects(router: Router) -> list[str]:
 
 
 def rejected(router: Router) -> list[str]:
-    return [deviation.name for deviation in router.reported("Routing")]
+    return [problem.name for problem in router.reported("Routing")]
 
 
 @contextlib.contextmanager

@@ -45,7 +45,7 @@ def assign(router: Router, address: str) -> None:
 
 
 def reasons(router: Router) -> set[str]:
-    return {state for _, _, state in router.deviations()}
+    return {state for _, _, state in router.problems()}
 
 
 @pytest.mark.rule("UPLINK-1", "UPLINK-2", "UPLINK-3")

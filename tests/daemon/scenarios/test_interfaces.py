@@ -70,11 +70,11 @@ def test_address_is_claimed_announced_and_moved(routers: Lan) -> None:
 @pytest.mark.e2e_long
 def test_lost_carrier_of_the_lower_interface_releases_the_address(routers: Lan) -> None:
     routers.cable("r1", plugged=False)
-    wait(lambda: ("Interface", NAME, "Down") in routers["r1"].deviations(), "the lost carrier to be reported")
+    wait(lambda: ("Interface", NAME, "Down") in routers["r1"].problems(), "the lost carrier to be reported")
     wait(lambda: "r2" in routers.watcher.holders(SHARED), "the standby to take over")
     routers.cable("r1", plugged=True)
     wait(lambda: len(routers.watcher.holders(SHARED)) == 1, "one to release it")
-    wait(lambda: ("Interface", NAME, "Down") not in routers["r1"].deviations(), "its return to be reported")
+    wait(lambda: ("Interface", NAME, "Down") not in routers["r1"].problems(), "its return to be reported")
 
 
 def _build(router: Router, kind: str, *addresses: str) -> None:

@@ -74,7 +74,7 @@ def reason(router: Router) -> str:
 def test_all_members_report_the_same_single_owner(three: Lan) -> None:
     assert [r.state() for r in three.routers.values()] == ["Owner", "Standby", "Standby"]
     wait(lambda: [r.owner() for r in three.routers.values()] == ["r1"] * 3, "all to name r1")
-    assert all(r.deviations() == [] for r in three.routers.values())
+    assert all(r.problems() == [] for r in three.routers.values())
     (group,) = three["r1"].cluster()["groups"]
     assert sorted(group["addresses"]) == sorted(SERVICES)
     since = time.monotonic()
@@ -96,7 +96,7 @@ def test_killed_owner_leaves_no_stale_address_with_the_fence_lifetime(two: Lan) 
         )
     assert D <= two["r2"].takeover_ms() < D + LATE_MS
     assert reason(two["r2"]) == "PeerDead"
-    assert ("Peer", "r1", "Dead") in two["r2"].deviations()
+    assert ("Peer", "r1", "Dead") in two["r2"].problems()
     two["r2"].logged("PeerDead")
     two["r1"].start()
     wait(lambda: two["r1"].state() == "Standby", "r1 to come back, as the disk says")
@@ -110,13 +110,13 @@ def test_sigterm_hands_over_immediately(two: Lan) -> None:
     two.held_by("r2")
     assert two.watcher.without_holder_s(SHARED, at) == 0
     assert reason(two["r2"]) == "PeerLeft", "r2 must not have waited for the dead interval"
-    assert two["r2"].deviations() == [("Peer", "r1", "Left")]
+    assert two["r2"].problems() == [("Peer", "r1", "Left")]
     assert not two["r1"].socket.exists()
 
 
 def test_lost_carrier_moves_the_group(two: Lan) -> None:
     two.cable("r1", plugged=False)
-    wait(lambda: ("Interface", "eth0", "Down") in two["r1"].deviations(), "the lost carrier to be reported")
+    wait(lambda: ("Interface", "eth0", "Down") in two["r1"].problems(), "the lost carrier to be reported")
     wait(lambda: "r2" in two.watcher.holders(SHARED), "the standby to take over")
     assert D <= two["r2"].takeover_ms() < D + LATE_MS
     plugged = time.monotonic()
@@ -124,7 +124,7 @@ def test_lost_carrier_moves_the_group(two: Lan) -> None:
     wait(lambda: len(two.watcher.holders(SHARED)) == 1, "one to release it")
     wait(lambda: {r.owner() for r in two.routers.values()} == two.watcher.holders(SHARED), "both to agree")
     assert two.watcher.without_holder_s(SHARED, plugged) == 0
-    wait(lambda: ("Interface", "eth0", "Down") not in two["r1"].deviations(), "the carrier to be reported")
+    wait(lambda: ("Interface", "eth0", "Down") not in two["r1"].problems(), "the carrier to be reported")
 
 
 def test_one_owner_remains_after_a_partition(two: Lan) -> None:
@@ -151,7 +151,7 @@ def test_frames_with_a_wrong_secret_are_ignored_and_counted(two: Lan) -> None:
     two["r2"].configure(values.entry(config("r2", ("r1", "r2"), generation=2), values.keys(bytes(32))))
     wait(lambda: two["r1"].cluster()["drops"].get("BadTag", 0) > 3, "r1 to count")
     wait(lambda: two["r2"].cluster()["drops"].get("BadTag", 0) > 3, "r2 to count")
-    assert ("Peer", "r2", "Left") in two["r1"].deviations()
+    assert ("Peer", "r2", "Left") in two["r1"].problems()
     assert two["r1"].state() == "Owner"
     two["r2"].configure(values.entry(config("r2", ("r1", "r2"), generation=3)))
     two.all_hear_all()
@@ -296,7 +296,7 @@ def test_json_lines_in_the_log(tmp_path: Path) -> None:
         network["r1"].start("--log-format", "json", "--log-level", "DEBUG")
         network["r1"].configure(values.entry(config("r1", ("r1", "r2"), init_dead_ms=D)))
         network.held_by("r1")
-        assert network["r1"].deviations() == [("Peer", "r2", "Unheard")]
+        assert network["r1"].problems() == [("Peer", "r2", "Unheard")]
         assert network["r1"].end() == 0  # the daemon writes its log in a separate thread, and completes it when it ends
         lines = [json.loads(line) for line in network["r1"].log.splitlines()]
         assert any("FirstClaim" in line["message"] for line in lines)

@@ -51,7 +51,7 @@ def stays_unclaimed(network: Lan, address: str = SHARED) -> None:
 
 
 def heartbeat(router: Router) -> list[tuple[str, str]]:
-    return [(deviation.name, deviation.state) for deviation in router.reported("Heartbeat")]
+    return [(problem.name, problem.state) for problem in router.reported("Heartbeat")]
 
 
 def why(router: Router) -> list[str]:
@@ -73,7 +73,7 @@ def test_no_first_claim_without_the_heartbeat_interface(tmp_path: Path) -> None:
         configure(network, generation=2)
         network.held_by("r1")
         network.all_hear_all()
-        wait(lambda: all(r.deviations() == [] for r in network.routers.values()), "all deviations to go")
+        wait(lambda: all(r.problems() == [] for r in network.routers.values()), "all problems to go")
         assert why(network["r2"]) == []
 
 
@@ -90,7 +90,7 @@ def test_no_first_claim_with_ipv4_multicast_on_an_ipv6_only_lan(tmp_path: Path) 
             network[name].ip("addr", "add", f"192.168.0.1{number}/24", "dev", "eth0")
         network.held_by("r1", address=SHARED6)
         network.all_hear_all()
-        wait(lambda: all(r.deviations() == [] for r in network.routers.values()), "all deviations to go")
+        wait(lambda: all(r.problems() == [] for r in network.routers.values()), "all problems to go")
         assert network.watcher.most(SHARED6, 0) == 1
 
 
@@ -140,7 +140,7 @@ def test_heartbeats_rejected_by_a_firewall_are_reported(tmp_path: Path) -> None:
 
 
 def occupied(router: Router) -> list[tuple[str, str]]:
-    return [(deviation.name, deviation.cause) for deviation in router.reported("Address", "Occupied")]
+    return [(problem.name, problem.cause) for problem in router.reported("Address", "Occupied")]
 
 
 @pytest.mark.parametrize(
@@ -164,7 +164,7 @@ def test_no_first_claim_of_an_address_that_a_member_has_permanently(
         )
         network[member].ip("addr", "del", f"{address}/{prefix}", "dev", device)
         network.held_by("r1", address=address)
-        wait(lambda: not occupied(network[member]), "the deviation to go")
+        wait(lambda: not occupied(network[member]), "the problem to go")
 
 
 @pytest.mark.e2e_long
@@ -231,7 +231,7 @@ def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
 
 
 def in_use(router: Router) -> list[tuple[str, str]]:
-    return [(deviation.name, deviation.cause) for deviation in router.reported("Address", "InUse")]
+    return [(problem.name, problem.cause) for problem in router.reported("Address", "InUse")]
 
 
 @pytest.mark.parametrize(("address", "prefix"), [(SHARED, 24), (SHARED6, 64)])
@@ -255,7 +255,7 @@ def test_address_in_use_by_another_host_is_not_added(tmp_path: Path, address: st
         assert address not in network.watcher.spans, "no member may have added the address"
         stranger.ip("addr", "del", f"{address}/{prefix}", "dev", "eth0")
         network.held_by("r2", address=address)
-        wait(lambda: in_use(network["r2"]) == [], "the deviation to go")
+        wait(lambda: in_use(network["r2"]) == [], "the problem to go")
 
 
 @pytest.mark.rule("ELECT-22")

@@ -44,12 +44,12 @@ def test_carrier_loss_on_the_address_interface_moves_the_group(tmp_path: Path) -
         assert took_over_at_once(network["r2"], cut_ms)
         wait(lambda: links(network, "r2") == ["eth1"], "r1 to be heard over eth1 only")
         assert network["r2"].cluster()["peers"] == {"ready": 1, "all": 1}, "the peer must still be alive"
-        assert network["r1"].deviations() == [("Interface", "eth0", "Down")]
+        assert network["r1"].problems() == [("Interface", "eth0", "Down")]
         assert network["r1"].owner() == "r2"
         plugged = time.monotonic()
         network.cable("r1", plugged=True)
         wait(lambda: links(network, "r2") == ["eth0", "eth1"], "eth0 to carry frames again")
-        wait(lambda: all(r.deviations() == [] for r in network.routers.values()), "all deviations to go")
+        wait(lambda: all(r.problems() == [] for r in network.routers.values()), "all problems to go")
         assert network.watcher.holders(SHARED) == {"r2"}
         assert [r.owner() for r in network.routers.values()] == ["r2", "r2"]
         assert network.watcher.most(SHARED, plugged) == 1

@@ -74,10 +74,10 @@ def test_lost_monitor_moves_the_group_without_interruption(routers: Lan) -> None
     routers.held_by("r2")
     assert routers.watcher.without_holder_s(SHARED, at) == 0
     assert reason(routers, "r2") == "MonitorsLost"
-    assert ("Monitor", GATEWAY, "Unreachable") in routers["r1"].deviations()
+    assert ("Monitor", GATEWAY, "Unreachable") in routers["r1"].problems()
     assert routers["r1"].cluster()["monitors"] == {"ready": 1, "all": 2}
     routers["r1"].ip("route", "del", "blackhole", f"{GATEWAY}/32")
-    wait(lambda: routers["r1"].deviations() == [], "the monitor to answer again")
+    wait(lambda: routers["r1"].problems() == [], "the monitor to answer again")
     assert routers.watcher.holders(SHARED) == {"r2"}, "a tie must not move the group"
 
 
@@ -144,12 +144,12 @@ def multicast(network: Lan, *, passes: bool) -> None:
 
 def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> None:
     run(routers, unicast=True, nodes=NODES)
-    assert all(r.deviations() == [] for r in routers.routers.values())
+    assert all(r.problems() == [] for r in routers.routers.values())
     wait(lambda: links(routers, "r1") == ["eth0", "unicast"], "both links to carry frames")
     at = time.monotonic()
     multicast(routers, passes=False)
     for name, other in (("r1", "r2"), ("r2", "r1")):
-        wait(lambda n=name, o=other: routers[n].deviations() == [("Multicast", o, "Lost")], "its report")  # type: ignore[misc]
+        wait(lambda n=name, o=other: routers[n].problems() == [("Multicast", o, "Lost")], "its report")  # type: ignore[misc]
     assert links(routers, "r1") == ["unicast"]
     time.sleep(1.5 * D / 1000)
     assert routers.watcher.most(SHARED, at) == 1
@@ -162,7 +162,7 @@ def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> No
     routers["r1"].start()
     routers.all_hear_all()
     multicast(routers, passes=True)
-    wait(lambda: all(r.deviations() == [] for r in routers.routers.values()), "multicast to be heard again")
+    wait(lambda: all(r.problems() == [] for r in routers.routers.values()), "multicast to be heard again")
     assert {r.cluster()["drops"].get("Old", 0) for r in routers.routers.values()} == {0}, (
         "a copy of a frame over a second link must not count as a replay"
     )
@@ -269,7 +269,7 @@ def test_member_without_the_unit_is_not_a_candidate(routers: Lan, machines: dict
         router.start()
         router.configure(values.entry(config(router.name, group={"units": (UNIT,)})))
     routers.held_by("r2")
-    assert UNIT in wait(lambda: routers["r1"].reported("Service", "Absent"), "the report")[0].text
+    assert UNIT in wait(lambda: routers["r1"].reported("Service", "Absent"), "the report")[0].message
 
 
 def test_unit_that_is_not_allowed_is_not_changed(routers: Lan, machines: dict[str, Host]) -> None:

@@ -82,7 +82,7 @@ def test_monitor_dead_interval_can_be_changed_at_runtime(alone: Lan, file: Path)
     wait(lambda: alone["r1"].cluster()["monitors"] == {"ready": 1, "all": 1}, "the monitor to answer")
     edit(alone, file, "monitorDeadInterval: 29s", "monitorDeadInterval: 1s")
     alone.bridge("addr", "del", f"{GATEWAY}/24", "dev", "br0")
-    wait(lambda: ("Monitor", GATEWAY, "Unreachable") in alone["r1"].deviations(), "its loss to be reported", LATE_S)
+    wait(lambda: ("Monitor", GATEWAY, "Unreachable") in alone["r1"].problems(), "its loss to be reported", LATE_S)
 
 
 def test_invalid_file_is_reported_and_does_not_prevent_the_next_start(alone: Lan, file: Path) -> None:

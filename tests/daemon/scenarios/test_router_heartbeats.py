@@ -39,7 +39,7 @@ def stays(routers: Gateway, since_s: float, for_s: float = 2 * DEAD_S) -> None:
     """Check that the primary keeps the group for this time, that no problem is reported, and no traffic is lost."""
     time.sleep(for_s)
     assert [routers.claims(router) for router in routers.routers] == [["FirstClaim"], []]
-    assert [d for router in routers.routers for d in router.deviations()] == []
+    assert [d for router in routers.routers for d in router.problems()] == []
     assert routers.traffic.outage_s(since_s) == 0
 
 
@@ -176,7 +176,7 @@ def test_nothing_moves_while_a_router_with_strict_filters_lacks_its_own_address(
         router = routers.routers[who]
         router.ip("address", "del", routers.own_address(router), "dev", "eth0")
         time.sleep(2 * DEAD_S)
-        assert [state for kind, _, state in router.deviations() if kind != "Peer"] == ["NoAddress"]
+        assert [state for kind, _, state in router.problems() if kind != "Peer"] == ["NoAddress"]
         router.ip("address", "add", routers.own_address(router), "dev", "eth0")
         routers.settle(routers.routers[0])
         assert routers.claims(routers.routers[1]) == []
@@ -224,7 +224,7 @@ def test_replugged_standby_waits_for_its_blocked_port(tmp_path: Path) -> None:
         routers.start_all()
         r2, since_s = routers.routers[1], time.monotonic()
         routers.port(r2, "down")
-        wait(lambda: ("Interface", "eth0", "Down") in r2.deviations(), "the lost carrier")
+        wait(lambda: ("Interface", "eth0", "Down") in r2.problems(), "the lost carrier")
         routers.port(r2, "blocked")
         time.sleep(3 * DEAD_S)
         routers.port(r2, "forwarding")
@@ -240,7 +240,7 @@ def test_owner_whose_firewall_rejects_heartbeats_leaves_before_the_takeover(tmp_
         routers.lan.held_by("r2", address=OUTSIDE)
         assert routers.lan.watcher.most(OUTSIDE, since_s) == 1
         r1.logged("HeartbeatsRefused")
-        assert "Refused" in [state for _, _, state in r1.deviations()]
+        assert "Refused" in [state for _, _, state in r1.problems()]
         assert "Slept" not in r1.log
 
 

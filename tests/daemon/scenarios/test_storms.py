@@ -48,7 +48,7 @@ def test_failover_during_a_broadcast_storm(routers: Lan, kind: Kind, drop: str |
     try:
         time.sleep(STORM_S)
         assert routers.watcher.holders(SHARED) == {"r1"}, "a flood alone must not move the group"
-        assert ("Peer", "r1", "Dead") not in routers["r2"].deviations()
+        assert ("Peer", "r1", "Dead") not in routers["r2"].problems()
         routers["r1"].end(signal.SIGKILL)
         routers.held_by("r2")
         assert routers["r2"].takeover_ms() < D + LATE_MS
@@ -58,9 +58,7 @@ def test_failover_during_a_broadcast_storm(routers: Lan, kind: Kind, drop: str |
         sent = storm.end()
     assert sent > 500
     assert _epoch(routers["r2"]) == epoch + 1, "there must be exactly one move, after the owner's death"
-    assert ("Peer", "r1", "Dead") in routers["r2"].deviations(), (
-        "replayed frames must not make a dead peer appear alive"
-    )
+    assert ("Peer", "r1", "Dead") in routers["r2"].problems(), "replayed frames must not make a dead peer appear alive"
     new_drops = {name: n - before.get(name, 0) for name, n in after["drops"].items()}
     assert drop is None or new_drops.get(drop, 0) > 100, new_drops
     assert routers["r2"].memory_kib()["Pss"] < 40 * 1024

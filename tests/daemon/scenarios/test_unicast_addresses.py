@@ -40,7 +40,7 @@ def test_each_interface_is_a_link_of_its_own(tmp_path: Path) -> None:
         drop(routers, "ether daddr & 1:0:0:0:0:0 != 0:0:0:0:0:0", "p-r1", "p-r2", "p1-r1", "p1-r2")
         routers.start_all()
         routers.await_copies()
-        wait(lambda: links(r2) == ["eth0", "eth1"] and not r1.deviations() + r2.deviations(), "both links")
+        wait(lambda: links(r2) == ["eth0", "eth1"] and not r1.problems() + r2.problems(), "both links")
         drop(routers, "", "p-r1")
         wait(lambda: links(r2) == ["eth1"], "the loss of one link")
         assert routers.claims(r2) == []
@@ -70,6 +70,6 @@ def test_edits_of_the_addresses_move_nothing_although_one_member_is_late(tmp_pat
         assert routers.claims(r2) == []
         routers.spec["unicastAddresses"] = addresses({"eth0": "10.8.0.{}"})
         routers.edit()
-        wait(lambda: "NoAddress" in {state for _, _, state in r1.deviations()}, "the report of a wrong address")
+        wait(lambda: "NoAddress" in {state for _, _, state in r1.problems()}, "the report of a wrong address")
         routers.settle(r1)
         assert routers.claims(r2) == []

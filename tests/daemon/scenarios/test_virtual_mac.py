@@ -134,7 +134,7 @@ def test_only_the_owner_uses_the_virtual_mac_and_only_for_the_shared_addresses(t
         client.exec("ping", "-c1", "-w10", INSIDE)
         assert standby.frames_s() == []
         assert owner.frames_s()[-1] > time.time() - rest_s / 2, "a switch would forget the address"
-        assert r1.deviations() + r2.deviations() == []
+        assert r1.problems() + r2.problems() == []
 
 
 @pytest.mark.parametrize(
@@ -243,16 +243,16 @@ def test_member_without_the_macvlan_ranks_lower_and_serves_with_its_real_address
         for router in routers.routers:
             routers.start(router)
         routers.settle(r2)
-        ((kind, text, state),) = r1.deviations()
+        ((kind, text, state),) = r1.problems()
         assert (kind, state, "vrrp.51" in text) == ("Routing", "Refused", True)
         r2.end()
         routers.settle(r1)
         wait(lambda: neighbor(routers.client, INSIDE) not in (MAC4, ""), "the real MAC address")
         r1.ip("link", "del", "vrrp.51")
         wait(lambda: neighbor(routers.client, INSIDE) == MAC4, "the virtual MAC address")
-        wait(lambda: "Routing" not in {kind for kind, _, _ in r1.deviations()}, "the end of the refusal")
+        wait(lambda: "Routing" not in {kind for kind, _, _ in r1.problems()}, "the end of the refusal")
         r1.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_filter=1")  # the kernel sends no event for that
-        wait(lambda: any("arp_filter" in text for _, text, _ in r1.deviations()), "the report")
+        wait(lambda: any("arp_filter" in problem.message for problem in r1.reported()), "the report")
         routers.client.ip("neighbor", "flush", "all")
         routers.client.exec("ping", "-c1", "-w10", SERVER)
 
@@ -266,7 +266,7 @@ def test_lan_that_drops_the_second_mac_address_is_reported(tmp_path: Path, hook:
         netns.run(*routers.lan.inside("nft", f"table netdev hypervisor {{ {chain}; }}"))
         for router in routers.routers:
             routers.start(router)
-        wait(lambda: routers.routers[1].deviations() == [("Answer", INSIDE, "VirtualMACDropped")], "the report")
+        wait(lambda: routers.routers[1].problems() == [("Answer", INSIDE, "VirtualMACDropped")], "the report")
 
 
 @pytest.mark.e2e_long
@@ -279,12 +279,12 @@ def test_vrrp_router_with_the_same_mac_address_keeps_its_address(tmp_path: Path)
         client.ip("address", "add", f"{INSIDE}/32", "dev", "vrrp.51")
         for router in (r1, r2):
             routers.start(router)
-        wait(lambda: "InUse" in {state for _, _, state in r1.deviations()}, "the conflict")
+        wait(lambda: "InUse" in {state for _, _, state in r1.problems()}, "the conflict")
         assert r1.macvlans() == {"eth0v51v4": False}
         client.ip("link", "set", "vrrp.51", "down")
         routers.lan.held_by("r1", address=INSIDE)
         client.ip("link", "set", "vrrp.51", "up")
-        wait(lambda: ("Answer", INSIDE, "TwoMACs") in r1.deviations(), "the owner to notice the second one", 60)
+        wait(lambda: ("Answer", INSIDE, "TwoMACs") in r1.problems(), "the owner to notice the second one", 60)
 
 
 @pytest.mark.e2e_long
@@ -312,7 +312,7 @@ def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Pat
                 os.kill(int((r2.directory / "pid").read_text()), signal.SIGTERM)
                 wait(lambda: r2.macvlans() == {"eth0v51v4": False}, "keepalived to end on the backup")
                 routers.edit(maintenance=[])
-                wait(lambda: "Routing" in {kind for kind, _, _ in r1.deviations()}, "the master's report")
+                wait(lambda: "Routing" in {kind for kind, _, _ in r1.problems()}, "the master's report")
                 assert routers.traffic.outage_s(since_s) == 0
                 os.kill(int((r1.directory / "pid").read_text()), signal.SIGTERM)
                 routers.settle(r1)
@@ -333,7 +333,7 @@ def test_owner_does_not_take_its_own_frames_for_those_of_another_host(tmp_path: 
         netns.run(*routers.lan.inside("nft", f"table netdev echo {{ {chain}; }}"))
         routers.start_all()
         time.sleep(5)
-        assert routers.routers[0].deviations() == []
+        assert routers.routers[0].problems() == []
 
 
 @pytest.mark.e2e_long

@@ -13,8 +13,8 @@ from vyos_api.agent.control_protocol import Report
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models import v1alpha1
 from vyos_api.models.status import Status
-from vyos_operator.spec.validation import ValidationResult
-from vyos_operator.status import conditions, health
+from vyos_operator.controllers.cluster.spec.validation import ValidationResult
+from vyos_operator.controllers.cluster.status import conditions, health
 
 NOW = "2026-12-18T00:00:00Z"
 PUBLIC_KEY = "A" * 43 + "="
@@ -64,9 +64,8 @@ class Published:
             status=status,
             spec=v1alpha1.parse(self._cluster).spec,
             now=NOW,
-            foreign_external_ips={},
-            label_problem="",
-            rollout_waiting=(),
+            observed=(),
+            denials=(),
         )
         return {c["type"]: f"{c['status']} {c['reason']}: {c['message']}" for c in fields["conditions"]}
 

@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 from daemon.support import values, wire
-from daemon.support.daemondesk import Desk, at_work, first
+from daemon.support.in_process_daemon import Desk, at_work, first
 from daemon.support.observing import instances
 from daemon.test_claiming import is_heartbeat
 from testbed.lan.routers import Router, lan
@@ -74,7 +74,7 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     without_daemon = await page.page()
     with mock.patch.object(AsyncSession, "ask", return_value=MetricsAnswer(metrics=desk.daemon.metrics())):
         with_daemon = await page.page()
-    assert with_daemon.count(b"# TYPE") - without_daemon.count(b"# TYPE") == 36, (
+    assert with_daemon.count(b"# TYPE") - without_daemon.count(b"# TYPE") == 37, (
         "kube-sync must convert a real daemon's answer into all its metrics"
     )
     assert [(peer["name"], peer["state"]) for peer in edge["peers"]] == [("r2", "Unheard")]
@@ -178,4 +178,4 @@ def test_heartbeat_gaps_of_running_daemons(tmp_path: Path) -> None:
         time.sleep(0.8)
         both.isolate("r2", cut=False)
         wait(lambda: gaps(both["r1"])[1] > long, "the cut to be counted")
-        assert both["r1"].deviations() == []
+        assert both["r1"].problems() == []

@@ -1,9 +1,8 @@
-"""The JSON of the report: state, counters, deviations, and times that do not change without a reason."""
+"""The JSON of the report: state, counters, problems, and times that do not change without a reason."""
 
 from __future__ import annotations
 
 import dataclasses
-import re
 from typing import Any
 
 import msgspec
@@ -19,11 +18,12 @@ from vyos_agent.daemon.process import clock as clocks
 from vyos_agent.daemon.telemetry import status
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport import link_check
-from vyos_api.agent.control_protocol import Count, Deviation
+from vyos_api.agent.control_protocol import Count, Problem
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, WitnessState
 
 SHARED = Address("192.168.0.123", 24, "eth0")
+CORE = dataclasses.replace(values.desired().core, keyring=Keyring(2, {1: b"old", 2: b"new"}))
 REPORT = NodeReport(
     generation=2,
     groups=(CoreGroupReport("cluster", State.OWNER, "r1", 7, Reason.PEER_DEAD, 999_000, (SHARED,)),),
@@ -42,15 +42,15 @@ def reporter(monkeypatch: pytest.MonkeyPatch) -> ClusterReporter:
 def build(reporter: ClusterReporter, *failed: str, **changes: Any) -> dict[str, Any]:
     built = reporter.build(
         values.config(),
-        Keyring(2, {1: b"old", 2: b"new"}),
+        CORE,
         dataclasses.replace(REPORT, **changes),
-        [Deviation("Address", text, "Failed") for text in failed],
+        [Problem("Address", text, "Failed") for text in failed],
     )
     reported: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(built))
     return reported
 
 
-def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
+def test_no_problems_in_normal_operation(reporter: ClusterReporter) -> None:
     built = build(reporter)
     since = built["groups"][0].pop("sinceMs")
     assert 1.6e12 < since < 4e12
@@ -72,6 +72,7 @@ def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
                 "connectionsLost": False,
                 "favored": False,
                 "uplinks": None,
+                "undecided": [],
             }
         ],
         "catchingUp": False,
@@ -87,7 +88,7 @@ def test_no_deviations_in_normal_operation(reporter: ClusterReporter) -> None:
     }
 
 
-def test_time_of_a_continuing_deviation_does_not_change(
+def test_time_of_a_continuing_problem_does_not_change(
     reporter: ClusterReporter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first = build(reporter, "192.168.0.123/24/eth0", links={"eth0": False})
@@ -95,7 +96,7 @@ def test_time_of_a_continuing_deviation_does_not_change(
     assert build(reporter, "192.168.0.123/24/eth0", links={"eth0": False}) == first
 
 
-def test_returning_deviation_has_a_new_time(reporter: ClusterReporter, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_returning_problem_has_a_new_time(reporter: ClusterReporter, monkeypatch: pytest.MonkeyPatch) -> None:
     first = build(reporter, links={"eth0": False})["deviations"]
     build(reporter)
     monkeypatch.setattr(clocks.time, "time_ns", lambda: 5_000_000)
@@ -105,36 +106,37 @@ def test_returning_deviation_has_a_new_time(reporter: ClusterReporter, monkeypat
 
 def test_health_checks(reporter: ClusterReporter) -> None:
     checks = {"cluster": {"web": False, "dns": True, "bgp": None}}
-    failed = [Deviation("Check", "web", "Failed", "cluster", "port 80: Connection refused")]
-    reported = reporter.build(
-        values.config(), Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, checks=checks), failed
-    )
+    failed = [Problem("Check", "web", "Failed", "cluster", "port 80: Connection refused")]
+    reported = reporter.build(values.config(), CORE, dataclasses.replace(REPORT, checks=checks), failed)
     assert reported.checks == Count(1, 3)
-    (deviation,) = reported.deviations
-    assert [msgspec.structs.replace(deviation, since_ms=0)] == failed
+    (problem,) = reported.problems
+    assert [msgspec.structs.replace(problem, since_ms=0)] == failed
 
 
 def test_missing_votes(reporter: ClusterReporter) -> None:
-    enough, few = QuorumReport(2, 2, WitnessState.UNUSED), QuorumReport(1, 2, WitnessState.REFUSED)
+    enough, few = QuorumReport(2, 2, WitnessState.UNUSED, spare=1), QuorumReport(1, 2, WitnessState.REFUSED, spare=1)
     assert build(reporter)["votes"] is None
     assert build(reporter, quorum=enough)["votes"] == {"present": 2, "needed": 2, "witness": "Unused"}
     assert build(reporter, quorum=enough)["deviations"] == []
-    (deviation,) = build(reporter, quorum=few)["deviations"]
-    assert (deviation["kind"], deviation["message"], deviation["state"]) == ("Quorum", "1 of 2 votes", "Missing")
+    (problem,) = build(reporter, quorum=few)["deviations"]
+    assert (problem["kind"], problem["effect"], problem["state"]) == ("Quorum", "BlocksTakeover", "Missing")
+    assert "1 of 2 votes (the Kubernetes API has denied its vote" in problem["message"]
     listening = dataclasses.replace(REPORT.groups[0], state=State.LISTENING)
     assert build(reporter, quorum=few, groups=(listening,))["deviations"] == [], "it has just started"
 
 
 def test_last_answer_of_the_witness_is_kept_while_it_is_asked_again(reporter: ClusterReporter) -> None:
     states = ("Asked", "Refused", "Asked", "Unreachable", "Asked", "Granted", "Asked")
-    shown = [build(reporter, quorum=QuorumReport(1, 2, WitnessState(state)))["votes"]["witness"] for state in states]
+    shown = [
+        build(reporter, quorum=QuorumReport(1, 2, WitnessState(state), spare=1))["votes"]["witness"] for state in states
+    ]
     assert shown == ["Asked", "Refused", "Refused", "Unreachable", "Unreachable", "Granted", "Asked"]
 
 
 def test_reason_why_a_member_without_votes_claims_no_group(reporter: ClusterReporter) -> None:
     unowned = dataclasses.replace(REPORT.groups[0], state=State.STANDBY, owner=None)
-    report = dataclasses.replace(REPORT, groups=(unowned,), quorum=QuorumReport(1, 2, WitnessState.REFUSED))
-    reported = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, ())
+    report = dataclasses.replace(REPORT, groups=(unowned,), quorum=QuorumReport(1, 2, WitnessState.REFUSED, spare=0))
+    reported = reporter.build(values.config(), CORE, report, ())
     (group,) = status.cluster(values.config(), reported, report, {}).groups
     assert group.waits == ("it has 1 of 2 votes; the vote of the Kubernetes API is Refused",)
     assert status.cluster(values.config(), reported, report, {}).votes == reported.votes
@@ -146,10 +148,10 @@ def test_host_service_that_is_not_allowed(reporter: ClusterReporter) -> None:
         values.config(), groups=(msgspec.structs.replace(group, units=("a.service", "b.service")),)
     )
     groups = (dataclasses.replace(REPORT.groups[0], services=Serving.RUNNING),)
-    refused = [Deviation("Service", "b.service", "NotAllowed", "cluster")]
-    built = reporter.build(config, Keyring(2, {2: b"new"}), dataclasses.replace(REPORT, groups=groups), refused)
+    refused = [Problem("Service", "b.service", "NotAllowed", "cluster")]
+    built = reporter.build(config, CORE, dataclasses.replace(REPORT, groups=groups), refused)
     assert built.groups[0].services == ("a.service",)
-    assert [(d.group, d.name, d.state) for d in built.deviations] == [("cluster", "b.service", "NotAllowed")]
+    assert [(d.group, d.name, d.state) for d in built.problems] == [("cluster", "b.service", "NotAllowed")]
 
 
 @pytest.mark.parametrize("withheld", [(), (SHARED,)])
@@ -157,9 +159,9 @@ def test_address_in_use_is_reported_only_while_it_is_withheld(
     reporter: ClusterReporter, withheld: tuple[Address, ...]
 ) -> None:
     report = dataclasses.replace(REPORT, groups=(dataclasses.replace(REPORT.groups[0], withheld=withheld),))
-    in_use = [Deviation("Address", SHARED.text, "InUse")]
-    built = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, in_use)
-    assert [d.name for d in built.deviations] == [address.text for address in withheld]
+    in_use = [Problem("Address", SHARED.text, "InUse")]
+    built = reporter.build(values.config(), CORE, report, in_use)
+    assert [d.name for d in built.problems] == [address.text for address in withheld]
 
 
 @pytest.mark.parametrize("state", [Liveness.DEAD, Liveness.LEFT, Liveness.UNHEARD])
@@ -177,23 +179,31 @@ def test_listening_member_reports_no_missing_peer(reporter: ClusterReporter) -> 
     assert (built["groups"][0]["owner"], built["groups"][0]["epoch"], built["groups"][0]["reason"]) == (None,) * 3
 
 
-def test_listening_peer_is_not_a_deviation(reporter: ClusterReporter) -> None:
+def test_listening_peer_is_not_a_problem(reporter: ClusterReporter) -> None:
     built = build(reporter, peers=(PeerReport("r2", Liveness.LISTENING, 998_000),))
     assert (built["peers"]["ready"], built["deviations"]) == (0, [])
+
+
+def test_interface_that_is_down_has_an_effect_only_on_the_groups_that_need_it(reporter: ClusterReporter) -> None:
+    reported = build(reporter, links={"eth0": False, "eth1": False})["deviations"]
+    assert [(d["name"], d["group"], d["effect"]) for d in reported] == [
+        ("eth1", "", "None"),
+        ("eth0", "cluster", "RanksLower"),
+    ]
 
 
 def test_interfaces_and_addresses(reporter: ClusterReporter) -> None:
     built = build(reporter, SHARED.text, links={"eth0": False, "gone": False, "eth1": True})
     assert built["interfaces"] == {"ready": 1, "all": 3}
     assert [(d["kind"], d["name"], d["state"]) for d in built["deviations"]] == [
-        ("Interface", "eth0", "Down"),
         ("Interface", "gone", "Missing"),
+        ("Interface", "eth0", "Down"),
         ("Address", "192.168.0.123/24/eth0", "Failed"),
     ]
 
 
-MISSING = Deviation("Interface", "gone", "Missing", message="there is no such interface: …")
-LACKING = Deviation("Interface", "eth0", "NoAddress", message="it has no IPv4 address of its own: …")
+MISSING = Problem("Interface", "gone", "Missing", message="there is no such interface: …")
+LACKING = Problem("Interface", "eth0", "NoAddress", message="it has no IPv4 address of its own: …")
 
 
 @pytest.mark.parametrize(
@@ -201,25 +211,25 @@ LACKING = Deviation("Interface", "eth0", "NoAddress", message="it has no IPv4 ad
     [
         (False, [], []),
         (False, [MISSING], []),
-        (False, [LACKING], [("Interface", LACKING.text, "NoAddress")]),
+        (False, [LACKING], [("Interface", "eth0", "NoAddress")]),
         (
             True,
             [MISSING, LACKING],
-            [("Heartbeat", LACKING.text, "NoAddress"), ("Heartbeat", MISSING.text, "Missing")],
+            [("Heartbeat", "eth0", "NoAddress"), ("Heartbeat", "gone", "Missing")],
         ),
         (
             True,
             [],
-            [("Heartbeat", "no heartbeat is accepted for sending: look at the node's firewall and log", "Refused")],
+            [("Heartbeat", "", "Refused")],
         ),
     ],
 )
 def test_links_that_carry_no_heartbeats(
-    reporter: ClusterReporter, mute: bool, troubles: list[Deviation], expected: list[tuple[str, str, str]]
+    reporter: ClusterReporter, mute: bool, troubles: list[Problem], expected: list[tuple[str, str, str]]
 ) -> None:
     report = dataclasses.replace(REPORT, mute=mute)
-    built = reporter.build(values.config(), Keyring(2, {2: b"new"}), report, troubles)
-    assert [(d.kind, d.text, d.state) for d in built.deviations] == expected
+    built = reporter.build(values.config(), CORE, report, troubles)
+    assert [(d.kind, d.name, d.state) for d in built.problems] == expected
 
 
 @pytest.mark.parametrize(
@@ -237,9 +247,10 @@ def test_reasons_why_a_link_carries_no_heartbeats(
     group: str, families: set[int] | None, error: str | None, state: str | None, text: str
 ) -> None:
     link = Link(3, "eth0", b"", 1, up=True, promotes=True)
-    problem = link_check.link_problem("eth0", link, group, families, error)
+    problem, down, gone = (
+        link_check.link_problem("r1", "eth0", shown, group=group, families=families, error=error)
+        for shown in (link, dataclasses.replace(link, up=False), None)
+    )
     assert (problem.state if problem else None) == state
-    assert problem is None or re.search(text, problem.text)
-    down = link_check.link_problem("eth0", dataclasses.replace(link, up=False), group, families, error)
-    gone = link_check.link_problem("eth0", None, group, families, error)
+    assert problem is None or text in problem.message
     assert [t and t.state for t in (down, gone)] == ["Down", "Missing"]

@@ -6,12 +6,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from vyos_operator.kube import workqueue
+from vyos_operator.kube import resources, workqueue
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Overloaded
-from vyos_operator.observed import Plan
-from vyos_operator.reconcile import apply_plan
 
 from ..virtual import run
+from ..watched import Watched, body
+from ..worlds import NOW, secret
 
 ILL_S = 600
 
@@ -87,19 +87,22 @@ def test_one_failing_object_does_not_delay_the_others() -> None:
         pytest.param("Lease", ApiError("apply", 403, "Forbidden"), id="the Lease is refused"),
     ],
 )
-def test_refused_object_does_not_delay_the_status(kind: str, error: ApiError, monkeypatch: pytest.MonkeyPatch) -> None:
-    written: list[str] = []
+def test_denied_write_is_reported_in_the_status(kind: str, error: ApiError, monkeypatch: pytest.MonkeyPatch) -> None:
+    statuses: list[Any] = []
 
-    async def request(method: str, path: str, *_: Any, **more: Any) -> dict[str, Any]:
+    async def request(method: str, path: str, *_: Any, body: Any, **more: Any) -> Any:
+        if body["kind"] == kind:
+            raise error
         if path.endswith("/status"):
-            written.append(path)
-            return {}
-        raise error
+            statuses.append(body["status"])
+        return body
 
-    api = KubeClient(Mock())
+    watched, api = Watched(), KubeClient(Mock())
+    watched.put(resources.CLUSTERS, body("edge", quorum="Witness"))
+    watched.put(resources.SECRETS, secret(secret="x"))
     monkeypatch.setattr(api, "request", request)
-    refused = {"kind": kind, "metadata": {"namespace": "agents", "name": "edge"}}
     with pytest.raises(ApiError) as caught:
-        run(apply_plan("edge", Plan(apply=(refused,), status={}), Mock(), api))
+        run(watched.manager.clusters.reconcile("edge", api, NOW))
     assert caught.value is error, "the queue must try again"
-    assert len(written) == 1
+    (programmed,) = (c for status in statuses for c in status["conditions"] if c["type"] == "Programmed")
+    assert (programmed["reason"], str(error) in programmed["message"]) == ("WriteDenied", True)

@@ -22,13 +22,11 @@ from vyos_operator import handlers
 from vyos_operator.__main__ import IDENTITY
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import kopf_support, kube_client, resources, watch_audit
-from vyos_operator.kube.cache import Store, Version
+from vyos_operator.kube.cache import Cache, Version
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Unreachable
-from vyos_operator.kube.resources import ResourceWatch
+from vyos_operator.kube.resources import Ref, ResourceWatch
 from vyos_operator.kube.watch_audit import WatchAudit
 from vyos_operator.kube.workqueue import Retry
-from vyos_operator.observed import Ref
-from vyos_operator.settings import Settings
 
 from .. import virtual
 
@@ -52,12 +50,12 @@ def node(name: str, version: int, uid: str = "u") -> dict[str, dict[str, str]]:
     return {"metadata": {"name": name, "uid": uid, "resourceVersion": str(version)}}
 
 
-def setting(lists: Lists, *shown: dict[str, dict[str, str]]) -> tuple[WatchAudit, Store, ProcessHealth]:
-    store = Store(Settings("release", "agents"), lambda name: None)
+def setting(lists: Lists, *shown: dict[str, dict[str, str]]) -> tuple[WatchAudit, Cache, ProcessHealth]:
+    cache = Cache()
     for body in shown:
-        store.put(resources.NODES, body)
+        cache.put(resources.NODES, body)
     liveness = ProcessHealth()
-    return WatchAudit(lists, store, liveness, [NODES], every_s=60), store, liveness  # type: ignore[arg-type]
+    return WatchAudit(lists, cache, liveness, [NODES], every_s=60), cache, liveness  # type: ignore[arg-type]
 
 
 def test_complete_watch_passes_the_audit() -> None:
@@ -67,11 +65,11 @@ def test_complete_watch_passes_the_audit() -> None:
 
 
 def test_watch_that_lags_briefly_passes_the_audit() -> None:
-    audit, store, liveness = setting(Lists({"a": ("u", "2"), "b": ("u", "3")}), node("a", 1))
+    audit, cache, liveness = setting(Lists({"a": ("u", "2"), "b": ("u", "3")}), node("a", 1))
 
     async def script() -> None:
-        asyncio.get_running_loop().call_later(1, store.put, resources.NODES, node("a", 2))
-        asyncio.get_running_loop().call_later(1, store.put, resources.NODES, node("b", 3))
+        asyncio.get_running_loop().call_later(1, cache.put, resources.NODES, node("a", 2))
+        asyncio.get_running_loop().call_later(1, cache.put, resources.NODES, node("b", 3))
         await audit.check(NODES)
 
     virtual.run(script())
@@ -79,10 +77,10 @@ def test_watch_that_lags_briefly_passes_the_audit() -> None:
 
 
 def test_frequently_changing_object_passes_the_audit() -> None:
-    audit, store, liveness = setting(Lists({"a": ("u", "2")}, {"a": ("u", "9")}), node("a", 1))
+    audit, cache, liveness = setting(Lists({"a": ("u", "2")}, {"a": ("u", "9")}), node("a", 1))
 
     async def script() -> None:
-        asyncio.get_running_loop().call_later(1, store.put, resources.NODES, node("a", 8))
+        asyncio.get_running_loop().call_later(1, cache.put, resources.NODES, node("a", 8))
         await audit.check(NODES)
 
     virtual.run(script())
@@ -93,60 +91,61 @@ def test_frequently_changing_object_passes_the_audit() -> None:
 def test_watch_with_missed_changes_fails_the_probe_until_it_catches_up(
     shown: list[dict[str, dict[str, str]]], caplog: pytest.LogCaptureFixture
 ) -> None:
-    audit, store, liveness = setting(Lists({"a": ("u", "2")}), *shown)
+    audit, cache, liveness = setting(Lists({"a": ("u", "2")}), *shown)
     virtual.run(audit.check(NODES))
     virtual.run(audit.check(NODES))
     assert len(liveness.problems) == 1
     assert len([r for r in caplog.records if r.levelname == "ERROR"]) == 1
-    store.put(resources.NODES, node("a", 2))
+    cache.put(resources.NODES, node("a", 2))
     virtual.run(audit.check(NODES))
     assert liveness.problems == {}
 
 
 def test_object_with_a_missed_deletion_is_removed() -> None:
-    audit, store, liveness = setting(Lists({}), node("ghost", 1))
+    audit, cache, liveness = setting(Lists({}), node("ghost", 1))
     virtual.run(audit.check(NODES))
-    assert store.versions(NODES) == {}
+    assert cache.versions(NODES) == {}
     assert liveness.problems == {}
 
 
 def test_objects_of_several_namespaces_are_distinguished() -> None:
     services = ResourceWatch(resources.SERVICES, None)
-    audit, store, liveness = setting(Lists({"one/web": ("u", "1")}))
+    audit, cache, liveness = setting(Lists({"one/web": ("u", "1")}))
     for namespace in ("one", "two"):
         body = node("web", 1)
         body["metadata"]["namespace"] = namespace
-        store.put(resources.SERVICES, body)
-    assert store.versions(services) == {"one/web": ("u", "1"), "two/web": ("u", "1")}
+        cache.put(resources.SERVICES, body)
+    assert cache.versions(services) == {"one/web": ("u", "1"), "two/web": ("u", "1")}
     virtual.run(audit.check(services))
-    assert store.versions(services) == {"one/web": ("u", "1")}
+    assert cache.versions(services) == {"one/web": ("u", "1")}
     assert liveness.problems == {}
 
 
 def test_object_created_after_the_list_is_kept() -> None:
-    audit, store, _ = setting(Lists({}, {"new": ("u", "5")}), node("new", 5))
+    audit, cache, _ = setting(Lists({}, {"new": ("u", "5")}), node("new", 5))
     virtual.run(audit.check(NODES))
-    assert store.versions(NODES) == {"new": ("u", "5")}
+    assert cache.versions(NODES) == {"new": ("u", "5")}
 
 
 def test_deleted_object_with_a_finalizer_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     """It still exists, and the watch does not show it again. Without it, the audit would fail until a restart."""
-    store, api = Store(Settings("release", "agents"), lambda name: None), KubeClient(Mock())
+    cache = Cache()
+    api = KubeClient(Mock(), cache)
     meta = {"name": "edge.node1", "namespace": "agents", "uid": "u", "resourceVersion": "1", "finalizers": ["a/b"]}
-    store.put(resources.CONFIG_MAPS, {"kind": "ConfigMap", "metadata": meta})
+    cache.put(resources.CONFIG_MAPS, {"kind": "ConfigMap", "metadata": meta})
     leaving = {"kind": "ConfigMap", "metadata": meta | {"resourceVersion": "2", "deletionTimestamp": "2026"}}
     monkeypatch.setattr(api, "request", AsyncMock(return_value=leaving))
-    virtual.run(api.delete(Ref(resources.CONFIG_MAPS, "agents", "edge.node1", "u"), store))
-    assert store.versions(ResourceWatch(resources.CONFIG_MAPS, "agents")) == {"edge.node1": ("u", "2")}
+    virtual.run(api.delete(Ref(resources.CONFIG_MAPS, "agents", "edge.node1", "u")))
+    assert cache.versions(ResourceWatch(resources.CONFIG_MAPS, "agents")) == {"edge.node1": ("u", "2")}
 
 
 @pytest.mark.parametrize("error", [Unreachable("list of nodes: TimeoutError"), ApiError("list", 500, "InternalError")])
 def test_unanswered_list_does_not_fail_the_audit(error: Retry) -> None:
-    audit, store, liveness = setting(Lists(error), node("a", 1))
+    audit, cache, liveness = setting(Lists(error), node("a", 1))
     virtual.run(audit.check(NODES))
     assert liveness.problems == {}
-    assert store.versions(NODES)
-    audit, store, liveness = setting(Lists({"a": ("u", "2")}, error), node("a", 1))
+    assert cache.versions(NODES)
+    audit, cache, liveness = setting(Lists({"a": ("u", "2")}, error), node("a", 1))
     virtual.run(audit.check(NODES))
     assert liveness.problems == {}
 
@@ -168,14 +167,14 @@ def test_audit_is_repeated_and_sooner_after_a_difference() -> None:
 
 
 def test_audit_runs_soon_after_a_watch_restart() -> None:
-    audit, store, _ = setting(Lists({}), node("a", 1))
+    audit, cache, _ = setting(Lists({}), node("a", 1))
 
     async def script() -> None:
         task = asyncio.create_task(audit.run())
         await asyncio.sleep(30)
         audit.relisted()
         await asyncio.sleep(watch_audit.SETTLE_S + watch_audit.GRACE_S + 0.1)
-        assert store.versions(NODES) == {}
+        assert cache.versions(NODES) == {}
         task.cancel()
 
     virtual.run(script())
@@ -183,11 +182,11 @@ def test_audit_runs_soon_after_a_watch_restart() -> None:
 
 def test_no_reconcile_before_all_watches_are_complete(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    audit, store, _ = setting(Lists(Unreachable("list of nodes: TimeoutError"), {"a": ("u", "5")}))
+    audit, cache, _ = setting(Lists(Unreachable("list of nodes: TimeoutError"), {"a": ("u", "5")}))
 
     async def script() -> float:
         loop = asyncio.get_running_loop()
-        loop.call_later(3, store.put, resources.NODES, node("a", 4))
+        loop.call_later(3, cache.put, resources.NODES, node("a", 4))
         await audit.complete()
         return loop.time()
 
@@ -277,7 +276,7 @@ async def watching(monkeypatch: pytest.MonkeyPatch, *statuses: int) -> AsyncIter
     async with TestServer(app) as server:
         credentials = client.Configuration(host=str(server.make_url("")).rstrip("/"))
         monkeypatch.setattr(kube_client, "configuration", AsyncMock(return_value=credentials))
-        registry = handlers.register(Store(Settings("release", "agents"), lambda name: None), [NODES], lambda: None)
+        registry = handlers.register(Cache(), [NODES], lambda: None)
         running = kopf.operator(registry=registry, identity=IDENTITY, clusterwide=True, standalone=True)
         task = asyncio.create_task(running)
         try:
@@ -325,7 +324,7 @@ async def test_probe_responses() -> None:
         assert await asyncio.to_thread(ask, "/metrics") == (200, "some_total 1\n")
         assert await asyncio.to_thread(ask) == (200, "ok\n")
         assert (await asyncio.to_thread(ask, "/readyz"))[0] == 503
-        liveness.ready()
+        liveness.ready(lambda: True)
         assert await asyncio.to_thread(ask, "/readyz") == (200, "ok\n")
         liveness.set_problem("watch of nodes", "it is silent")
         assert await asyncio.to_thread(ask) == (503, "watch of nodes: it is silent\n")

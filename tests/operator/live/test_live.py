@@ -210,9 +210,9 @@ def test_one_refused_write_does_not_prevent_the_others(api: Api, running: Operat
     path = f"/api/v1/namespaces/{harness.AGENT_NS}/secrets/edge"
     api.apply(path, {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "edge"}, "type": "Opaque"})
     make("edge")
-    api.says("edge", "Programmed", "False", "Pending")
+    api.says("edge", "Programmed", "False", "WriteDenied")
     until(lambda: api.config_map("edge", "node2"), "the ConfigMaps")
-    until(lambda: running.logged("apply of Secret op-agents/edge: 422 Invalid (type)"), "the rejection to be logged")
+    until(lambda: running.logged("apply of Secret op-agents/edge: 422 Invalid"), "the rejection to be logged")
     api.request("DELETE", path)
     until(lambda: (api.key_secret("edge") or {}).get("type") == "cluster.vyos.io/heartbeat-key", "the key")
 

@@ -19,7 +19,7 @@ from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.lan.proxy import Proxy, proxy
 from vyos_operator.__main__ import POLL_S
-from vyos_operator.plan import REPORTED_S
+from vyos_operator.controllers.cluster.plan import REPORTED_S
 
 from .. import harness
 from ..conftest import ROOT, settled
@@ -344,3 +344,16 @@ def test_operator_runs_with_a_user_id_without_a_name(account: Path, tmp_path: Pa
         until(lambda: operator.logged("all watches are complete"), "the operator to be ready")
         for line in operator.log.read_text().splitlines():
             assert set(json.loads(line)) == {"time", "level", "logger", "message"}
+
+
+@pytest.mark.e2e_long
+def test_operator_without_the_api_server_is_alive_but_not_ready(between: tuple[Proxy, Path], tmp_path: Path) -> None:
+    link, kubeconfig = between
+    with harness.operator(kubeconfig, tmp_path) as operator:
+        until(lambda: operator.logged("this operator is the leader"), "the operator to lead")
+        assert operator.health("/readyz")[0] == 200
+        link.hang()
+        until(lambda: operator.health("/readyz")[0] == 503, "the readiness probe to fail", 40)
+        assert operator.health()[0] == 200
+        link.thaw()
+        until(lambda: operator.health("/readyz")[0] == 200, "the readiness probe to succeed", 40)

@@ -10,8 +10,7 @@ import pytest
 from vyos_api import names as shared
 from vyos_api.agent.node_config import KeySet, from_json
 from vyos_api.keys import sealed_keys
-from vyos_operator import plan
-from vyos_operator.observed import World
+from vyos_operator.controllers.cluster.observed import World
 
 from ..worlds import (
     UID,
@@ -23,6 +22,7 @@ from ..worlds import (
     group,
     message,
     names,
+    plan_for,
     secret,
     working,
     world,
@@ -61,21 +61,21 @@ def test_member_gets_encrypted_keys_once_its_public_key_is_known() -> None:
     before = stored(carried_out(world()))
     assert opened(before, "node1") is None
     one = published(before, node1=sealed_keys.public_key(PRIVATE_KEYS["node1"]))
-    done = plan.plan_for(one)
+    done = plan_for(one)
     assert names(done.apply) == ["ConfigMap/edge.node1"]
     after = carried_out(one, done)
     key_set = opened(after, "node1")
     assert key_set is not None
     assert [key.id for key in key_set.keys] == [1]
-    assert plan.plan_for(after).apply == (), "the same keys must not be encrypted again"
-    assert plan.plan_for(after).status is None
+    assert plan_for(after).apply == (), "the same keys must not be encrypted again"
+    assert plan_for(after).status is None
 
 
 def test_keys_are_encrypted_again_after_a_restart_new_member_or_new_key() -> None:
     now = published(stored(working()))
     now = carried_out(now)
     restarted = published(now, node2=sealed_keys.public_key(PRIVATE_KEYS["node3"]))
-    assert names(plan.plan_for(restarted).apply) == ["ConfigMap/edge.node2"]
+    assert names(plan_for(restarted).apply) == ["ConfigMap/edge.node2"]
 
     joined = carried_out(edited(now, cluster(group("cluster", "node1", "node2", "node3"))))
     assert opened(joined, "node3") == opened(now, "node1")
@@ -100,8 +100,8 @@ def test_keys_are_encrypted_again_after_a_restart_new_member_or_new_key() -> Non
 def test_restarted_agent_gets_keys_although_the_spec_is_invalid(more: dict[str, object]) -> None:
     now = carried_out(published(stored(working())))
     now = edited(now, more["spec"]) if "spec" in more else dataclasses.replace(now, **more)  # type: ignore[arg-type]
-    assert plan.plan_for(now).apply == ()
-    done = plan.plan_for(published(now, node2=sealed_keys.public_key(PRIVATE_KEYS["node3"])))
+    assert plan_for(now).apply == ()
+    done = plan_for(published(now, node2=sealed_keys.public_key(PRIVATE_KEYS["node3"])))
     (written,) = done.apply
     (before,) = (b for b in now.config_maps if b["metadata"]["name"] == "edge.node2")
     assert {**written["data"], shared.SEALED_KEYS_KEY: ""} == {**before["data"], shared.SEALED_KEYS_KEY: ""}
@@ -116,19 +116,19 @@ def test_agent_without_a_public_key_keeps_its_encrypted_keys() -> None:
     body = copy.deepcopy(dict(now.cluster))
     for entry in body["status"]["nodes"]:
         entry.pop("publicKey")
-    assert plan.plan_for(dataclasses.replace(now, cluster=body)).apply == ()
+    assert plan_for(dataclasses.replace(now, cluster=body)).apply == ()
 
 
 def test_unusable_public_key_is_reported_without_affecting_other_members(golden: Golden) -> None:
     with_zero_key = published(
         stored(carried_out(world())), node1=ZERO, node2=sealed_keys.public_key(PRIVATE_KEYS["node2"])
     )
-    done = plan.plan_for(with_zero_key)
+    done = plan_for(with_zero_key)
     assert names(done.apply) == ["ConfigMap/edge.node2"]
     assert conditions(done)["Programmed"] == ("False", "Pending")
     golden(message(done, "Programmed"))
 
 
 def test_public_key_without_a_state_does_not_count_as_report() -> None:
-    done = plan.plan_for(published(stored(carried_out(world()))))
+    done = plan_for(published(stored(carried_out(world()))))
     assert done.status is None, "the members must still count as silent"

@@ -6,18 +6,31 @@ import dataclasses
 
 import pytest
 
-from vyos_operator import owner_labels
-from vyos_operator.observed import World
-from vyos_operator.plan import plan_for
+from vyos_operator.controllers import owner_labels
+from vyos_operator.controllers.cluster.observed import World
+from vyos_operator.controllers.cluster.plan import assess
 
-from ..worlds import Json, carried_out, cluster, conditions, edited, group, node_entry, owned, reported, working, world
+from ..worlds import (
+    Json,
+    carried_out,
+    cluster,
+    conditions,
+    edited,
+    group,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    working,
+    world,
+)
 
 KEY = "owner.cluster.vyos.io/edge.cluster"
 ON = {"labelOwner": True}
 
 
 def labeled() -> World:
-    return working(body=cluster(group() | ON), may_label_nodes=True)
+    return working(body=cluster(group() | ON))
 
 
 def test_agents_get_the_same_configuration() -> None:
@@ -26,18 +39,18 @@ def test_agents_get_the_same_configuration() -> None:
 
 def test_released_group_has_no_label() -> None:
     entries = (node_entry(node, cluster=("Standby", None)) for node in ("node1", "node2"))
-    assert plan_for(reported(labeled(), *entries, groups=(owned("node1"),))).owner_labels == {}
+    assert owner_labels.wanted(assess(reported(labeled(), *entries, groups=(owned("node1"),)))) == {}
 
 
 def test_split_brain_labels_the_recorded_owner() -> None:
     pairs = (("node1", "node2"), ("node2", "node1"))
     entries = (node_entry(node, dead={peer: 60}, cluster=("Owner", node)) for node, peer in pairs)
-    assert plan_for(reported(labeled(), *entries, groups=(owned("node2"),))).owner_labels == {KEY: "node2"}
+    assert owner_labels.wanted(assess(reported(labeled(), *entries, groups=(owned("node2"),)))) == {KEY: "node2"}
 
 
 @pytest.mark.parametrize("lost", [{"node1"}, {"node1", "node2"}], ids=len)
 def test_owner_that_cannot_report_keeps_the_label(lost: set[str]) -> None:
-    assert plan_for(dataclasses.replace(labeled(), lost=frozenset(lost))).owner_labels == {KEY: "node1"}
+    assert owner_labels.wanted(assess(dataclasses.replace(labeled(), lost=frozenset(lost)))) == {KEY: "node1"}
 
 
 @pytest.mark.parametrize(
@@ -49,7 +62,7 @@ def test_owner_that_cannot_report_keeps_the_label(lost: set[str]) -> None:
     ],
 )
 def test_spec_that_is_not_applied_keeps_the_label(edit: Json) -> None:
-    assert plan_for(carried_out(edited(labeled(), edit))).owner_labels == {KEY: "node1"}
+    assert owner_labels.wanted(assess(carried_out(edited(labeled(), edit)))) == {KEY: "node1"}
 
 
 @pytest.mark.parametrize(("length", "accepted"), [(63, "True"), (64, "False")])
@@ -59,13 +72,14 @@ def test_names_must_fit_into_a_key(length: int, accepted: str) -> None:
 
 
 def test_missing_permission_is_reported() -> None:
-    for affected in (working(body=cluster(group() | ON)), working(owner_labels={KEY})):
-        assert conditions(plan_for(affected))["Degraded"] == ("True", "OwnerLabelsDisabled")
-    for healthy in (labeled(), working(owner_labels={"owner.cluster.vyos.io/edge2.cluster"})):
-        assert conditions(plan_for(healthy))["Degraded"] == ("False", "Healthy")
+    def reasons(observed: World, *present: str) -> list[str]:
+        return [problem.reason for problem in owner_labels.unwritable(assess(observed), present)]
+
+    assert reasons(labeled()) == reasons(working(), KEY) == ["OwnerLabelsDisabled"]
+    assert reasons(working(), "owner.cluster.vyos.io/edge2.cluster") == []
 
 
 def test_new_leader_keeps_labels_until_it_has_planned_their_cluster() -> None:
-    nodes = [{"metadata": {"name": "node1", "labels": {KEY: "true"}}}]
+    nodes = {"node1": {KEY: "true"}}
     assert owner_labels.changes({"edge": None}, nodes) == {}
     assert owner_labels.changes({"other": None}, nodes) == {"node1": {KEY: None}}

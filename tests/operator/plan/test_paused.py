@@ -6,8 +6,7 @@ import dataclasses
 
 import pytest
 
-from vyos_operator import plan
-from vyos_operator.observed import World
+from vyos_operator.controllers.cluster.observed import World
 
 from ..worlds import (
     Golden,
@@ -19,6 +18,7 @@ from ..worlds import (
     group,
     message,
     names,
+    plan_for,
     secret,
     working,
     world,
@@ -47,7 +47,7 @@ def paused(body: Json | None = None) -> World:
     ],
 )
 def test_only_the_status_is_written_while_paused(observed: World) -> None:
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     assert (done.apply, done.delete, done.prune, done.holds) == ((), (), (), None)
     assert conditions(done) == {
         "Accepted": ("True", "Accepted"),
@@ -64,7 +64,7 @@ def test_only_the_status_is_written_while_paused(observed: World) -> None:
 
 def test_event_reports_each_generation_that_is_not_applied() -> None:
     def notes(observed: World) -> list[str]:
-        return [e["note"] for e in plan.plan_for(observed).events if e["reason"] == "Paused"]
+        return [e["note"] for e in plan_for(observed).events if e["reason"] == "Paused"]
 
     first = paused()
     assert notes(first) == [KEPT]
@@ -78,11 +78,11 @@ def test_cluster_created_paused_starts_when_resumed(golden: Golden) -> None:
     before = carried_out(world(cluster(paused=True)))
     assert before.config_maps == ()
     golden(*[c["message"] for c in before.cluster["status"]["conditions"] if c["type"] == "Programmed"])
-    resumed = plan.plan_for(edited(before, cluster()))
+    resumed = plan_for(edited(before, cluster()))
     assert names(resumed.apply) == ["Secret/edge", "ConfigMap/edge.node1", "ConfigMap/edge.node2"]
 
 
 def test_invalid_spec_is_reported_while_paused() -> None:
-    done = plan.plan_for(paused(cluster(colour="red")))
+    done = plan_for(paused(cluster(colour="red")))
     assert conditions(done)["Accepted"] == ("False", "InvalidSpec")
     assert done.apply == ()

@@ -6,8 +6,7 @@ from typing import Any
 
 import pytest
 
-from vyos_operator import plan
-from vyos_operator.observed import Plan, World
+from vyos_operator.controllers.cluster.observed import Plan, World
 
 from ..worlds import (
     NOW,
@@ -23,6 +22,7 @@ from ..worlds import (
     names,
     node_entry,
     owned,
+    plan_for,
     reported,
     secret,
     working,
@@ -75,7 +75,7 @@ from ..worlds import (
     ],
 )
 def test_accepted_condition(observed: World, status: str, reason: str, golden: Golden) -> None:
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     assert conditions(done)["Accepted"] == (status, reason)
     golden(message(done, "Accepted").partition(":")[0] if reason == "InvalidSpec" else message(done, "Accepted"))
     if status == "False":
@@ -94,7 +94,7 @@ def test_accepted_condition(observed: World, status: str, reason: str, golden: G
 
 
 def test_event_about_a_cluster_scoped_object_is_created_once() -> None:
-    (event,) = plan.plan_for(world()).events
+    (event,) = plan_for(world()).events
     assert event["metadata"]["namespace"] == "default"
     assert event["regarding"] == {
         "apiVersion": "cluster.vyos.io/v1alpha1",
@@ -103,25 +103,25 @@ def test_event_about_a_cluster_scoped_object_is_created_once() -> None:
         "uid": world().cluster["metadata"]["uid"],
     }
     assert (event["eventTime"], event["action"]) == ("2026-11-24T12:00:00.000000Z", "Accepted")
-    (again,) = plan.plan_for(world(now=NOW.replace(minute=9))).events
+    (again,) = plan_for(world(now=NOW.replace(minute=9))).events
     assert again["metadata"]["name"] == event["metadata"]["name"]
-    assert plan.plan_for(carried_out(world())).events == ()
+    assert plan_for(carried_out(world())).events == ()
 
 
 def test_plan_is_empty_after_it_was_carried_out() -> None:
     after = carried_out(world())
-    assert plan.plan_for(after) == Plan(holds=plan.plan_for(after).holds)
+    assert plan_for(after) == Plan(holds=plan_for(after).holds)
     refused = carried_out(world(secret=None))
-    assert plan.plan_for(refused) == Plan()
+    assert plan_for(refused) == Plan()
     healthy = carried_out(working())
-    assert plan.plan_for(healthy) == Plan(holds=plan.plan_for(healthy).holds, events=plan.plan_for(healthy).events), (
+    assert plan_for(healthy) == Plan(holds=plan_for(healthy).holds, events=plan_for(healthy).events), (
         "the Events of ownership are planned each time, and their names prevent duplicates"
     )
 
 
 def test_witness_lease_is_written_before_a_newer_configuration() -> None:
     before = world(cluster(quorum="Witness"))
-    assert names(plan.plan_for(before).apply) == [
+    assert names(plan_for(before).apply) == [
         *("Lease/edge", "Secret/edge", "ConfigMap/edge.node1", "ConfigMap/edge.node2"),
     ]
     after = carried_out(before)
@@ -130,23 +130,23 @@ def test_witness_lease_is_written_before_a_newer_configuration() -> None:
         "cluster.vyos.io/members": "node1,node2",
         "cluster.vyos.io/generation": "3",
     }
-    assert plan.plan_for(after).apply == ()
-    assert names(plan.plan_for(dataclasses.replace(after, witness=None)).apply) == ["Lease/edge"]
+    assert plan_for(after).apply == ()
+    assert names(plan_for(dataclasses.replace(after, witness=None)).apply) == ["Lease/edge"]
     newer = edited(after, cluster(group("cluster", "node1", "node2", "node3"), quorum="Witness"))
-    assert names(plan.plan_for(newer).apply)[0] == "Lease/edge"
+    assert names(plan_for(newer).apply)[0] == "Lease/edge"
     refused = edited(after, cluster(quorum="Witness", deadInterval="1s"))
-    assert plan.plan_for(refused).apply == (), "the members keep their configuration, so it must stay the newest"
+    assert plan_for(refused).apply == (), "the members keep their configuration, so it must stay the newest"
 
 
 def test_cluster_that_is_being_deleted_is_not_changed() -> None:
     body = cluster()
     body["metadata"]["deletionTimestamp"] = at(1)
-    assert plan.plan_for(world(body)) == Plan()
+    assert plan_for(world(body)) == Plan()
 
 
 def test_cordon_is_sent_only_to_the_cordoned_member_if_configured() -> None:
     def configs(observed: World) -> dict[str, bool]:
-        applied = plan.plan_for(observed).apply
+        applied = plan_for(observed).apply
         read = [json.loads(b["data"]["config.json"]) for b in applied if b["kind"] == "ConfigMap"]
         return {config["node"]: config.get("standby", False) for config in read}
 
@@ -161,7 +161,7 @@ def test_cordon_is_sent_only_to_the_cordoned_member_if_configured() -> None:
 
 def test_invalid_edit_keeps_the_previous_configuration_and_its_conditions(golden: Golden) -> None:
     before = carried_out(working())
-    done = plan.plan_for(edited(before, cluster(group("new", "node1", "node3"), colour="red")))
+    done = plan_for(edited(before, cluster(group("new", "node1", "node3"), colour="red")))
     assert conditions(done) == {
         "Accepted": ("False", "InvalidSpec"),
         "Programmed": ("False", "NotAccepted"),
@@ -189,7 +189,7 @@ def test_edit_updates_all_members_and_deletes_objects_of_removed_ones() -> None:
             groups=(owned("node1"), owned("node2", "b")),
         )
     )
-    done = plan.plan_for(edited(before, cluster()))
+    done = plan_for(edited(before, cluster()))
     assert names(done.apply) == ["ConfigMap/edge.node1", "ConfigMap/edge.node2"]
     assert [(r.kind.name, r.namespace, r.name, r.uid) for r in done.delete] == [
         ("ConfigMap", "agents", "edge.node3", "edge.node3")
@@ -204,7 +204,7 @@ def test_labels_and_annotations_without_a_prefix_are_copied() -> None:
     body = dict(before.cluster)
     body["metadata"] = {**body["metadata"], "labels": marks, "annotations": {"cost-centre": "7", "example.org/x": "y"}}
     marked = dataclasses.replace(before, cluster=body)
-    done = plan.plan_for(marked)
+    done = plan_for(marked)
     assert names(done.apply) == ["Secret/edge", "ConfigMap/edge.node1", "ConfigMap/edge.node2"]
     for child in done.apply:
         meta = child["metadata"]
@@ -213,21 +213,21 @@ def test_labels_and_annotations_without_a_prefix_are_copied() -> None:
         }
         assert meta["annotations"]["cost-centre"] == "7"
         assert "example.org/x" not in meta["annotations"]
-    assert plan.plan_for(carried_out(marked, done)).apply == ()
+    assert plan_for(carried_out(marked, done)).apply == ()
 
 
 def test_only_the_known_version_of_an_object_is_replaced() -> None:
     """Another operator may have written a newer version, which this one does not know yet."""
     before = carried_out(world())
     seen = tuple({**b, "metadata": {**b["metadata"], "resourceVersion": "7"}} for b in before.config_maps)
-    done = plan.plan_for(edited(dataclasses.replace(before, config_maps=seen), cluster(keepaliveInterval="2s")))
+    done = plan_for(edited(dataclasses.replace(before, config_maps=seen), cluster(keepaliveInterval="2s")))
     assert [body["metadata"].get("resourceVersion") for body in done.apply] == ["7", "7"]
-    assert all("resourceVersion" not in body["metadata"] for body in plan.plan_for(world()).apply)
+    assert all("resourceVersion" not in body["metadata"] for body in plan_for(world()).apply)
 
 
 def test_foreign_config_map_with_the_operators_label_is_not_deleted() -> None:
     foreign = {"metadata": {"name": "notes", "uid": "n", "labels": {"cluster.vyos.io/cluster": "edge"}}, "data": {}}
-    assert plan.plan_for(world(config_maps=(foreign,))).delete == ()
+    assert plan_for(world(config_maps=(foreign,))).delete == ()
 
 
 @pytest.mark.parametrize(
@@ -241,7 +241,7 @@ def test_foreign_config_map_with_the_operators_label_is_not_deleted() -> None:
 def test_damaged_config_map_is_replaced(damage: dict[str, Any]) -> None:
     before = carried_out(world())
     broken = tuple({**b, **damage} if b["metadata"]["name"] == "edge.node1" else b for b in before.config_maps)
-    assert names(plan.plan_for(dataclasses.replace(before, config_maps=broken)).apply) == ["ConfigMap/edge.node1"]
+    assert names(plan_for(dataclasses.replace(before, config_maps=broken)).apply) == ["ConfigMap/edge.node1"]
 
 
 def test_foreign_labels_and_annotations_are_kept() -> None:
@@ -254,7 +254,7 @@ def test_foreign_labels_and_annotations_are_kept() -> None:
         }
         for b in before.config_maps
     )
-    assert plan.plan_for(dataclasses.replace(before, config_maps=added)).apply == ()
+    assert plan_for(dataclasses.replace(before, config_maps=added)).apply == ()
 
 
 def test_transition_time_changes_only_with_the_condition_status() -> None:
@@ -262,7 +262,7 @@ def test_transition_time_changes_only_with_the_condition_status() -> None:
     later = dataclasses.replace(
         working(), cluster={**working().cluster, "metadata": first.cluster["metadata"]}, now=NOW.replace(hour=13)
     )
-    times = {c["type"]: c["lastTransitionTime"] for c in (plan.plan_for(later).status or {})["conditions"]}
+    times = {c["type"]: c["lastTransitionTime"] for c in (plan_for(later).status or {})["conditions"]}
     assert times == {
         "Accepted": "2026-11-24T12:00:00Z",
         "Programmed": "2026-11-24T13:00:00Z",

@@ -4,9 +4,7 @@ from typing import Any
 
 import pytest
 
-from vyos_operator import plan
-
-from ..worlds import Golden, at, carried_out, node_entry, owned, reported, secret, world
+from ..worlds import Golden, at, carried_out, node_entry, owned, plan_for, reported, secret, world
 
 
 @pytest.mark.parametrize(
@@ -28,7 +26,7 @@ from ..worlds import Golden, at, carried_out, node_entry, owned, reported, secre
 )
 def test_move_creates_an_event(entry: Any, previous: dict[str, str], action: str, kind: str, golden: Golden) -> None:
     observed = reported(carried_out(world()), node_entry("node1"), groups=(entry,), previous_owners=previous)
-    (event,) = plan.plan_for(observed).events
+    (event,) = plan_for(observed).events
     assert (event["action"], event["type"]) == (action, kind)
     golden(event["note"])
     assert event["reason"] == entry["reason"], "the reason must be the same as in the log and in the status"
@@ -45,12 +43,12 @@ def test_move_creates_an_event(entry: Any, previous: dict[str, str], action: str
     ],
 )
 def test_unchanged_ownership_creates_no_event(entry: Any) -> None:
-    assert plan.plan_for(reported(carried_out(world()), node_entry("node1"), groups=(entry,))).events == ()
+    assert plan_for(reported(carried_out(world()), node_entry("node1"), groups=(entry,))).events == ()
 
 
 def test_each_epoch_creates_one_event() -> None:
     one, again, next_ = (
-        plan.plan_for(reported(carried_out(world()), groups=(entry,))).events[0]["metadata"]["name"]
+        plan_for(reported(carried_out(world()), groups=(entry,))).events[0]["metadata"]["name"]
         for entry in (owned("node2", seconds=60), owned("node2", seconds=61), owned("node2", epoch=8))
     )
     assert one == again
@@ -58,7 +56,7 @@ def test_each_epoch_creates_one_event() -> None:
 
 
 @pytest.mark.parametrize(
-    ("deviation", "reason"),
+    ("problem", "reason"),
     [
         (("Heartbeat", "eth0", "Missing"), "NoHeartbeatLink"),
         (("Address", "192.168.0.123/24/eth0", "Occupied", "", "…", "eth0"), "AddressOccupied"),
@@ -66,27 +64,25 @@ def test_each_epoch_creates_one_event() -> None:
         (("Address", "192.168.0.123/24/eth0", "Failed"), None),
     ],
 )
-def test_obstacle_to_a_first_claim_creates_one_event(deviation: tuple[str, ...], reason: str, golden: Golden) -> None:
+def test_obstacle_to_a_first_claim_creates_one_event(problem: tuple[str, ...], reason: str, golden: Golden) -> None:
     before = carried_out(world())
-    observed = reported(
-        before, node_entry("node1", deviations=(deviation,)), node_entry("stranger", deviations=(deviation,))
-    )
-    matching = [e for e in plan.plan_for(observed).events if e["reason"] == reason]
+    observed = reported(before, node_entry("node1", problems=(problem,)), node_entry("stranger", problems=(problem,)))
+    matching = [e for e in plan_for(observed).events if e["reason"] == reason]
     assert [event["type"] for event in matching] == (["Warning"] if reason else [])
     golden(*(event["note"] for event in matching))
-    assert [e for e in plan.plan_for(observed).events if e["reason"] == reason] == matching, (
+    assert [e for e in plan_for(observed).events if e["reason"] == reason] == matching, (
         "the Event must be planned again under the same name, so that it exists only once"
     )
     for entry in observed.cluster["status"]["nodes"]:
         entry["deviations"][0]["since"] = at(3600)
-    assert [e for e in plan.plan_for(observed).events if e["reason"] == reason] == [], (
+    assert [e for e in plan_for(observed).events if e["reason"] == reason] == [], (
         "a problem that began an hour ago must not cause an Event"
     )
 
 
 @pytest.mark.parametrize("text", ["hunter2", "replace this with the output of: openssl rand -base64 32"])
 def test_weak_secret_is_used_with_a_warning(text: str) -> None:
-    todo = plan.plan_for(world(secret=secret(secret=text)))
+    todo = plan_for(world(secret=secret(secret=text)))
     (warning,) = (event for event in todo.events if event["type"] == "Warning")
     assert warning["reason"] == "WeakSecret"
     assert text not in str(warning)

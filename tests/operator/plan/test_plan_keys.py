@@ -10,8 +10,7 @@ from typing import Any
 
 import pytest
 
-from vyos_operator import plan
-from vyos_operator.observed import Absence, Plan, World
+from vyos_operator.controllers.cluster.observed import Absence, Plan, World
 
 from ..worlds import (
     SECRET,
@@ -24,6 +23,7 @@ from ..worlds import (
     names,
     node_entry,
     owned,
+    plan_for,
     reported,
     secret,
     working,
@@ -73,7 +73,7 @@ class TestKeys:
     def test_recreated_cluster_gets_a_new_key(self) -> None:
         before = carried_out(world())
         reborn = dataclasses.replace(before, cluster=cluster(uid="99999999-2222-3333-4444-555555555555"))
-        done = plan.plan_for(reborn)
+        done = plan_for(reborn)
         assert conditions(done)["Accepted"] == ("True", "Accepted")
         assert names(done.apply) == ["Secret/edge", "ConfigMap/edge.node1", "ConfigMap/edge.node2"]
         for body in done.apply:
@@ -83,7 +83,7 @@ class TestKeys:
     def test_recreated_cluster_ignores_former_reports(self, golden: Golden) -> None:
         before = carried_out(world())
         reborn = dataclasses.replace(before, cluster=cluster(uid="9"), secret=None)
-        golden(message(plan.plan_for(reborn), "Programmed"))
+        golden(message(plan_for(reborn), "Programmed"))
 
     def test_changed_secret_is_rotated_in_three_steps(self) -> None:
         """A changed secret takes three steps: accept the new key, send with it, remove the old one.
@@ -94,7 +94,7 @@ class TestKeys:
         numbers = []
         for run in ((1, (1,)), (1, (1, 2)), (2, (1, 2)), (2, (2,))):
             now = answered(now, *run)
-            done = plan.plan_for(now)
+            done = plan_for(now)
             assert names(done.apply) == ([] if run == (2, (2,)) else ["Secret/edge"])
             now = carried_out(now, done)
             reasons = {c["type"]: c["reason"] for c in now.cluster["status"]["conditions"]}
@@ -108,7 +108,7 @@ class TestKeys:
         body = copy.deepcopy(dict(begun.cluster))
         entry = next(n for n in body["status"]["nodes"] if n["name"] == "node1")
         entry |= {"acceptKeys": [1, 2], "deviations": [{"kind": "Peer", "name": "node2", "state": state}]}
-        done = plan.plan_for(dataclasses.replace(begun, cluster=body))
+        done = plan_for(dataclasses.replace(begun, cluster=body))
         assert names(done.apply) == ["Secret/edge"], (
             "the second step must begin although node2, which is away, has not confirmed the first"
         )
@@ -122,7 +122,7 @@ class TestKeys:
         """
         begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
         half = dataclasses.replace(ran(begun, node1=(1, (1, 2))), **more)
-        done = plan.plan_for(half)
+        done = plan_for(half)
         assert "Secret/edge" not in names(done.apply), "node2 does not accept the new key yet"
         expected = (
             "The heartbeat key is being changed, step 1 of 3: the members start to accept the new key. "
@@ -130,7 +130,7 @@ class TestKeys:
         )
         assert next_message(half, done, "Programmed") == expected
         both = dataclasses.replace(ran(begun, node1=(1, (1, 2)), node2=(1, (1, 2))), **more)
-        assert names(plan.plan_for(both).apply) == ["Secret/edge"], (
+        assert names(plan_for(both).apply) == ["Secret/edge"], (
             "the member has confirmed the step, so its Node's state does not matter"
         )
 
@@ -138,7 +138,7 @@ class TestKeys:
     def test_key_rotation_does_not_wait_for_a_member_that_its_peers_miss(self, more: dict[str, Any]) -> None:
         begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
         node2_dead = ran(begun, dead={"node1": {"node2": 9}}, node1=(1, (1, 2)))
-        assert names(plan.plan_for(dataclasses.replace(node2_dead, **more)).apply) == ["Secret/edge"]
+        assert names(plan_for(dataclasses.replace(node2_dead, **more)).apply) == ["Secret/edge"]
 
     def test_old_report_of_a_dead_peer_does_not_exclude_it(self) -> None:
         """An old report of a dead peer does not exclude that peer from a key change.
@@ -148,7 +148,7 @@ class TestKeys:
         begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
         node2_dead = ran(begun, dead={"node1": {"node2": 9}}, node1=(1, (1, 2)))
         mute = Absence("has no running kube-sync", "start it", dead=False)
-        done = plan.plan_for(dataclasses.replace(node2_dead, agents={"node1": mute, "node2": None}))
+        done = plan_for(dataclasses.replace(node2_dead, agents={"node1": mute, "node2": None}))
         assert "Secret/edge" not in names(done.apply)
 
     @pytest.mark.parametrize(
@@ -164,13 +164,13 @@ class TestKeys:
         begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
         switched = carried_out(ran(begun, node1=(1, (1, 2)), node2=(1, (1, 2))))
         half = dataclasses.replace(ran(switched, node1=(2, (1, 2)), node2=(1, (1, 2))), **more)
-        done = plan.plan_for(half)
+        done = plan_for(half)
         assert "Secret/edge" not in names(done.apply)
         golden(next_message(half, done, "Programmed"))
 
     def test_secret_deleted_during_a_rotation_changes_nothing(self) -> None:
         now = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
-        done = plan.plan_for(answered(dataclasses.replace(now, secret=None), 1, (1, 2)))
+        done = plan_for(answered(dataclasses.replace(now, secret=None), 1, (1, 2)))
         assert conditions(done)["Accepted"] == ("False", "SecretNotFound")
         assert done.apply == ()
 
@@ -178,10 +178,10 @@ class TestKeys:
     def test_damaged_key_secret_is_replaced(self, data: dict[str, str] | None) -> None:
         before = carried_out(world())
         assert before.key_secret is not None
-        done = plan.plan_for(dataclasses.replace(before, key_secret={**before.key_secret, "data": data}))
-        assert done.apply == (plan.plan_for(world()).apply[0],)
+        done = plan_for(dataclasses.replace(before, key_secret={**before.key_secret, "data": data}))
+        assert done.apply == (plan_for(world()).apply[0],)
 
     def test_pre_shared_secret_is_in_no_written_object(self) -> None:
-        done = plan.plan_for(world())
+        done = plan_for(world())
         assert SECRET not in repr(done)
         assert base64.b64encode(SECRET.encode()).decode() not in repr(done)

@@ -7,26 +7,49 @@ import datetime
 
 import pytest
 
-from vyos_operator import plan, pod_protection
-from vyos_operator.observed import ObservedAgent, Plan, Protection
+from vyos_operator.controllers.cluster import plan
+from vyos_operator.controllers.rollout import decision, pod_protection
+from vyos_operator.controllers.rollout.decision import Decision
+from vyos_operator.controllers.rollout.pod_protection import ObservedAgent, Protection
 
-from ..worlds import NOW, Json, at, carried_out, cluster, conditions, group, node_entry, owned, reported, world
+from ..worlds import (
+    NOW,
+    Json,
+    at,
+    carried_out,
+    cluster,
+    group,
+    node_entry,
+    owned,
+    reported,
+    world,
+)
 
 Faults = tuple[tuple[str, ...], ...]
 OLD = ObservedAgent("pod", NOW - datetime.timedelta(hours=1), outdated=True)
 KEPT = dataclasses.replace(OLD, protection=Protection.WORKING)
 NEW = ObservedAgent("pod", NOW)
-UNPLUGGED = ("Check", "uplink", "Failed", "cluster")
-NOT_FORWARDED = ("Gateway", "internet", "ForwardingFailed", "cluster")
-NO_NAT = ("Gateway", "", "NoNAT", "cluster")
 THREE = group("cluster", "node1", "node2", "node3")
+SYNCED = cluster(group() | {"connectionSync": {}})
+
+
+def problem(kind: str, name: str, state: str, effect: str) -> tuple[str, ...]:
+    return kind, name, state, "cluster", f"the message of {state}", "", effect
+
+
+UNPLUGGED = problem("Check", "uplink", "Failed", "RanksLower")
+NOT_FORWARDED = problem("Gateway", "internet", "ForwardingFailed", "RanksLower")
+OWNER_NOT_FORWARDED = problem("Gateway", "internet", "ForwardingFailed", "RisksOutage")
+NO_NAT = problem("Gateway", "", "NoNAT", "RanksLower")
+NO_COPY = problem("Connections", "", "NotInSync", "LosesConnections")
+OTHER_RULESET = problem("Gateway", "node1", "RulesetDiffers", "ImpairsService")
 
 
 def unready(pod: ObservedAgent) -> ObservedAgent:
     return dataclasses.replace(pod, ready_since=None)
 
 
-def planned(*pods: ObservedAgent | None, body: Json | None = None, owner: str = "node1", **faults: Faults) -> Plan:
+def planned(*pods: ObservedAgent | None, body: Json | None = None, owner: str = "node1", **faults: Faults) -> Decision:
     """Plan a cluster with these pods on node1, node2, and so on."""
     nodes = {f"node{number}": pod for number, pod in enumerate(pods, 1)}
     groups = [entry["name"] for entry in (body or cluster())["spec"]["groups"]]
@@ -34,13 +57,15 @@ def planned(*pods: ObservedAgent | None, body: Json | None = None, owner: str = 
     for node in nodes:
         states = dict.fromkeys(groups, ("Owner" if node == owner else "Standby", owner))
         entries.append(node_entry(node, 3, None, faults.get(node, ()), **states))
+        entries[-1]["groups"][0]["inSync"] = NO_COPY not in faults.get(node, ())
     named = {node: dataclasses.replace(pod, name=pod.name and node) for node, pod in nodes.items() if pod}
-    return plan.plan_for(reported(carried_out(world(body)), *entries, groups=(owned(owner),), pods=named))
+    return decision.decide(plan.assess(reported(carried_out(world(body)), *entries, groups=(owned(owner),))), named)
 
 
-def outcome(result: Plan) -> str:
-    """Return the protected pods, followed by `waits` if the status says so."""
-    return " ".join([*sorted(result.protected), *["waits"] * (conditions(result)["Degraded"][1] == "RolloutWaiting")])
+def outcome(result: Decision) -> str:
+    """Return the protected pods, followed by `waits` if the rollout waits."""
+    pods = " ".join(sorted(result.pods))
+    return f"{pods} waits" if result.waiting else pods
 
 
 @pytest.mark.parametrize(
@@ -61,23 +86,33 @@ def test_one_member_is_protected(first: ObservedAgent | None, second: ObservedAg
     assert outcome(planned(first, second)) == expected
 
 
-@pytest.mark.parametrize("fault", [UNPLUGGED, NO_NAT, ("Interface", "eth0", "Down")], ids=str)
+@pytest.mark.parametrize("fault", [UNPLUGGED, NO_NAT, problem("Future", "", "Unknown", "NewEffect")], ids=str)
 def test_fault_blocks_unless_all_members_have_it(fault: tuple[str, ...]) -> None:
     assert outcome(planned(KEPT, NEW, node2=(fault,))) == "node1 waits"
     assert outcome(planned(NEW, KEPT, node1=(fault,))) == "node2 waits"
     assert outcome(planned(KEPT, NEW, node1=(fault,), node2=(fault,))) == "node2"
 
 
-@pytest.mark.parametrize(
-    "deviation", [("Gateway", "", "RulesetDiffers", "cluster"), ("Check", "Service a/b", "Failed", "cluster")]
-)
-def test_harmless_deviation_does_not_block(deviation: tuple[str, ...]) -> None:
-    assert outcome(planned(KEPT, NEW, node2=(deviation,))) == "node2"
+def test_problem_without_an_effect_does_not_block() -> None:
+    assert outcome(planned(KEPT, NEW, node2=(problem("Check", "Service a/b", "Failed", "None"),))) == "node2"
+
+
+@pytest.mark.parametrize("fault", [OTHER_RULESET, NO_COPY], ids=str)
+def test_standby_that_is_worse_than_the_owner_blocks_and_can_be_replaced_itself(fault: tuple[str, ...]) -> None:
+    waiting = planned(KEPT, NEW, body=SYNCED, node2=(fault,))
+    assert outcome(waiting) == "node1 waits"
+    assert fault[4] in [reason.message for reason in waiting.waiting]
+    assert set(planned(NEW, KEPT, body=SYNCED, node2=(fault,)).pods) == {"node1"}
+
+
+def test_owner_that_sends_no_copy_can_be_replaced() -> None:
+    ended = problem("Connections", "", "NotRunning", "LosesConnections")
+    assert outcome(planned(KEPT, NEW, body=SYNCED, node1=(ended,), node2=(NO_COPY,))) == "node2"
 
 
 def test_fault_that_only_an_owner_can_find_does_not_block() -> None:
     body = cluster(group() | {"checks": [{"name": "web", "when": "Owner", "tcp": {"port": 80}}]})
-    assert outcome(planned(NEW, KEPT, body=body, node1=(("Check", "web", "Failed", "cluster"),))) == "node1"
+    assert outcome(planned(NEW, KEPT, body=body, node1=(problem("Check", "web", "Failed", "RisksOutage"),))) == "node1"
 
 
 def test_last_working_member_stays_protected_while_its_daemon_restarts() -> None:
@@ -86,27 +121,27 @@ def test_last_working_member_stays_protected_while_its_daemon_restarts() -> None
 
 
 def test_new_agent_has_time_to_find_the_fault_of_its_predecessor() -> None:
-    kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, node2=(NO_NAT,)).protected["node1"])
+    kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, node2=(NO_NAT,)).pods["node1"])
     for successor in (None, unready(NEW), NEW):
-        assert planned(kept, successor).protected == {"node1": kept.protection}
+        assert planned(kept, successor).pods == {"node1": kept.protection}
     assert planned(kept, NEW).requeue_s
-    assert planned(kept, dataclasses.replace(OLD, outdated=False)).protected == {"node2": Protection.WORKING}
+    assert planned(kept, dataclasses.replace(OLD, outdated=False)).pods == {"node2": Protection.WORKING}
 
 
 def test_outage_of_the_provider_does_not_block() -> None:
-    silent = ("Gateway", "203.0.113.1", "NextHopUnreachable", "cluster")
-    assert outcome(planned(NEW, KEPT, node1=(NOT_FORWARDED, silent))) == "node1"
-    assert outcome(planned(KEPT, NEW, node2=(silent,))) == "node1 waits"
+    silent = ("Gateway", "203.0.113.1", "NextHopUnreachable")
+    assert outcome(planned(NEW, KEPT, node1=(OWNER_NOT_FORWARDED, problem(*silent, "RisksOutage")))) == "node1"
+    assert outcome(planned(KEPT, NEW, node2=(problem(*silent, "RanksLower"),))) == "node1 waits"
 
 
 def test_restart_does_not_make_up_for_a_failed_forwarding_check() -> None:
     body = cluster(group() | {"checks": [{"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]})
-    kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, body=body, node2=(NOT_FORWARDED,)).protected["node1"])
+    kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, body=body, node2=(NOT_FORWARDED,)).pods["node1"])
     after_move, before_move = (ObservedAgent("pod", NOW - datetime.timedelta(seconds=age_s)) for age_s in (50, 70))
     for successor in (None, after_move):
-        assert planned(kept, successor, body=body).protected == {"node1": kept.protection}
+        assert planned(kept, successor, body=body).pods == {"node1": kept.protection}
     assert outcome(planned(kept, before_move, body=body)) == "node2"
-    assert outcome(planned(kept, after_move, body=body, node1=(NOT_FORWARDED,))) == "node2"
+    assert outcome(planned(kept, after_move, body=body, node1=(OWNER_NOT_FORWARDED,))) == "node2"
 
 
 def test_member_in_maintenance_is_no_replacement() -> None:

@@ -7,7 +7,7 @@ import pytest
 from vyos_api.agent.node_config import Key, KeySet
 from vyos_api.keys.heartbeat_key import heartbeat_key
 from vyos_api.models.status import NodeStatus
-from vyos_operator.key_rotation import Rotation, rotate
+from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
 
 UID = "11111111-2222-3333-4444-555555555555"
 OLD, NEW, THIRD = (heartbeat_key(secret, "edge") for secret in (b"old", b"new", b"third"))

@@ -6,10 +6,9 @@ from typing import Any
 
 import pytest
 
-from vyos_operator import plan
-from vyos_operator.observed import World
+from vyos_operator.controllers.cluster.observed import World
 
-from ..worlds import cluster, edited, group, names, owned, secret, working
+from ..worlds import cluster, edited, group, names, owned, plan_for, secret, working
 
 
 def unreadable(observed: World, **status: Any) -> World:
@@ -23,7 +22,7 @@ BROKEN: list[dict[str, Any]] = [{"nodes": "none"}, {"groups": [{"name": 5}]}, {"
 
 @pytest.mark.parametrize("status", BROKEN, ids=["nodes", "groups", "conditions"])
 def test_unreadable_status_changes_no_object(status: dict[str, Any]) -> None:
-    done = plan.plan_for(unreadable(working(), **status))
+    done = plan_for(unreadable(working(), **status))
     assert done.unreadable_status
     assert (done.apply, done.delete, done.prune, done.events, done.status) == ((), (), (), (), None)
 
@@ -32,16 +31,16 @@ def test_unreadable_status_changes_no_object(status: dict[str, Any]) -> None:
 def test_unreadable_status_starts_no_key_rotation(status: dict[str, Any]) -> None:
     """With an empty status, a key change would wait for no member, and would complete at once."""
     changed = dataclasses.replace(unreadable(working(), **status), secret=secret(secret="another"))
-    assert plan.plan_for(changed).apply == ()
+    assert plan_for(changed).apply == ()
 
 
 def test_edit_reaches_the_members_despite_an_unreadable_status() -> None:
     after = edited(working(), cluster(group(services=("192.168.0.200/24/eth0",))))
-    done = plan.plan_for(unreadable(after, nodes="none"))
+    done = plan_for(unreadable(after, nodes="none"))
     assert names(done.apply) == ["ConfigMap/edge.node1", "ConfigMap/edge.node2"]
     assert (done.delete, done.events, done.status) == ((), (), None)
 
 
 def test_status_without_unknown_values_is_readable() -> None:
-    done = plan.plan_for(unreadable(working(), groups=[owned("node1")]))
+    done = plan_for(unreadable(working(), groups=[owned("node1")]))
     assert not done.unreadable_status

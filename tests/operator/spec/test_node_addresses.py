@@ -7,14 +7,12 @@ import pytest
 
 from vyos_api.agent import node_config_render
 from vyos_api.models import v1alpha1
-from vyos_operator import plan
+from vyos_operator.controllers.cluster.spec import address_conflicts, node_addresses
+from vyos_operator.controllers.cluster.spec.node_addresses import UsedAddresses
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Store
-from vyos_operator.settings import Settings
-from vyos_operator.spec import address_conflicts, node_addresses
-from vyos_operator.spec.node_addresses import UsedAddresses
 
-from ..worlds import NOW, Golden, cluster, conditions, group, message, working, world
+from ..watched import Watched
+from ..worlds import Golden, cluster, conditions, group, message, plan_for, working, world
 
 SHARED = "192.168.0.123"
 
@@ -35,7 +33,7 @@ def node(name: str, *addresses: tuple[str, str], version: int = 1, pods: tuple[s
     ],
 )
 def test_address_in_use_by_kubernetes_is_refused(taken: UsedAddresses, golden: Golden) -> None:
-    done = plan.plan_for(world(used_addresses=taken))
+    done = plan_for(world(used_addresses=taken))
     assert conditions(done)["Accepted"] == ("False", "AddressConflict")
     golden(message(done, "Accepted"))
     assert done.apply == ()
@@ -43,22 +41,20 @@ def test_address_in_use_by_kubernetes_is_refused(taken: UsedAddresses, golden: G
 
 
 def test_addresses_of_different_families_do_not_conflict() -> None:
-    done = plan.plan_for(
-        world(used_addresses=UsedAddresses({"fd00::1": "x"}, {ipaddress.ip_network("fd00::/8"): "node3"}))
-    )
+    done = plan_for(world(used_addresses=UsedAddresses({"fd00::1": "x"}, {ipaddress.ip_network("fd00::/8"): "node3"})))
     assert conditions(done)["Accepted"][0] == "True"
 
 
 def test_shared_address_that_is_also_a_monitor_is_refused(golden: Golden) -> None:
     body = cluster({**group(), "monitors": [SHARED]})
-    done = plan.plan_for(world(body))
+    done = plan_for(world(body))
     assert conditions(done)["Accepted"] == ("False", "AddressConflict")
     golden(message(done, "Accepted"))
 
 
 def test_conflict_with_a_new_node_is_reported_and_the_address_kept(golden: Golden) -> None:
     ran = dataclasses.replace(working(), used_addresses=UsedAddresses({SHARED: "the InternalIP of node3"}))
-    done = plan.plan_for(ran)
+    done = plan_for(ran)
     assert conditions(done)["Accepted"] == ("True", "NodeHasAddress")
     golden(message(done, "Accepted"))
     assert (done.apply, done.delete, done.prune) == ((), (), ())
@@ -77,24 +73,22 @@ def test_addresses_of_a_node() -> None:
 
 
 def test_node_address_change_reconciles_the_clusters_that_request_it() -> None:
-    marked: list[str] = []
-    store = Store(Settings("release", "agents", api_address="10.96.0.1"), marked.append)
+    watched = Watched(api_address="10.96.0.1")
 
-    store.put(resources.CLUSTERS, {**cluster(), "metadata": {**cluster()["metadata"], "resourceVersion": "5"}})
-    marked.clear()
-    store.put(resources.NODES, node("node9", ("InternalIP", "192.168.0.99")))
-    assert marked == [], "no cluster uses the address, so none must be checked"
-    store.put(resources.NODES, node("node9", ("InternalIP", SHARED), version=2, pods=("10.1.0.0/24",)))
-    assert marked == ["edge"]
-    observed = store.world("edge", NOW)
-    assert observed is not None
+    watched.put(resources.CLUSTERS, {**cluster(), "metadata": {**cluster()["metadata"], "resourceVersion": "5"}})
+    watched.news()
+    watched.put(resources.NODES, node("node9", ("InternalIP", "192.168.0.99")))
+    assert not watched.news(), "no cluster uses the address, so none must be checked"
+    watched.put(resources.NODES, node("node9", ("InternalIP", SHARED), version=2, pods=("10.1.0.0/24",)))
+    assert watched.news() == {"edge"}
+    observed = watched.world("edge")
     assert observed.used_addresses.owner(SHARED) == "the InternalIP of node9"
     assert observed.used_addresses.owner("10.1.0.7") == "in the pod network of node9"
     assert observed.used_addresses.owner("10.96.0.1") == "the address of the API server"
     assert observed.used_addresses.owner("192.0.2.1") is None
-    marked.clear()
-    store.drop(resources.NODES, None, "node9", "node9")
-    assert marked == ["edge"]
+    watched.news()
+    watched.drop(resources.NODES, None, "node9", "node9")
+    assert watched.news() == {"edge"}
 
 
 def test_virtual_mac_of_an_older_cluster_is_refused() -> None:
@@ -106,19 +100,18 @@ def test_virtual_mac_of_an_older_cluster_is_refused() -> None:
         node_config_render.render(v1alpha1.parse(with_mac("old", "10.0.0.1/24/eth0")), "node1")
     )
     older = (address_conflicts.AddressRequest("old", "2000", theirs, theirs),)
-    done = plan.plan_for(world(with_mac("edge", "10.0.0.2/24/eth0"), other_claims=older))
+    done = plan_for(world(with_mac("edge", "10.0.0.2/24/eth0"), other_claims=older))
     assert conditions(done)["Accepted"] == ("False", "AddressConflict")
     assert message(done, "Accepted").startswith("spec.groups[0].virtualMAC: ")
-    done = plan.plan_for(world(with_mac("edge", "10.0.0.2/24/eth1"), other_claims=older))
+    done = plan_for(world(with_mac("edge", "10.0.0.2/24/eth1"), other_claims=older))
     assert conditions(done)["Accepted"][0] == "True"
 
 
 def test_new_node_reconciles_the_right_cluster_beside_one_with_a_virtual_mac() -> None:
-    marked: list[str] = []
-    store = Store(Settings("release", "agents"), marked.append)
+    watched = Watched()
     for name, more in (("mac", {"services": ["10.0.0.1/24/eth0"], "virtualMAC": {}}), ("edge", {})):
         body = cluster({**group(), **more})
-        store.put(resources.CLUSTERS, {**body, "metadata": {**body["metadata"], "name": name}})
-    marked.clear()
-    store.put(resources.NODES, node("node9", ("InternalIP", SHARED)))
-    assert marked == ["edge"]
+        watched.put(resources.CLUSTERS, {**body, "metadata": {**body["metadata"], "name": name}})
+    watched.news()
+    watched.put(resources.NODES, node("node9", ("InternalIP", SHARED)))
+    assert watched.news() == {"edge"}

@@ -3,10 +3,10 @@
 import dataclasses
 from typing import Any
 
-from vyos_operator import manifests, plan
-from vyos_operator.spec.render_cache import Rendering
+from vyos_operator.controllers.cluster import manifests
+from vyos_operator.controllers.cluster.spec.render_cache import Rendering
 
-from ..worlds import carried_out, cluster, group, world
+from ..worlds import carried_out, cluster, group, plan_for, world
 
 PAIR = cluster(group("cluster", "node1", "node2"))
 
@@ -38,10 +38,10 @@ def test_invalid_spec_has_a_problem_and_no_members() -> None:
 def test_config_map_is_built_once_and_written_only_if_it_differs() -> None:
     rendering = Rendering(PAIR)
     done = carried_out(dataclasses.replace(world(PAIR), rendering=rendering))
-    assert plan.plan_for(done).apply == ()
+    assert plan_for(done).apply == ()
     config, built = rendering.configs({}, ())[0], rendering.config_maps["node1"]
-    assert plan.plan_for(done).apply == ()
+    assert plan_for(done).apply == ()
     assert rendering.config_maps["node1"] is built
     broken: dict[str, Any] = {**done.config_maps[0], "data": {}}
-    repaired = plan.plan_for(dataclasses.replace(done, config_maps=(broken, done.config_maps[1])))
+    repaired = plan_for(dataclasses.replace(done, config_maps=(broken, done.config_maps[1])))
     assert repaired.apply == (manifests.config_map(config, done.agent_namespace),)

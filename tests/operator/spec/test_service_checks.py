@@ -9,16 +9,15 @@ import pytest
 
 from vyos_api import limits, names
 from vyos_api.agent.node_config import Check, HttpProbe, NodeConfig, from_json
-from vyos_operator import load_balancer, plan
+from vyos_operator.controllers.cluster.observed import World
+from vyos_operator.controllers.cluster.spec.service_checks import LocalService
+from vyos_operator.controllers.services import load_balancer
+from vyos_operator.controllers.services.controller import ALL as SERVICES
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import SERVICES, Store
-from vyos_operator.observed import World
-from vyos_operator.settings import Settings
-from vyos_operator.spec.service_checks import LocalService
 
-from ..kube.test_store import body, child, news
 from ..test_load_balancer import CLUSTERS, V4B, V6, service
-from ..worlds import NOW, carried_out, cluster, group, world
+from ..watched import Watched, body, child
+from ..worlds import carried_out, cluster, group, plan_for, world
 
 WEB = LocalService("shop/web", 30_001, 4)
 
@@ -70,9 +69,9 @@ def test_each_member_checks_its_own_kube_proxy() -> None:
         ],
     }
     assert {c.on_failure for node_checks in checks(after).values() for c in node_checks} == {"Demote"}
-    assert plan.plan_for(after).apply == ()
+    assert plan_for(after).apply == ()
     moved = dataclasses.replace(after, addresses=addresses | {"node2": ("10.0.0.3",)})
-    assert [b["metadata"]["name"] for b in plan.plan_for(moved).apply] == ["edge.node2"]
+    assert [b["metadata"]["name"] for b in plan_for(moved).apply] == ["edge.node2"]
     assert set(checks(carried_out(dataclasses.replace(after, local_services={}))).values()) == {()}
 
 
@@ -90,20 +89,17 @@ def test_the_checks_of_the_spec_come_first() -> None:
 
 @pytest.mark.parametrize("policy", ["Local", "Cluster"])
 def test_service_change_reconciles_its_cluster_only(policy: str) -> None:
-    marked: list[str] = []
-    store = Store(Settings("release", "agents", services=True), marked.append)
-    store.put(resources.NAMESPACES, {"metadata": {"name": "shop", "uid": "n", "resourceVersion": "1"}})
+    watched = Watched(services=True)
+    watched.put(resources.NAMESPACES, {"metadata": {"name": "shop", "uid": "n", "resourceVersion": "1"}})
     edge = body("edge", {**body("x")["spec"]["groups"][0], "namespaceSelector": {}})
     for other in (edge, body("other")):
-        store.put(resources.CLUSTERS, other)
-    store.put(resources.CONFIG_MAPS, child(edge, "node1"))
-    news(marked)
-    store.put(resources.SERVICES, local() if policy == "Local" else service())
-    assert news(marked) == {SERVICES, "edge"}
-    found, other = store.world("edge", NOW), store.world("other", NOW)
-    assert found is not None
-    assert other is not None
+        watched.put(resources.CLUSTERS, other)
+    watched.put(resources.CONFIG_MAPS, child(edge, "node1"))
+    watched.news()
+    watched.put(resources.SERVICES, local() if policy == "Local" else service())
+    assert watched.news() == {SERVICES, "edge"}
+    found, other = watched.world("edge"), watched.world("other")
     assert found.local_services == ({"cluster": (WEB,)} if policy == "Local" else {})
     assert other.local_services == {}
-    store.drop(resources.SERVICES, "shop", "web", "uid-of-web")
-    assert news(marked) == {SERVICES, "edge"}
+    watched.drop(resources.SERVICES, "shop", "web", "uid-of-web")
+    assert watched.news() == {SERVICES, "edge"}

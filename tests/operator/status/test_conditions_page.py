@@ -13,11 +13,10 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from vyos_api import states_and_reasons
-from vyos_api.states_and_reasons import ConditionType, DeviationKind
-from vyos_operator import plan
-from vyos_operator.observed import Absence, World
+from vyos_api.states_and_reasons import ConditionType, ProblemKind
+from vyos_operator.controllers.cluster.observed import Absence, World
 
-from ..worlds import carried_out, cluster, group, node_entry, owned, reported, secret, world
+from ..worlds import carried_out, cluster, group, node_entry, owned, plan_for, reported, secret, world
 
 ROOT = Path(__file__).resolve().parents[3]
 ROW = re.compile(r"\| `(\w+)` \| (\w+) \| \S.* \|")
@@ -60,7 +59,7 @@ def test_page_lists_all_condition_types_and_reasons() -> None:
 def check_documented(observed: World) -> dict[str, str]:
     """Check that the page lists the operator's conditions with their status, and return their reasons by type."""
     observed.cluster.get("status", {}).pop("conditions", None)
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     assert done.status is not None
     rows = page()
     shown = {c["type"]: c for c in done.status["conditions"]}
@@ -75,8 +74,8 @@ def check_documented(observed: World) -> dict[str, str]:
 
 
 STATES = st.sampled_from(("Owner", "Standby", "Listening", "Giving"))
-DEVIATION = st.tuples(
-    st.sampled_from((*DeviationKind, "Clock")),
+PROBLEM = st.tuples(
+    st.sampled_from((*ProblemKind, "Clock")),
     st.sampled_from((*MEMBERS, "192.168.0.123", "192.168.0.123/24/eth0")),
     st.sampled_from(
         (
@@ -97,7 +96,7 @@ DEVIATION = st.tuples(
     ),
 )
 ENTRY = st.tuples(
-    st.sampled_from((3, 2)), STATES, st.sampled_from((*MEMBERS, None)), st.lists(DEVIATION, max_size=3).map(tuple)
+    st.sampled_from((3, 2)), STATES, st.sampled_from((*MEMBERS, None)), st.lists(PROBLEM, max_size=3).map(tuple)
 )
 
 
@@ -108,7 +107,7 @@ ENTRY = st.tuples(
     agents=st.dictionaries(st.sampled_from(MEMBERS), st.sampled_from((None, DEAD, MUTE))),
 )
 @example(
-    entries={"node1": (3, "Owner", "node1", ((DeviationKind.ANSWER, "10.0.0.1", "Burning"),))},
+    entries={"node1": (3, "Owner", "node1", ((ProblemKind.ANSWER, "10.0.0.1", "Burning"),))},
     owner=None,
     lost=set(),
     agents=dict.fromkeys(MEMBERS),
@@ -116,7 +115,7 @@ ENTRY = st.tuples(
 def test_conditions_from_random_agent_reports_are_documented(
     entries: dict[str, Any], owner: str | None, lost: set[str], agents: dict[str, Absence | None]
 ) -> None:
-    shown = [node_entry(n, g, deviations=d, cluster=(s, o)) for n, (g, s, o, d) in entries.items()]
+    shown = [node_entry(n, g, problems=d, cluster=(s, o)) for n, (g, s, o, d) in entries.items()]
     observed = reported(THREE, *shown, groups=(owned(owner),) if owner else ())
     check_documented(dataclasses.replace(observed, lost=frozenset(lost), agents=agents))
 

@@ -6,9 +6,20 @@ from typing import Any
 
 import pytest
 
-from vyos_operator import plan
-
-from ..worlds import Golden, carried_out, cluster, conditions, group, message, node_entry, owned, reported, says, world
+from ..worlds import (
+    Golden,
+    carried_out,
+    cluster,
+    conditions,
+    group,
+    message,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    says,
+    world,
+)
 
 MEMBERS = ("node1", "node2", "node3")
 THREE = carried_out(world(cluster(group("cluster", *MEMBERS))))
@@ -22,14 +33,14 @@ STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00
     ("entries", "groups", "expected"),
     [
         pytest.param(
-            [node_entry(n, deviations=(NO_ETH9,), cluster=("Standby", None)) for n in MEMBERS],
+            [node_entry(n, problems=(NO_ETH9,), cluster=("Standby", None)) for n in MEMBERS],
             [],
             "False NoHeartbeatLink, True NoHeartbeatLink",
             id="no heartbeat link anywhere",
         ),
         pytest.param(
             [
-                node_entry("node1", deviations=(NO_ETH9,), cluster=("Standby", None)),
+                node_entry("node1", problems=(NO_ETH9,), cluster=("Standby", None)),
                 node_entry("node2", cluster=("Standby", None)),
                 node_entry("node3", cluster=("Standby", None)),
             ],
@@ -38,7 +49,7 @@ STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00
             id="no heartbeat link at one",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(NO_ETH9,), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(NO_ETH9,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True NoHeartbeatLink",
             id="an owner goes on without a link",
@@ -46,7 +57,7 @@ STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00
         pytest.param(
             [
                 node_entry("node1", cluster=("Standby", None)),
-                node_entry("node2", deviations=(TAKEN,), cluster=("Standby", None)),
+                node_entry("node2", problems=(TAKEN,), cluster=("Standby", None)),
                 node_entry("node3", cluster=("Standby", None)),
             ],
             [],
@@ -54,13 +65,13 @@ STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00
             id="an address that a member has permanently",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(TAKEN,), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(TAKEN,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True AddressOccupied",
             id="an address that the owner has permanently",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(STRANGER,), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(STRANGER,), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "False AddressOccupied, True AddressOccupied",
             id="an address of another host",
@@ -77,9 +88,9 @@ def test_obstacles_to_a_first_claim_set_conditions(
 def test_members_without_heartbeat_links_are_not_reported_as_dead(golden: Golden) -> None:
     """Both members report, so both are alive. The message names the missing interface of each."""
     entries = [
-        node_entry(m, deviations=(("Peer", o, "Unheard"), NO_ETH9), cluster=("Standby", None))
+        node_entry(m, problems=(("Peer", o, "Unheard"), NO_ETH9), cluster=("Standby", None))
         for m, o in (("node1", "node2"), ("node2", "node1"))
     ]
-    done = plan.plan_for(reported(carried_out(world()), *entries))
+    done = plan_for(reported(carried_out(world()), *entries))
     assert conditions(done)["Available"] == ("False", "NoHeartbeatLink")
     golden(message(done, "Available"))

@@ -7,27 +7,24 @@ from typing import Any
 import pytest
 
 from vyos_api import service_checks
-from vyos_api.host_units import NOT_ALLOWED
-from vyos_api.states_and_reasons import Serving
-from vyos_operator import plan
+from vyos_api.states_and_reasons import FailoverEffect
 
-from ..worlds import Json, carried_out, cluster, group, node_entry, owned, reported, world
+from ..worlds import Json, carried_out, cluster, group, node_entry, owned, plan_for, reported, working, world
+from ..worlds import conditions as conditions_of
 
 GATEWAY = {"connectionSync": {}, "autoFailback": True, "routes": [{"to": "0.0.0.0/0", "via": "10.0.0.1"}]}
 REFUSED_ROUTE = ("Routing", "route 0.0.0.0/0 via 10.0.0.1", "Refused", "cluster", "Nexthop is invalid")
 
 
 def planned(
-    *deviations: tuple[str, ...], in_sync: bool = True, fields: Json = GATEWAY, **record: Any
+    *problems: tuple[str, ...], in_sync: bool = True, fields: Json = GATEWAY, **record: Any
 ) -> tuple[Json, Json]:
     """Return the conditions by type and the Events by reason, if node2 owns the group and node1 reports this."""
-    standby = node_entry("node1", deviations=deviations, cluster=("Standby", "node2"))
+    standby = node_entry("node1", problems=problems, cluster=("Standby", "node2"))
     standby["groups"][0]["inSync"] = in_sync
     entries = standby, node_entry("node2", cluster=("Owner", "node2"))
     before = carried_out(world(cluster(group() | fields)))
-    done = plan.plan_for(
-        reported(before, *entries, groups=(owned("node2") | record,), previous_owners={"cluster": "node1"})
-    )
+    done = plan_for(reported(before, *entries, groups=(owned("node2") | record,), previous_owners={"cluster": "node1"}))
     assert done.status is not None
     return {c["type"]: c for c in done.status["conditions"]}, {event["reason"]: event for event in done.events}
 
@@ -37,16 +34,12 @@ def test_only_connection_sync_needs_a_copy() -> None:
     assert planned(("Interface", "eth0", "Down"), fields={})[0]["FailoverReady"]["reason"] == "StandbyUnhealthy"
 
 
-@pytest.mark.parametrize(("interface", "reason"), [("eth0", "HeartbeatsLost"), ("eth2", "Ready")])
-def test_lost_heartbeats_endanger_a_failover_only_on_an_interface_of_the_group(interface: str, reason: str) -> None:
-    conditions, _ = planned(("Link", interface, "Silent", "", "text", "node2"), fields={})
-    assert (conditions["FailoverReady"]["reason"], conditions["Degraded"]["reason"]) == (reason, "HeartbeatsLost")
-
-
-def test_owner_without_a_verdict_is_not_green_and_a_failed_standby_has_one_reason() -> None:
+def test_standby_that_has_failed_a_forwarding_check_has_one_reason() -> None:
     fields = GATEWAY | {"checks": [{"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]}
-    assert planned(fields=fields)[0]["FailoverReady"]["status"] == "Unknown"
-    failed = ("Check", "internet", "Failed", "cluster"), ("Gateway", "internet", "ForwardingFailed", "cluster", "cause")
+    failed = (
+        ("Check", "internet", "Failed", "cluster", "cause", "", "None", "CheckFailed"),
+        ("Gateway", "internet", "ForwardingFailed", "cluster", "cause"),
+    )
     conditions, events = planned(*failed, fields=fields)
     assert conditions["FailoverReady"]["reason"] == "ForwardingFailed"
     assert "cause" in events["ForwardingFailed"]["note"]
@@ -72,34 +65,37 @@ def test_standby_without_a_copy_is_not_ready_even_if_it_gives_no_reason() -> Non
     assert planned(in_sync=False)[0]["FailoverReady"]["reason"] == "NotInSync"
 
 
+def test_check_without_a_result_is_not_green() -> None:
+    owner = node_entry("node1", cluster=("Owner", "node1"))
+    owner["groups"][0]["undecided"] = ["internet"]
+    observed = reported(working(), owner, node_entry("node2", cluster=("Standby", "node1")), groups=(owned("node1"),))
+    assert conditions_of(plan_for(observed))["FailoverReady"] == ("Unknown", "Checking")
+
+
+@pytest.mark.parametrize("effect", [*FailoverEffect, "OfALaterRelease", ""])
+def test_only_the_effect_of_a_problem_decides_whether_a_failover_is_ready(effect: str) -> None:
+    for name, is_ready in (
+        ("cluster", effect == FailoverEffect.NONE),
+        ("", effect == FailoverEffect.NONE),
+        ("other", True),
+    ):
+        condition = planned(("Future", "thing", "Broken", name, "the cause", "", effect))[0]["FailoverReady"]
+        assert condition["status"] == str(is_ready)
+        assert is_ready or (condition["reason"] == "StandbyUnhealthy" and "the cause" in condition["message"])
+
+
 @pytest.mark.parametrize(
-    ("deviation", "reason"),
+    ("problem", "reason"),
     [
         (("Interface", "eth0", "Down"), "StandbyUnhealthy"),
-        (("Interface", "eth1", "Missing"), "StandbyUnhealthy"),
-        (("Interface", "eth2", "Down"), "Ready"),
-        (("Interface", "eth0", "NoAddress"), "Ready"),
-        (("Address", "10.0.0.2/24", "NoInterface"), "StandbyUnhealthy"),
-        (("Address", "10.9.9.9/24", "NoInterface"), "Ready"),
         (REFUSED_ROUTE, "StandbyUnhealthy"),
-        (("Check", "uplink", "Failed", "cluster"), "StandbyUnhealthy"),
-        (("Check", "uplink", "Failed", "other"), "Ready"),
         (("Check", f"{service_checks.PREFIX}default/web", "Failed", "cluster"), "Ready"),
-        (("Monitor", "192.0.2.1", "Unreachable"), "StandbyUnhealthy"),
-        (("Monitor", "192.0.2.2", "Unreachable"), "Ready"),
-        (("Service", "", Serving.ABSENT, "cluster"), "StandbyUnhealthy"),
-        (("Service", "kubelet.service", NOT_ALLOWED, "cluster"), "Ready"),
-        (("Service", "ssh.service", "Triggered", "cluster"), "Ready"),
-        (("Quorum", "", "Missing"), "StandbyUnhealthy"),
+        (("Gateway", "", "NoNAT", "cluster"), "NoNAT"),
         (("Multicast", "node2", "Lost"), "Ready"),
     ],
 )
-def test_standby_with_a_copy_must_also_be_able_to_serve_the_group(deviation: tuple[str, ...], reason: str) -> None:
-    """The spec names no interface for the second address. The owner has found eth1."""
-    fields = GATEWAY | {"services": ["192.168.0.123/24/eth0", "10.0.0.2/24"], "monitors": ["192.0.2.1"]}
-    conditions, _ = planned(deviation, fields=fields, addresses=["10.0.0.2/24/eth1"])
-    assert conditions["FailoverReady"]["reason"] == reason
-    assert reason == "Ready" or conditions["FailoverReady"]["message"] == conditions["Degraded"]["message"]
+def test_problem_from_an_agent_of_the_previous_release_gets_an_effect(problem: tuple[str, ...], reason: str) -> None:
+    assert planned(problem)[0]["FailoverReady"]["reason"] == reason
 
 
 def test_member_in_maintenance_is_no_standby() -> None:

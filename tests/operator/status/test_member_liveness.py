@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from vyos_api.member_liveness import Death, living
-from vyos_operator.observed import Absence
-from vyos_operator.status.agent_pods import (
+from vyos_operator.controllers.cluster.observed import Absence
+from vyos_operator.controllers.cluster.status.agent_pods import (
     CHECK_POD,
     NO_NODE,
     NO_POD,
@@ -54,7 +54,7 @@ def pod(phase: str | None = "Running", *, leaving: bool = False, reason: str = "
         ),
         pytest.param(
             pod(heartbeat=ENDED, kube_sync=ENDED, leaving=True),
-            "heartbeat container is not running (OOMKilled)",
+            "restarting",
             True,
             id="ended permanently",
         ),
@@ -70,8 +70,8 @@ def pod(phase: str | None = "Running", *, leaving: bool = False, reason: str = "
             True,
             id="no image",
         ),
-        pytest.param(pod("Pending"), "heartbeat container is not running (Pending)", True, id="not started"),
-        pytest.param(pod(None), "heartbeat container is not running (Pending)", True, id="no status yet"),
+        pytest.param(pod("Pending"), "restarting", True, id="not started"),
+        pytest.param(pod(None), "restarting", True, id="no status yet"),
         pytest.param(pod(heartbeat={}, kube_sync={}), "is not running (Running)", True, id="no states"),
         pytest.param(
             pod("Failed", reason="Evicted", heartbeat=RUNS, kube_sync=RUNS), "ended (Evicted)", True, id="evicted"

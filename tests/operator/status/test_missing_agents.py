@@ -8,12 +8,23 @@ from typing import Any
 
 import pytest
 
-from vyos_operator import plan
-from vyos_operator.observed import Absence
-from vyos_operator.spec.spec_fields import member as field
-from vyos_operator.status import agent_pods
+from vyos_operator.controllers.cluster.observed import Absence
+from vyos_operator.controllers.cluster.spec.spec_fields import member as field
+from vyos_operator.controllers.cluster.status import agent_pods
 
-from ..worlds import Golden, carried_out, cluster, conditions, group, message, node_entry, owned, reported, world
+from ..worlds import (
+    Golden,
+    carried_out,
+    cluster,
+    conditions,
+    group,
+    message,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    world,
+)
 
 Json = dict[str, Any]
 THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
@@ -21,8 +32,8 @@ OWNER = node_entry("node1", cluster=("Owner", "node1"))
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
 
 
-def standby(node: str, *deviations: tuple[str, str, str], owner: str = "node2") -> Json:
-    return node_entry(node, deviations=deviations, cluster=("Standby", owner))
+def standby(node: str, *problems: tuple[str, str, str], owner: str = "node2") -> Json:
+    return node_entry(node, problems=problems, cluster=("Standby", owner))
 
 
 DEAD = Absence("has a heartbeat container that crashes", "read its log", dead=True)
@@ -54,22 +65,22 @@ def test_reports_are_ignored_when_no_agent_runs(lost: str, agents: str, expected
         agents={f"node{i}": absences[a] for i, a in enumerate(agents, 1) if a != " "},
     )
     observed.cluster["status"].pop("conditions", None)
-    assert conditions(plan.plan_for(observed))["Available"] == expected
+    assert conditions(plan_for(observed))["Available"] == expected
 
 
 def test_missing_member_is_reported_with_the_reason(golden: Golden) -> None:
     agents = {"node1": DEAD, "node2": None}
     observed = reported(THREE, OWNER, lost=frozenset({"node2"}), agents=agents)
-    golden(message(plan.plan_for(observed), "Available"))
-    back = plan.plan_for(dataclasses.replace(carried_out(observed), lost=frozenset()))
+    golden(message(plan_for(observed), "Available"))
+    back = plan_for(dataclasses.replace(carried_out(observed), lost=frozenset()))
     assert conditions(back)["Available"] == ("False", "NoOwner"), (
         "the condition must clear when the first agent is back"
     )
 
 
 def test_new_cluster_without_agents_reports_them_immediately() -> None:
-    assert conditions(plan.plan_for(world(agents={})))["Available"] == ("Unknown", "NoAgents")
-    assert conditions(plan.plan_for(world()))["Available"] == ("False", "Pending")
+    assert conditions(plan_for(world(agents={})))["Available"] == ("Unknown", "NoAgents")
+    assert conditions(plan_for(world()))["Available"] == ("False", "Pending")
 
 
 @pytest.mark.parametrize(
@@ -132,12 +143,12 @@ def test_status_entry_of_a_dead_agent_is_out_of_date(
 ) -> None:
     observed = reported(THREE, *entries, groups=(owned("node1"),), agents=agents)
     observed.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     assert done.status is not None
     assert (conditions(done)["Available"], done.status["members"]) == (available, members)
     golden(message(done, "Degraded"))
     well = reported(observed, OWNER, *STANDBYS, groups=(owned("node1"),), agents=THREE.agents)
-    assert conditions(plan.plan_for(well))["Degraded"] == ("False", "Healthy"), (
+    assert conditions(plan_for(well))["Degraded"] == ("False", "Healthy"), (
         "the condition must clear when the members report again"
     )
 
@@ -151,13 +162,13 @@ def test_status_entry_of_a_dead_agent_is_out_of_date(
 )
 def test_member_heard_by_its_peers_is_alive_without_its_node(more: dict[str, Any], golden: Golden) -> None:
     observed = carried_out(reported(THREE, OWNER, *STANDBYS, groups=(owned("node1"),)))
-    done = plan.plan_for(dataclasses.replace(observed, **more))
+    done = plan_for(dataclasses.replace(observed, **more))
     assert conditions(done)["Degraded"] == ("True", "MemberDown")
     golden(message(done, "Degraded"))
     assert conditions(done)["Available"] == ("True", "Available")
     assert done.status is not None
     assert done.status["members"] == "3/3"
-    back = plan.plan_for(dataclasses.replace(carried_out(observed, done), lost=THREE.lost, nodes=THREE.nodes))
+    back = plan_for(dataclasses.replace(carried_out(observed, done), lost=THREE.lost, nodes=THREE.nodes))
     assert conditions(back)["Degraded"] == ("False", "Healthy")
 
 
@@ -186,7 +197,7 @@ def test_replacing_a_pod_sets_degraded_only_once() -> None:
         now = THREE.now + datetime.timedelta(seconds=second)
         agents = {**THREE.agents, "node3": absence}
         seen = reported(observed, *entries, groups=(owned("node1", seconds=3600),), agents=agents, now=now)
-        done = plan.plan_for(seen)
+        done = plan_for(seen)
         assert done.events == (), second
         observed = carried_out(seen, done)
         says = {c["type"]: c for c in observed.cluster["status"]["conditions"]}
@@ -204,10 +215,10 @@ def test_missing_agent_that_reported_before_keeps_the_spec_accepted(golden: Gold
     Otherwise a rolling upgrade, which briefly removes each pod, would change Accepted and create an Event.
     """
     observed = reported(THREE, OWNER, *STANDBYS, groups=(owned("node1"),), agents={"node1": None, "node2": None})
-    assert conditions(plan.plan_for(observed))["Accepted"] == ("True", "Accepted")
+    assert conditions(plan_for(observed))["Accepted"] == ("True", "Accepted")
     never = reported(THREE, OWNER, STANDBYS[0], groups=(owned("node1"),), agents={"node1": None, "node2": None})
-    assert conditions(plan.plan_for(never))["Accepted"] == ("True", "NoAgent")
-    golden(message(plan.plan_for(never), "Accepted"))
+    assert conditions(plan_for(never))["Accepted"] == ("True", "NoAgent")
+    golden(message(plan_for(never), "Accepted"))
 
 
 def test_message_names_the_first_field_with_the_member() -> None:
@@ -229,7 +240,7 @@ FOUR = carried_out(
 VANISHED = ("Peer", "node1", "Unheard")
 OTHERS = tuple(("Peer", name, "Unheard") for name in ("node2", "node3", "node4"))
 SURVIVORS = (
-    node_entry("node2", deviations=(VANISHED,), cluster=("Owner", "node2")),
+    node_entry("node2", problems=(VANISHED,), cluster=("Owner", "node2")),
     standby("node3", VANISHED),
     standby("node4", VANISHED),
 )
@@ -244,7 +255,7 @@ SURVIVORS = (
         pytest.param(
             [
                 OWNER,
-                node_entry("node2", deviations=(VANISHED, ("Peer", "node4", "Unheard")), cluster=("Owner", "node2")),
+                node_entry("node2", problems=(VANISHED, ("Peer", "node4", "Unheard")), cluster=("Owner", "node2")),
                 standby("node3", VANISHED, ("Peer", "node4", "Unheard")),
                 node_entry("node4", cluster=("Standby", "node1")),
             ],
@@ -271,7 +282,7 @@ SURVIVORS = (
             id="a partition: its pod runs and its Node answers",
         ),
         pytest.param(
-            [node_entry("node1", deviations=OTHERS, cluster=("Owner", "node1")), *SURVIVORS],
+            [node_entry("node1", problems=OTHERS, cluster=("Owner", "node1")), *SURVIVORS],
             "",
             ("False", "SplitBrain"),
             id="a partition in which all members restarted",
@@ -285,7 +296,7 @@ SURVIVORS = (
         pytest.param(
             [
                 OWNER,
-                node_entry("node2", deviations=(VANISHED,), cluster=("Standby", "node1")),
+                node_entry("node2", problems=(VANISHED,), cluster=("Standby", "node1")),
                 standby("node3", owner="node1"),
                 standby("node4", owner="node1"),
             ],
@@ -301,6 +312,6 @@ def test_vanished_member_does_not_count_as_split_brain(
     seen = next((s for e in entries for g in e["groups"] if (s := g.get("owner")) and e["name"] == "node2"), "node1")
     observed = reported(FOUR, *entries, groups=(owned(seen),), lost=frozenset(f"node{n}" for n in lost))
     observed.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     assert conditions(done)["Available"] == available
     golden(message(done, "Degraded"))

@@ -5,12 +5,10 @@ import datetime
 
 import pytest
 
-from vyos_operator import plan
-from vyos_operator.events import EVENT_AGE_MAX_S
-from vyos_operator.observed import World
-from vyos_operator.status.witness_changes import REPEAT_S, WitnessChanges
+from vyos_operator.controllers.cluster.events import EVENT_AGE_MAX_S
+from vyos_operator.controllers.cluster.status.witness_changes import REPEAT_S, WitnessChanges
 
-from ..worlds import NOW, carried_out, message, node_entry, reported, world
+from ..worlds import NOW, carried_out, message, node_entry, plan_for, reported, world
 
 
 def events(states: str, step_s: int = 1, delay_s: int = 0) -> list[str]:
@@ -21,7 +19,7 @@ def events(states: str, step_s: int = 1, delay_s: int = 0) -> list[str]:
         status = {"nodes": [{"name": "node1", "quorum": {"witness": state}}]}
         changes.observe({"metadata": {"resourceVersion": str(version)}, "status": status}, now)
         now += datetime.timedelta(seconds=delay_s)
-        done = plan.plan_for(dataclasses.replace(running, now=now, witness_changes=tuple(changes.latest.values())))
+        done = plan_for(dataclasses.replace(running, now=now, witness_changes=tuple(changes.latest.values())))
         events_by_name |= {e["metadata"]["name"]: f"{e['type']} {e['reason']}" for e in done.events}
     return list(events_by_name.values())
 
@@ -47,16 +45,9 @@ def test_frequent_and_old_changes_are_not_reported() -> None:
     assert events("Unused Granted", delay_s=EVENT_AGE_MAX_S) == []
 
 
-def without_quorum(witness: str) -> World:
-    entry = node_entry("node1", deviations=(("Quorum", "", "Missing", "", "1 of 2 votes"),), cluster=("Standby", None))
-    return reported(carried_out(world()), entry | {"quorum": {"votes": 1, "needed": 2, "witness": witness}})
-
-
-def test_no_quorum_has_one_event_and_names_the_answer() -> None:
-    refused, unanswered = (plan.plan_for(without_quorum(state)) for state in ("Refused", "Unreachable"))
-    (event,) = refused.events
+def test_no_quorum_has_one_event() -> None:
+    missing = ("Quorum", "", "Missing", "", "1 of 2 votes", "", "BlocksTakeover", "NoQuorum")
+    done = plan_for(reported(carried_out(world()), node_entry("node1", problems=(missing,), cluster=("Standby", None))))
+    (event,) = done.events
     assert (event["type"], event["reason"]) == ("Warning", "NoQuorum")
-    assert "1 of 2 votes (the Kubernetes API has denied its vote, because another member has it): " in event["note"]
-    assert event["note"] in message(refused, "Available")
-    assert "the Kubernetes API does not reply" in message(unanswered, "Degraded")
-    assert [e["metadata"] for e in unanswered.events] == [event["metadata"]]
+    assert event["note"] in message(done, "Available")

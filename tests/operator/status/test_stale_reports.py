@@ -11,12 +11,11 @@ import pytest
 from vyos_api.limits import AGENT_LEASE_S
 from vyos_api.models.v1alpha1 import parse
 from vyos_cluster.views import from_resource, status_report
-from vyos_operator import plan
-from vyos_operator.observed import World
-from vyos_operator.status import agent_leases
-from vyos_operator.status.agent_leases import AgentLeases, LeaseState
+from vyos_operator.controllers.cluster.observed import World
+from vyos_operator.controllers.cluster.status import agent_leases
+from vyos_operator.controllers.cluster.status.agent_leases import AgentLeases, LeaseState
 
-from ..worlds import carried_out, cluster, group, node_entry, owned, reported, working, world
+from ..worlds import carried_out, cluster, group, node_entry, owned, plan_for, reported, working, world
 
 RENEWS = {"renewsLease": True}
 OWNER = node_entry("node1", cluster=("Owner", "node1")) | RENEWS
@@ -64,14 +63,14 @@ def test_lease_that_is_never_renewed_expires_but_not_right_after_an_outage(monke
 
 
 def test_owner_that_has_left_is_no_second_owner() -> None:
-    successor = node_entry("node2", deviations=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
+    successor = node_entry("node2", problems=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
     assert shown(reported(PAIR, OWNER, successor, groups=(owned("node2"),))) == ("True", "cluster=node2", [])
 
 
 def test_missing_owner_is_reported_only_if_it_lasts() -> None:
     released = node_entry("node1", cluster=("Standby", None))
     moving = reported(carried_out(PAIR), released, STANDBY, groups=(owned("node1"),), contradicted_s=0)
-    waiting = plan.plan_for(moving)
+    waiting = plan_for(moving)
     assert waiting.status is None
     assert waiting.requeue_s is not None
     assert shown(dataclasses.replace(moving, contradicted_s=waiting.requeue_s)) == ("False", "cluster=<none>", [])

@@ -6,9 +6,21 @@ import pytest
 
 from vyos_agent.daemon.lan.prober import ProbeFailure
 from vyos_api.states_and_reasons import VerifiedReason
-from vyos_operator import plan
 
-from ..worlds import Golden, carried_out, cluster, conditions, group, message, node_entry, owned, reported, says, world
+from ..worlds import (
+    Golden,
+    carried_out,
+    cluster,
+    conditions,
+    group,
+    message,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    says,
+    world,
+)
 
 Json = dict[str, Any]
 THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
@@ -145,7 +157,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="just after a handover, no member has reported",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(("Interface", "eth1", "Down"),), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(("Interface", "eth1", "Down"),), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True InterfaceDown",
             "3/3",
@@ -155,7 +167,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [
                 node_entry(
                     "node1",
-                    deviations=(("Interface", "eth1", "Down"), ("Monitor", "10.0.0.1", "Silent")),
+                    problems=(("Interface", "eth1", "Down"), ("Monitor", "10.0.0.1", "Silent")),
                     cluster=("Owner", "node1"),
                 ),
                 *STANDBYS,
@@ -166,7 +178,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="several things",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(("Clock", "wall", "Late"),), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(("Clock", "wall", "Late"),), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True Other",
             "3/3",
@@ -174,9 +186,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         ),
         pytest.param(
             [
-                node_entry(
-                    "node1", deviations=(("Address", "10.0.0.9/24", "NoInterface"),), cluster=("Owner", "node1")
-                ),
+                node_entry("node1", problems=(("Address", "10.0.0.9/24", "NoInterface"),), cluster=("Owner", "node1")),
                 *STANDBYS,
             ],
             [owned("node1")],
@@ -188,7 +198,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [
                 node_entry(
                     "node1",
-                    deviations=(("Service", "kubelet.service", "NotAllowed", "cluster", "…", "a node needs it"),),
+                    problems=(("Service", "kubelet.service", "NotAllowed", "cluster", "…", "a node needs it"),),
                     cluster=("Owner", "node1"),
                 ),
                 *STANDBYS,
@@ -199,14 +209,14 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="a host service that the node needs",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(("Peer", "node2", "Unheard"),), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(("Peer", "node2", "Unheard"),), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True PeerUnheard",
             "3/3",
             id="a living member is not heard by another",
         ),
         pytest.param(
-            [node_entry("node1", deviations=(("Multicast", "node2", "Lost"),), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(("Multicast", "node2", "Lost"),), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True MulticastLost",
             "3/3",
@@ -214,8 +224,8 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         ),
         pytest.param(
             [
-                node_entry("node1", deviations=(FEW_VOTES,), cluster=("Standby", None)),
-                node_entry("node2", deviations=(FEW_VOTES,), cluster=("Standby", None)),
+                node_entry("node1", problems=(FEW_VOTES,), cluster=("Standby", None)),
+                node_entry("node2", problems=(FEW_VOTES,), cluster=("Standby", None)),
             ],
             [owned("node1")],
             "False NoQuorum, True Several",
@@ -225,7 +235,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         pytest.param(
             [
                 node_entry("node1", cluster=("Owner", "node1")),
-                node_entry("node2", deviations=(FEW_VOTES,), cluster=("Standby", "node1")),
+                node_entry("node2", problems=(FEW_VOTES,), cluster=("Standby", "node1")),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -259,7 +269,7 @@ ADDRESS = "192.168.0.123"
         pytest.param(
             [
                 node_entry("node1", cluster=("Owner", "node1")),
-                node_entry("node2", deviations=(("Answer", ADDRESS, "NoAnswer"),), cluster=("Standby", "node1")),
+                node_entry("node2", problems=(("Answer", ADDRESS, "NoAnswer"),), cluster=("Standby", "node1")),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -268,8 +278,8 @@ ADDRESS = "192.168.0.123"
         ),
         pytest.param(
             [
-                node_entry("node1", deviations=(("Answer", ADDRESS, "TwoMACs"),), cluster=("Owner", "node1")),
-                node_entry("node2", deviations=(("Answer", ADDRESS, "WrongMAC"),), cluster=("Standby", "node1")),
+                node_entry("node1", problems=(("Answer", ADDRESS, "TwoMACs"),), cluster=("Owner", "node1")),
+                node_entry("node2", problems=(("Answer", ADDRESS, "WrongMAC"),), cluster=("Standby", "node1")),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -288,7 +298,7 @@ ADDRESS = "192.168.0.123"
 def test_verified_condition(entries: list[Json], groups: list[Json], expected: tuple[str, str], golden: Golden) -> None:
     observed = reported(THREE, *entries, groups=tuple(groups))
     observed.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     (condition,) = (c for c in (done.status or {})["conditions"] if c["type"] == "Verified")
     assert (condition["status"], condition["reason"]) == expected
     golden(message(done, "Verified"))
@@ -313,7 +323,7 @@ def test_programmed_condition(generations: tuple[int | None, ...], expected: tup
     ]
     observed = reported(THREE, *entries)
     observed.cluster["status"].pop("conditions", None)
-    done = plan.plan_for(observed)
+    done = plan_for(observed)
     assert conditions(done)["Programmed"] == expected
     golden(message(done, "Programmed"))
 
@@ -321,7 +331,7 @@ def test_programmed_condition(generations: tuple[int | None, ...], expected: tup
 @pytest.mark.parametrize(("seconds", "requeue_s"), [(-1, 10), (9, 10), (10, None), (-3600, None)])
 def test_members_have_a_limited_time_to_report_a_move(seconds: int, requeue_s: float | None) -> None:
     """The clock of the new owner may differ from that of the operator."""
-    assert plan.plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=seconds),))).requeue_s == requeue_s
+    assert plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=seconds),))).requeue_s == requeue_s
 
 
 @pytest.mark.parametrize(
@@ -334,17 +344,15 @@ def test_members_have_a_limited_time_to_report_a_move(seconds: int, requeue_s: f
 )
 def test_deferred_edit_names_its_field(name: str, field: str) -> None:
     more = {"routes": [{"to": "0.0.0.0/0", "via": "10.0.0.1"}], "checks": [{"name": "up", "link": {"interface": "e"}}]}
-    entry = node_entry("node2", deviations=(("Configuration", name, "Deferred", "cluster", "why"),))
-    done = plan.plan_for(reported(carried_out(world(cluster(group() | more))), OWNER, entry))
+    entry = node_entry("node2", problems=(("Configuration", name, "Deferred", "cluster", "why"),))
+    done = plan_for(reported(carried_out(world(cluster(group() | more))), OWNER, entry))
     assert conditions(done)["Programmed"] == ("False", "Deferred")
     assert f"spec.groups[0].{field}" in message(done, "Programmed")
 
 
 def test_agent_that_refuses_the_configuration(golden: Golden) -> None:
     rejection = ("Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice")
-    done = plan.plan_for(
-        reported(THREE, OWNER, node_entry("node2", 2, deviations=(rejection,)), groups=(owned("node1"),))
-    )
+    done = plan_for(reported(THREE, OWNER, node_entry("node2", 2, problems=(rejection,)), groups=(owned("node1"),)))
     assert conditions(done)["Programmed"] == ("False", "Refused")
     golden(message(done, "Programmed"))
     assert conditions(done)["Degraded"] == ("True", "MemberDown"), (
@@ -355,17 +363,17 @@ def test_agent_that_refuses_the_configuration(golden: Golden) -> None:
 def test_owners_column_is_truncated() -> None:
     groups = [group(f"g{i}", services=(f"10.0.0.{i + 1}/8/eth0",)) for i in range(32)]
     entries = tuple(owned("node1", f"g{i}") for i in range(32))
-    few = plan.plan_for(reported(world(cluster(*groups[:2])), groups=entries[:2])).status
-    many = plan.plan_for(reported(world(cluster(*groups)), groups=entries)).status
+    few = plan_for(reported(world(cluster(*groups[:2])), groups=entries[:2])).status
+    many = plan_for(reported(world(cluster(*groups)), groups=entries)).status
     assert few is not None
     assert many is not None
     assert few["owners"] == "g0=node1,g1=node1"
     assert many["owners"].endswith("...")
     assert len(many["owners"]) == 256
-    assert "owners" not in (plan.plan_for(world()).status or {})
+    assert "owners" not in (plan_for(world()).status or {})
 
 
 def test_message_names_only_the_first_members(golden: Golden) -> None:
     members = tuple(f"node{i:02}" for i in range(20))
-    done = plan.plan_for(world(cluster(group("cluster", *members)), nodes=frozenset(members)))
+    done = plan_for(world(cluster(group("cluster", *members)), nodes=frozenset(members)))
     golden(message(done, "Degraded"))

@@ -100,6 +100,8 @@ class Driver:
         """Changes of where frames go, or of their secret, since every member had the same."""
         self.added_addresses = 0
         """How many addresses the fault `add-address` has used. Each one is new to all members."""
+        self.lasting = False
+        """Whether new faults never end."""
         self._mending = 0
 
     def host(self, name: str) -> Host:
@@ -118,6 +120,8 @@ class Driver:
 
     def end_later(self, wait_ms: int, mend: Callable[[], None]) -> None:
         """End this fault after this time."""
+        if self.lasting:
+            return
         self._mending += 1
 
         def over() -> None:

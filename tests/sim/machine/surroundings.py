@@ -210,18 +210,18 @@ class SyncProcess:
         return world.network.hears(me.name, owner.name) and world.network.hears(owner.name, me.name)
 
 
-class Inspector:
+class ProfileReader:
     """The host's settings, and the echo requests of forwarding checks. A host's name stands for its MAC address."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
 
-    async def inspect(self, group: Group, config: object, role: object) -> profile.Inspection:
+    async def inspect(self, group: Group, config: object, role: object) -> profile.LocalProfile:
         name = self._host.name
         interface = profile.Interface(name not in self._host.world.not_forwarding, 1500, name.encode())
-        return profile.Inspection(profile.Profile(dict.fromkeys(profile.interfaces(group), interface)))
+        return profile.LocalProfile(profile.Profile(dict.fromkeys(profile.interfaces(group), interface)))
 
-    def client(self) -> Inspector:
+    def client(self) -> ProfileReader:
         return self
 
     async def run(self, probe: object, macs: Mapping[Address, bytes], timeout_s: float) -> bool:

@@ -11,7 +11,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from vyos_api.states_and_reasons import WitnessAnswer
+from vyos_api.states_and_reasons import FailoverEffect, WitnessAnswer
 
 TIMEOUT_MS = 30_000
 TIMEOUT_MAX_MS = 60_000
@@ -64,27 +64,37 @@ class Count(Message, frozen=True):
         return f"{self.ready}/{self.all}"
 
 
-class Deviation(Message, frozen=True):
-    """A problem of one member. docs/control-socket.md lists the fields that each kind of problem sets."""
+class Problem(Message, frozen=True):
+    """A problem, as its observer states it. `vyos_api.problems.complete` fills in what it may leave empty."""
 
     kind: str
-    """A DeviationKind."""
+    """A ProblemKind."""
     name: str
     """The affected object: a peer, an interface, an address, a monitor, a health check or a unit."""
     state: str
     group: str = ""
-    """The affected group, if the problem concerns only one group."""
+    """The affected group; empty if the problem concerns all groups of the member, or none."""
     message: str = ""
-    """A human-readable description of the problem. It may include the fix. Programs must not parse it."""
+    """A sentence with the member, the cause and the fix, without a full stop. Programs must not parse it."""
     cause: str = ""
     """The cause without the fix, such as an interface, a MAC address or the kernel's error."""
     since_ms: int = 0
     """The wall-clock time at which the daemon first reported the problem."""
+    effect: str = ""
+    """A FailoverEffect. Agents of 0.2 state none."""
+    reason: str = ""
+    """The reason for a condition; empty if that is `state`."""
+    member: str = ""
+    """The member that has the problem; empty if that is the observer."""
 
     @property
-    def text(self) -> str:
-        """The group, the name and the message in one line."""
-        return ": ".join(filter(None, (self.group, self.name, self.message)))
+    def endangers_failover(self) -> bool:
+        """Whether FailoverReady must be False. That includes a problem without a known effect."""
+        return self.effect != FailoverEffect.NONE
+
+    def concerns(self, group: str) -> bool:
+        """Return whether the problem applies to a group of its member."""
+        return self.group in ("", group)
 
 
 class GroupReport(Message, frozen=True):
@@ -111,6 +121,8 @@ class GroupReport(Message, frozen=True):
     """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
     uplinks: tuple[str, ...] | None = None
     """The addresses that this owner has from the provider. Empty on a standby; None if the group has no uplinks."""
+    undecided: tuple[str, ...] = ()
+    """The monitors and health checks without a result here, except the checks of Kubernetes Services."""
 
 
 class KeyNumbers(Message, frozen=True):
@@ -152,7 +164,7 @@ class ClusterReport(Message, frozen=True):
     peers: Count
     monitors: Count
     interfaces: Count
-    deviations: tuple[Deviation, ...]
+    problems: tuple[Problem, ...] = msgspec.field(name="deviations")
     keys: KeyNumbers | None = None
     drops: dict[str, int] = {}
     """The number of dropped frames by reason."""
@@ -168,7 +180,7 @@ class ClusterReport(Message, frozen=True):
     """The host services that were enabled and running when this node first managed them, with that wall-clock time."""
 
     @classmethod
-    def unserved(cls, cluster: str, uid: str) -> ClusterReport:
+    def not_running(cls, cluster: str, uid: str) -> ClusterReport:
         """Return the report of a cluster that the daemon does not serve."""
         none = Count(0, 0)
         return cls(cluster, uid, 0, (), none, none, none, ())
@@ -206,8 +218,8 @@ class Report(Message, frozen=True):
     clusters: tuple[ClusterReport, ...]
     refused: tuple[Refusal, ...]
     process: Process | None = None
-    weaknesses: tuple[Deviation, ...] = ()
-    """Deviations of the kind Agent. Their `name` is the affected cluster, or empty for all."""
+    daemon_problems: tuple[Problem, ...] = msgspec.field(default=(), name="weaknesses")
+    """Problems of the kind Agent. Their `name` is the affected cluster, or empty for all."""
     listed_units: dict[str, frozenset[str]] = {}
     """The host services that each cluster has had here and is assumed to list, even if it is no longer served."""
 
@@ -331,6 +343,8 @@ class CandidateReport(Message, frozen=True):
     """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
     handicap: tuple[int, ...] = ()
     """The penalty of a member that cannot forward, otherwise empty. It is compared first; lower is better."""
+    worse_in: str = ""
+    """The first RankingCriterion in which the member is behind the best one; empty for that one, and from 0.2."""
 
 
 class HandoverReport(Message, frozen=True):
@@ -399,6 +413,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """How long a check with `when: Owner` may need to fail on a new owner. Until then, the check passes."""
     peer_problems: dict[str, str] = {}
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
+    standby_problems: tuple[Problem, ...] = ()
+    """What the heartbeats and the sync stream show about the other standbys, which have the details themselves."""
 
 
 class PeerStatus(Message, frozen=True):
@@ -419,7 +435,7 @@ class ClusterStatus(Message, frozen=True):
     interfaces: dict[str, bool]
     monitors: dict[str, bool | None]
     """Whether this node reaches the monitors of all its groups, by canonical address; None while undecided."""
-    deviations: tuple[Deviation, ...]
+    problems: tuple[Problem, ...] = msgspec.field(name="deviations")
     votes: Votes | None = None
     """The votes that this member has; None if the members do not vote."""
     fast_takeover: FastTakeover | None = None
@@ -443,7 +459,7 @@ class StatusAnswer(Answer, frozen=True):
     """The revision of the report."""
     clusters: tuple[ClusterStatus, ...]
     refused: tuple[Refusal, ...]
-    weaknesses: tuple[Deviation, ...] = ()
+    daemon_problems: tuple[Problem, ...] = msgspec.field(default=(), name="weaknesses")
 
 
 # -- history
@@ -543,7 +559,7 @@ class Metrics(Message, frozen=True):
     clusters: tuple[ClusterMetrics, ...]
     sync_errors: dict[str, int] = {}
     """How often connection sync has rejected a peer, lost events or ended, by reason."""
-    weaknesses: tuple[Deviation, ...] = ()
+    daemon_problems: tuple[Problem, ...] = msgspec.field(default=(), name="weaknesses")
 
 
 class MetricsRequest(Request, frozen=True, tag="metrics"):

@@ -54,7 +54,7 @@ Mac = Annotated[str, Meta(pattern="^[0-9a-f]{2}(:[0-9a-f]{2}){5}$")]
 VRRP_MACS = {4: "00:00:5e:00:01:", 6: "00:00:5e:00:02:"}
 """The MAC addresses of VRRP by IP version, without the VRID (RFC 9568 section 7.3)."""
 MACVLAN_TEXT = "virtual MAC"
-"""The prefix of `Macvlan.text`. It distinguishes a macvlan from a route or a rule in a deviation."""
+"""The prefix of `Macvlan.text`. It distinguishes a macvlan from a route or a rule in a problem."""
 NAME_BYTES = 15
 """IFNAMSIZ without the terminating NUL. Only an alternative name of an interface can be longer."""
 

@@ -40,7 +40,7 @@ Count = Annotated[str, Field(max_length=16, pattern=r"^[0-9]{1,4}/[0-9]{1,4}$")]
 _GroupName = Annotated[str, Field(max_length=limits.GROUP_NAME)]
 _NodeName = Annotated[str, Field(max_length=limits.NODE_NAME)]
 _Service = Annotated[str, Field(max_length=limits.SERVICE_TEXT)]
-_Text = Annotated[str, Field(max_length=limits.DEVIATION_TEXT)]
+_Text = Annotated[str, Field(max_length=limits.PROBLEM_TEXT)]
 _State = Annotated[str, Field(max_length=limits.STATE_TEXT)]
 
 
@@ -116,9 +116,11 @@ class MemberGroup(LenientModel):
     """Whether this standby has a complete copy of the owner's conntrack entries. Absent without connectionSync."""
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
+    undecided: Annotated[Many[_Text], Field(max_length=limits.UNDECIDED), Ordered] | None = None
+    """The monitors and health checks that have no result on the member yet."""
 
 
-class Deviation(LenientModel):
+class ProblemStatus(LenientModel):
     """A problem that a member reports."""
 
     kind: Annotated[str, Field(max_length=limits.STATE_TEXT)]
@@ -130,16 +132,18 @@ class Deviation(LenientModel):
     state: _State
     """The state of the affected object, such as Dead or Unreachable."""
     message: _Text = ""
-    """What is wrong, in plain English, if the state does not say it all. It may include the fix."""
+    """The cause and the fix, in plain English."""
     cause: _Text = ""
     """The cause without the fix, such as the MAC address of another host that uses the address."""
     since: Timestamp | None = None
     """When the problem started."""
-
-    @property
-    def text(self) -> str:
-        """The group, the name and the message in one line."""
-        return ": ".join(filter(None, (self.group, self.name, self.message)))
+    effect: _State = ""
+    """What the problem means for a failover: None, BlocksTakeover, RanksLower, ImpairsService, LosesConnections,
+    LosesSomeConnections or RisksOutage. Any effect but None makes FailoverReady False."""
+    reason: _State = ""
+    """The reason for a condition, if that is not the state."""
+    member: _NodeName = ""
+    """The member that has the problem, if that is not the one that reports it."""
 
 
 class QuorumStatus(LenientModel):
@@ -191,7 +195,7 @@ class NodeStatus(LenientModel):
     """The X25519 key with which the operator encrypts the heartbeat keys for this member. The agent creates a new one
     at each start."""
     renews_lease: bool = False
-    """Whether the agent renews a Lease while this entry is up to date. Agents of 0.1 do not."""
+    """Whether the agent renews a Lease while this entry is up to date."""
     send_key: Int64 | None = None
     """The ID of the heartbeat key with which the member sends."""
     accept_keys: Annotated[Many[Int64], Field(max_length=node_config.KEYS_MAX), Ordered] | None = None
@@ -212,7 +216,9 @@ class NodeStatus(LenientModel):
     """How many of the member's heartbeat interfaces are up, such as 1/2."""
     taken_over: TakenOver | None = None
     """The host services that were enabled and running before. They run again once no cluster lists them."""
-    deviations: Annotated[Many[Deviation], Field(max_length=limits.DEVIATIONS), Ordered] | None = None
+    problems: Annotated[Many[ProblemStatus], Field(max_length=limits.PROBLEMS), Ordered] | None = Field(
+        None, alias="deviations"
+    )
     """The problems that the member reports."""
 
     def state(self, group: str) -> str | None:
@@ -222,6 +228,10 @@ class NodeStatus(LenientModel):
     def in_sync(self, group: str) -> bool | None:
         """Return whether this standby has the conntrack entries of a group; None if it does not report that."""
         return next((g.in_sync for g in self.groups or () if g.name == group), None)
+
+    def undecided(self, group: str) -> tuple[str, ...]:
+        """Return the monitors and health checks of a group that have no result on this member yet."""
+        return next((tuple(g.undecided or ()) for g in self.groups or () if g.name == group), ())
 
     def owner(self, group: str) -> str | None:
         """Return the owner of a group as seen by this member."""

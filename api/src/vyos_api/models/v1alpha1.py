@@ -326,7 +326,8 @@ class Spec(ApiModel):
     conflict."""
     ignored_chains: Annotated[Many[_ChainPattern], Field(max_length=limits.IGNORED_CHAINS), Ordered] | None = None
     """Tables, chains, sets and maps of nftables that may differ between the members of a gateway, as NAME or
-    TABLE/NAME, with * for any text. Those of Kubernetes and of the common network plugins are always ignored."""
+    TABLE/NAME, with * for any text. Those of Kubernetes, the common network plugins, fail2ban and the like are always
+    ignored."""
     pre_shared_secret: PreSharedSecret
     """The secret that authenticates heartbeats."""
     groups: Annotated[Many[Group], Field(min_length=1, max_length=limits.GROUPS), ListMap("name")]
@@ -440,7 +441,9 @@ class Spec(ApiModel):
             yield f"{name} carries heartbeats, but a standby has no address on an uplink: remove it from one of the two"
         if sum((other.uplinks or ()).count(name) for other in neighbors) > 1:
             yield f"{name} is listed as an uplink twice: remove one"
-        for other in neighbors if group.virtual_mac else ():
+        if not group.virtual_mac:
+            return
+        for other in neighbors:
             if name in (*(a.interface for a in other.addresses), *(route.interface for route in other.routes)):
                 yield (
                     f"group {other.name} has an address or a route on {name}, for which members would use their real "

@@ -1,42 +1,98 @@
-"""`vyos-cluster explain`: why a group is on its current owner, according to the daemon or Kubernetes."""
+"""`vyos-cluster explain`: why a group is on its current owner, according to a daemon."""
 
 from __future__ import annotations
 
+import dataclasses
+import functools
+from collections.abc import Callable
 from pathlib import Path
+from typing import Annotated
 
+import typer
+
+from vyos_agent.control_client import ControlError
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
-from vyos_cluster.connect.agent_pod import ask
+from vyos_cluster.connect.agent_pod import ask, of_node
 from vyos_cluster.connect.kubectl import Kubectl
-from vyos_cluster.connect.options import selects_target
-from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
+from vyos_cluster.connect.options import node_of, selects_target
+from vyos_cluster.connect.target import Selection, Target, select_in_resources, select_on_daemon
+from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_if_unhealthy, exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
-from vyos_cluster.views import explanation, from_daemon, from_resource
+from vyos_cluster.views import from_resource
+from vyos_cluster.views.explanation import Explanation
+from vyos_cluster.views.from_resource import ReportedGroup
+
+Node = Annotated[
+    str | None,
+    typer.Option("--node", metavar="NODE", help="Over Kubernetes: the member to ask. The default is the owner."),
+]
 
 
 @selects_target
-def command(
-    target: Target = None,
-    *,
-    where: Path | Kubectl,
-    output: Form = Output.TEXT,
-) -> None:
+def command(target: Target = None, *, where: Path | Kubectl, node: Node = None, output: Form = Output.TEXT) -> None:
     """Explain why a group is on its current owner, and list its members by the ranking criteria.
 
-    A router has the most details. Over Kubernetes, the explanation is based on the status, which has fewer.
+    This asks a daemon. Over Kubernetes, it needs the permission to exec in the agents' pods; `status` does not.
 
-    Exit codes: 0 if every listed group has an owner, 3 if one has none, 1 if the daemon or Kubernetes cannot be queried
-    or the group does not exist, 2 for wrong usage.
+    Exit codes: 0 if every listed group has an owner, 3 if one has none, 1 if no daemon can be queried or the group
+    does not exist, 2 for wrong usage.
     """
-    errors: list[str] = []
+    node_of(where, node)
     with exit_on_error("explain"):
         if isinstance(where, Kubectl):
-            clusters, errors = where.clusters()
-            selection = select_in_resources(target, clusters, errors)
-            all_groups = [view.group() for view in from_resource.views(clusters, None)]
+            explanations, errors = _over_kubernetes(where, target, node)
         else:
             status = ask(where, StatusRequest(), StatusAnswer)
-            selection, all_groups = select_on_daemon(target, status), from_daemon.groups(status)
-        groups = [g for g in all_groups if selection.has(g.cluster, g.name)]
-    show(output, "".join(map(explanation.text, groups)) or NOT_CONFIGURED, [explanation.row(g) for g in groups])
-    exit_if_unhealthy("explain", errors if target is None else [], (g.owner for g in groups))
+            explanations, errors = _of_daemon(status, select_on_daemon(target, status)), []
+    if explanations or not errors:
+        text = "".join(explanation.text() for explanation in explanations)
+        show(output, text or NOT_CONFIGURED, [explanation.row() for explanation in explanations])
+    exit_if_unhealthy("explain", errors, (explanation.group.owner for explanation in explanations))
+
+
+def _of_daemon(status: StatusAnswer, selection: Selection) -> list[Explanation]:
+    return [
+        Explanation(status.node, cluster, group)
+        for cluster in status.clusters
+        for group in cluster.groups
+        if selection.has(cluster.cluster, group.name)
+    ]
+
+
+def _over_kubernetes(kubectl: Kubectl, target: str | None, node: str | None) -> tuple[list[Explanation], list[str]]:
+    """Return the explanations of the selected groups, and why others are missing. Raises CommandError."""
+
+    @functools.cache
+    def status_of(member: str) -> StatusAnswer | str:
+        try:
+            return of_node(kubectl, member).ask(StatusRequest(), StatusAnswer)
+        except (CommandError, ControlError) as error:
+            return str(error)
+
+    clusters, invalid = kubectl.clusters()
+    selection = select_in_resources(target, clusters, invalid)
+    explanations, errors = [], invalid if target is None else []
+    for view in from_resource.views([c for c in clusters if selection.has(c.metadata.name)], node):
+        if selection.has(view.cluster.metadata.name, view.spec.name):
+            try:
+                explanations.append(_ask_members(view, status_of))
+            except CommandError as error:
+                errors.append(str(error))
+    return explanations, errors
+
+
+def _ask_members(view: ReportedGroup, status_of: Callable[[str], StatusAnswer | str]) -> Explanation:
+    """Return the explanation of the first member that replies, beginning with the owner. Raises CommandError."""
+    names, reasons = (view.cluster.metadata.name, view.spec.name), []
+    members = [view.node] if view.node else [view.owner, *view.living, *view.spec.members]
+    for member in dict.fromkeys(filter(None, members)):
+        status = status_of(member)
+        if isinstance(status, str):
+            reasons.append(status)
+        elif explanations := _of_daemon(status, Selection(*names)):
+            return dataclasses.replace(explanations[0], resource=view)
+        else:
+            reasons.append(f"{member} does not run this group")
+    hint = "vyos-cluster status shows what the resource says"
+    raise CommandError(f"no daemon explains {'/'.join(names)} ({reasons[0]}): {hint}")

@@ -35,7 +35,7 @@ from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED
 from vyos_cluster.views import from_daemon, from_resource
-from vyos_cluster.views.group_summary import GroupSummary
+from vyos_cluster.views.group_summary import GroupSummary, problem_line
 
 NOT_MOVED = 3
 """Exit code: a group has not moved as requested within the time limit."""
@@ -142,18 +142,19 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
         report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
         revision, current = report.revision, _groups(report, selection)
         pending = [key for key in before if key not in current or not _has_moved(to, report.node, current[key])]
-        views = from_daemon.groups(ask(where, StatusRequest(), StatusAnswer)) if pending else []
-        obstacles = {(view.cluster, view.name): _hindrance(to, view) for view in views}
-        if all(obstacles.get(key) for key in pending) or time.monotonic() >= end_s:
+        status = ask(where, StatusRequest(), StatusAnswer) if pending else None
+        refusals = _refusals(to, status) if status else {}
+        if all(key in refusals for key in pending) or time.monotonic() >= end_s:
             break
     for key, group in current.items():
         typer.echo(f"{'/'.join(key)}: {_owner_change(before[key].owner if key in before else None, group.owner)}")
+    views = from_daemon.groups(status) if status else []
     if pending and isinstance(where, AgentPod):  # a daemon knows little about the problems of other members
         with contextlib.suppress(KubectlError):
             views = [view.group() for view in from_resource.views(where.kubectl.clusters()[0], None)]
     causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
     late = f"no member was ready within {wait_s:g} s"
-    return [f"{'/'.join(key)} has not moved: {obstacles.get(key) or late}{causes.get(key, '')}" for key in pending]
+    return [f"{'/'.join(key)} has not moved: {refusals.get(key, late)}{causes.get(key, '')}" for key in pending]
 
 
 def _owner_change(previous: str | None, owner: str | None) -> str:
@@ -165,15 +166,19 @@ def _owner_change(previous: str | None, owner: str | None) -> str:
 def _causes(to: Force, node: str, group: GroupSummary) -> str:
     """Return the problems of the members that should take a group, each on a new line."""
     targets = (m for m in group.members if (m.name == node) == (to is Force.ACTIVE))
-    return "".join(f"\n  On {m.name}: {printable(problem)}" for m in targets for problem in m.problems)
+    return "".join(f"\n  On {m.name}: {printable(problem_line(problem))}" for m in targets for problem in m.problems)
 
 
-def _hindrance(to: Force, group: GroupSummary) -> str:
-    """Return why no member can take a group as requested; "" if one can."""
-    targets = [m for m in group.members if (m.name == group.node) == (to is Force.ACTIVE)]
-    if any(m.eligible or m.name == group.owner for m in targets):
-        return ""
-    return "; ".join(f"{m.name} cannot take it, because {' and '.join(m.hindrances)}" for m in targets)
+def _refusals(to: Force, status: StatusAnswer) -> dict[tuple[str, str], str]:
+    """Return why no member can take a group as requested, for each such group."""
+    refusals = {}
+    for cluster, group in ((c, g) for c in status.clusters for g in c.groups):
+        targets = [member for member in group.members if (member == status.node) == (to is Force.ACTIVE)]
+        reasons = {member: from_daemon.why_not_candidate(status.node, cluster, group, member) for member in targets}
+        if group.owner not in targets and all(reasons.values()):
+            clauses = (f"{member} cannot take it, because {' and '.join(why)}" for member, why in reasons.items())
+            refusals[cluster.cluster, group.name] = "; ".join(clauses)
+    return refusals
 
 
 def _has_moved(to: Force, node: str, group: GroupReport) -> bool:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 import typer
 
-from vyos_api.agent.control_protocol import Deviation, StatusAnswer, StatusRequest
-from vyos_api.models.status import Deviation as StatusDeviation
+from vyos_api.agent.control_protocol import Problem, StatusAnswer, StatusRequest
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.problems import complete, of_entry
+from vyos_api.states_and_reasons import ConditionType, ProblemKind
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
@@ -23,15 +23,25 @@ from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
 from vyos_cluster.views import from_daemon, from_resource, status_report
 from vyos_cluster.views.group_summary import GroupSummary
 
-SHOWN_IN_REPORT = frozenset({DeviationKind.PEER, DeviationKind.MONITOR, DeviationKind.CHECK})
-"""Kinds of deviations that the report already shows."""
+SHOWN_IN_REPORT = frozenset({ProblemKind.PEER, ProblemKind.MONITOR, ProblemKind.CHECK})
+"""Kinds of problems that the report already shows."""
 
 Node = Annotated[
     str | None,
     typer.Option("--node", metavar="NODE", help="Over Kubernetes: show the state that this member reports."),
 ]
-Result = tuple[list[GroupSummary], dict[str, Any], str]
-"""The groups, the data for JSON and YAML, and the text below the report."""
+RequireReady = Annotated[bool, typer.Option("--require-ready", help="Exit with 4 if a failover is in danger.")]
+NOT_READY = 4
+"""The exit code with --require-ready."""
+
+
+class _Result(NamedTuple):
+    groups: list[GroupSummary]
+    data: dict[str, Any]
+    """The data for JSON and YAML."""
+    below: str
+    """The text below the report."""
+
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -48,13 +58,14 @@ def status(
     *,
     where: Path | Kubectl,
     node: Node = None,
+    require_ready: RequireReady = False,
     output: Form = Output.TEXT,
 ) -> None:
     """Show the report of VyOS's `show cluster status`: members, monitors and resources of every group.
 
     Exit codes: 0 if every group has an owner, or clustering is not configured; 3 if a group has no owner; 1 if the
     daemon or Kubernetes cannot be queried, the cluster does not exist, or NODE is not a member of it; 2 for wrong
-    usage.
+    usage; with --require-ready, 4 if a problem endangers a failover.
     """
     node_of(where, node)
     errors: list[str] = []
@@ -67,36 +78,46 @@ def status(
         text = status_report.text(groups) + below
     show(output, text or NOT_CONFIGURED, data)
     exit_if_unhealthy("show", errors if target is None else [], (group.owner for group in groups))
+    if require_ready and not data["failoverReady"]:
+        raise typer.Exit(NOT_READY)
 
 
-def _from_daemon(socket: Path, target: str | None) -> Result:
+def _from_daemon(socket: Path, target: str | None) -> _Result:
     reply = ask(socket, StatusRequest(), StatusAnswer)
     selection = select_on_daemon(target, reply)
     groups = [group for group in from_daemon.groups(reply) if selection.has(group.cluster, group.name)]
-    deviations = [
-        (c.cluster, d)
+    problems = [
+        (c.cluster, complete(d, reply.node))
         for c in reply.clusters
-        for d in (*(problem for problem in reply.weaknesses if problem.name in ("", c.cluster)), *c.deviations)
+        for d in (*(problem for problem in reply.daemon_problems if problem.name in ("", c.cluster)), *c.problems)
         if selection.has(c.cluster, d.group or None) and d.kind not in SHOWN_IN_REPORT
     ]
     rejections = [r for r in reply.refused if selection.has(r.cluster)]
+    of_groups = (
+        problem
+        for cluster in reply.clusters
+        for group in cluster.groups
+        if selection.has(cluster.cluster, group.name)
+        for problem in from_daemon.problems(reply.node, cluster, group)
+    )
     data = {
         "node": reply.node,
+        "failoverReady": bool(groups) and not rejections and not any(p.endangers_failover for p in of_groups),
         "groups": status_report.rows(groups),
-        "deviations": [{"cluster": c, **_fields(d)} for c, d in deviations],
+        "deviations": [{"cluster": c, **_fields(d)} for c, d in problems],
         "refused": msgspec.to_builtins(rejections),
     }
-    problem_lines = [from_daemon.line(c, d) for c, d in deviations]
+    problem_lines = [from_daemon.line(c, d) for c, d in problems]
     selected = (cluster for cluster in reply.clusters if selection.has(cluster.cluster))
     problem_lines += filter(None, map(from_daemon.authentication_problem, selected))
     rejection_lines = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in rejections]
     below = _block("Needs attention", problem_lines) + _block(
         "Rejected configurations (the previous one stays in use)", rejection_lines
     )
-    return groups, data, below
+    return _Result(groups, data, below)
 
 
-def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selection: Selection) -> Result:
+def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selection: Selection) -> _Result:
     views = from_resource.views([c for c in clusters if selection.has(c.metadata.name)], node)
     groups = [view.group() for view in views if selection.has(view.cluster.metadata.name, view.spec.name)]
     if selection.group is not None and not groups:
@@ -109,7 +130,7 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
         if c.metadata.name in concerned
         for n in c.status.nodes
         if node in (None, n.name)
-        for d in n.deviations or ()
+        for d in of_entry(n)
     ]
     conditions = [
         {
@@ -123,16 +144,27 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
         if c.metadata.name in concerned
         for condition in from_resource.abnormal_conditions(c)
     ]
-    data = {"node": node, "groups": rows, "deviations": problems, "conditions": conditions}
-    # The conditions include the deviations of all nodes.
+    ready = {
+        cluster.metadata.name
+        for cluster in clusters
+        if any((c.type, c.status) == (ConditionType.FAILOVER_READY, "True") for c in cluster.status.conditions)
+    }
+    data = {
+        "node": node,
+        "failoverReady": bool(groups) and concerned <= ready,
+        "groups": rows,
+        "deviations": problems,
+        "conditions": conditions,
+    }
+    # The conditions include the problems of all nodes.
     lines = [f"{c['cluster']}: {c['type']} is {c['status']}: {c['reason']}: {c['message']}" for c in conditions]
-    return groups, data, _block("Needs attention", lines)
+    return _Result(groups, data, _block("Needs attention", lines))
 
 
-def _fields(deviation: Deviation | StatusDeviation) -> dict[str, str]:
-    """Return a deviation as a dict without its empty fields."""
-    fields = ("kind", "group", "name", "state", "message", "cause")
-    return {field: text for field in fields if (text := getattr(deviation, field))}
+def _fields(problem: Problem) -> dict[str, str]:
+    """Return a problem as a dict without its empty fields."""
+    fields = ("kind", "group", "name", "state", "message", "cause", "member", "reason", "effect")
+    return {field: text for field in fields if (text := getattr(problem, field))}
 
 
 def _block(title: str, lines: list[str]) -> str:

@@ -122,15 +122,13 @@ def _ask(kubectl: Kubectl, node: str, op: str) -> str:
 
 
 def _network(kubectl: Kubectl, node: str) -> str:
-    # In 0.1.0, the package `daemon` was called `edge`.
-    modules = ("vyos_agent.daemon.kernel.node_facts", "vyos_agent.edge.kernel.node_facts")
-    return agent_pod.of_node(kubectl, node).run_module(modules)
+    return agent_pod.of_node(kubectl, node).run_module("vyos_agent.daemon.kernel.node_facts")
 
 
 def _ruleset(kubectl: Kubectl, node: str) -> str:
     agent = agent_pod.of_node(kubectl, node)
     directory = agent.socket.rpartition("/")[0]
-    listing = json.loads(agent.run_module(["vyos_agent.daemon.host.firewall_listing"], directory))
+    listing = json.loads(agent.run_module("vyos_agent.daemon.host.firewall_listing", directory))
     if "error" in listing:
         raise CommandError(listing["error"])
     return str(listing["text"])

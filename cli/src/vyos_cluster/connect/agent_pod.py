@@ -10,7 +10,6 @@ import contextlib
 import dataclasses
 import json
 import time
-from collections.abc import Iterable
 from pathlib import Path
 from typing import TypeVar
 
@@ -55,15 +54,9 @@ class AgentPod:
         text = self.run(*PROGRAM, self.socket, fields.pop("op"), "-", stdin=json.dumps(fields))
         return control_client.decode(self, text, kind)
 
-    def run_module(self, modules: Iterable[str], *arguments: str) -> str:
-        """Run the first of these Python modules that the agent has, and return its JSON. Raises KubectlError."""
-        for module in modules:
-            try:
-                return self.run("python3", "-I", "-m", module, *arguments)
-            except KubectlError as error:
-                if "No module named" not in str(error):
-                    raise
-        raise KubectlError(f"{self} does not support this; use the same release for it and the command line")
+    def run_module(self, module: str, *arguments: str) -> str:
+        """Run a Python module of the agent, and return its JSON. Raises KubectlError."""
+        return self.run("python3", "-I", "-m", module, *arguments)
 
     def run(self, *command: str, stdin: str = "") -> str:
         """Run a program in the daemon's container, and return the JSON object that it prints. Raises KubectlError."""

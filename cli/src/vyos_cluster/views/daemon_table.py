@@ -6,6 +6,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from vyos_api.agent.control_protocol import StatusAnswer
+from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import table
@@ -17,7 +18,7 @@ REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("
 
 
 def render(status: StatusAnswer) -> RenderableType:
-    """Return the deviations, and the tables."""
+    """Return the problems, and the tables."""
     groups = table(f"Groups, seen by {status.node}", "group", "owner", "epoch", "why", "here", "holds", "best first")
     peers = table("Peers", "cluster", "peer", "state", "heard over")
     links, monitors = table("Links", "cluster", "link", "state"), table("Monitors", "group", "monitor", "state")
@@ -39,7 +40,11 @@ def render(status: StatusAnswer) -> RenderableType:
         for peer in cluster.peers:
             state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
             peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
-    problems = [Text(printable(from_daemon.line(c.cluster, d)), "red") for c in status.clusters for d in c.deviations]
+    problems = [
+        Text(printable(from_daemon.line(cluster.cluster, complete(problem, status.node))), "red")
+        for cluster in status.clusters
+        for problem in cluster.problems
+    ]
     votes = [
         Text(f"{c.cluster}: {line}")
         for c in status.clusters
@@ -47,7 +52,7 @@ def render(status: StatusAnswer) -> RenderableType:
     ]
     lines = ((group, connection_sync.line(group)) for group in from_daemon.groups(status))
     copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]
-    # deviations are first, because a terminal that is too short shows only the top
+    # problems are first, because a terminal that is too short shows only the top
     return Group(
         *problems,
         groups,

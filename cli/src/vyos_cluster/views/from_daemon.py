@@ -8,21 +8,14 @@ from vyos_api.agent.control_protocol import (
     CandidateReport,
     CheckStatus,
     ClusterStatus,
-    Deviation,
     GroupStatus,
+    Problem,
     StatusAnswer,
 )
-from vyos_api.states_and_reasons import AddressProblem, DeviationKind, Liveness, State
+from vyos_api.problems import complete
+from vyos_api.states_and_reasons import Liveness, ProblemKind, State
 from vyos_cluster.views import member_votes
-from vyos_cluster.views.group_summary import (
-    IN_MAINTENANCE,
-    LISTENS,
-    SILENT,
-    GroupSummary,
-    MemberSummary,
-    Presence,
-    problems,
-)
+from vyos_cluster.views.group_summary import GroupSummary, MemberSummary, Presence, of_member, problem_line
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,
@@ -43,12 +36,18 @@ UNIT = ".service"
 
 def groups(status: StatusAnswer) -> list[GroupSummary]:
     """Return a view of every group in a daemon's status."""
-    return [_group(status.node, cluster, group) for cluster in status.clusters for group in cluster.groups]
+    return [summary(status.node, cluster, group) for cluster in status.clusters for group in cluster.groups]
 
 
-def line(cluster: str, deviation: Deviation) -> str:
-    """Return a deviation as one line, for `show status` and `watch`."""
-    return f"{cluster}: {deviation.kind} {deviation.text}: {deviation.state}"
+def line(cluster: str, problem: Problem) -> str:
+    """Return a complete problem as one line, for `status` and `watch`."""
+    return f"{'/'.join(filter(None, (cluster, problem.group)))}: {problem_line(problem)}"
+
+
+def problems(node: str, cluster: ClusterStatus, group: GroupStatus) -> list[Problem]:
+    """Return the complete problems that the daemon of `node` observes in a group, on any member."""
+    stated = (*cluster.problems, *group.standby_problems)
+    return [complete(problem, node) for problem in stated if problem.concerns(group.name)]
 
 
 def authentication_problem(cluster: ClusterStatus) -> str | None:
@@ -63,42 +62,55 @@ def authentication_problem(cluster: ClusterStatus) -> str | None:
     )
 
 
-def _group(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSummary:
-    ranking = {c.name: _member(node, cluster, group, c) for c in group.candidates}
-    # The candidates lack a new member until the core has applied the configuration.
-    members = (
-        ranking.get(name) or _member(node, cluster, group, CandidateReport(name, None, rank, False, False, None))
-        for rank, name in enumerate(group.members)
-    )
-    ips = {text.partition("/")[0] for text in group.resources}
-    in_use = [d for d in cluster.deviations if (d.kind, d.state) == (DeviationKind.ADDRESS, AddressProblem.IN_USE)]
+def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSummary:
+    """Return a view of one group in the status of the daemon on `node`."""
     return GroupSummary(
         cluster=cluster.cluster,
         name=group.name,
         node=node,
         owner=group.owner,
-        epoch=group.epoch,
-        reason=group.reason,
-        members=tuple(members),
-        ranking=tuple(ranking.values()),
+        members=tuple(_member(node, cluster, group, name) for name in group.members),
         resources=tuple(text.removesuffix(UNIT) for text in group.resources),
         monitors=group.monitors,
         checks={name: _check(group, name) for name in group.checks},
-        in_use=tuple(d.text for d in in_use if d.name.partition("/")[0] in ips),
-        failback_ms=group.failback_ms,
         waits=group.waits,
         votes=member_votes.of_daemon(node, cluster),
         fast_takeover={node: cluster.fast_takeover.state} if cluster.fast_takeover else {},
-        state=group.state,
-        service_state=group.service_state,
-        handover=group.handover,
         objects=group.objects,
         uplinks=group.uplinks if group.owner == node else None,
         rejected_objects=tuple(
-            d.name for d in cluster.deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name)
+            d.name for d in cluster.problems if (d.kind, d.group) == (ProblemKind.ROUTING, group.name)
         ),
         connections=group.connections,
     )
+
+
+def candidate_of(group: GroupStatus, member: str) -> CandidateReport:
+    """Return a member's row in the ranking. A new member has none until the core has applied the configuration."""
+    unknown = CandidateReport(member, None, 0, candidate=False, ready=False, monitors=None)
+    return next((candidate for candidate in group.candidates if candidate.name == member), unknown)
+
+
+def why_not_candidate(node: str, cluster: ClusterStatus, group: GroupStatus, member: str) -> list[str]:
+    """Return why a member does not offer to take a group, as clauses; nothing if it does."""
+    candidate = candidate_of(group, member)
+    if candidate.candidate:
+        return []
+    if member in group.maintenance:
+        return ["it is in maintenance"]
+    if candidate.state is None:
+        return [SILENCE.get(liveness(cluster, member), "it reports nothing about this group")]
+    if candidate.state == State.LISTENING:
+        return ["it has just started, and is still listening for peers"]
+    if member != node:  # heartbeats do not carry the reason
+        return [f"it has a problem, which vyos-cluster status on {member} shows, or its Node is cordoned"]
+    own = of_member(node, group.name, problems(node, cluster, group))
+    return [problem.message for problem in own if problem.endangers_failover] or ["its Node is cordoned"]
+
+
+def liveness(cluster: ClusterStatus, member: str) -> str | None:
+    """Return a member's state as a peer, such as Dead; None for the queried member."""
+    return next((peer.state for peer in cluster.peers if peer.name == member), None)
 
 
 def _check(group: GroupStatus, name: str) -> CheckStatus:
@@ -107,48 +119,16 @@ def _check(group: GroupStatus, name: str) -> CheckStatus:
     return CheckStatus(None, "") if unproved else group.checks[name]
 
 
-def _member(node: str, cluster: ClusterStatus, group: GroupStatus, candidate: CandidateReport) -> MemberSummary:
-    peer = next((peer for peer in cluster.peers if peer.name == candidate.name), None)
-    liveness = peer.state if peer else None
-    if candidate.name == node:
-        reported = problems(group.name, group.resources, cluster.deviations)
-    else:
-        reported = (
-            (group.peer_problems[candidate.name],) if candidate.state and candidate.name in group.peer_problems else ()
-        )
+def _member(node: str, cluster: ClusterStatus, group: GroupStatus, name: str) -> MemberSummary:
+    candidate, as_peer = candidate_of(group, name), liveness(cluster, name)
     return MemberSummary(
-        name=candidate.name,
-        state=candidate.state or (State.LISTENING if liveness == Liveness.LISTENING else None),
-        presence=Presence.HEARD if candidate.name == node else PRESENCE.get(liveness or "", Presence.UNHEARD),
-        peer=liveness,
+        name=name,
+        state=candidate.state or (State.LISTENING if as_peer == Liveness.LISTENING else None),
+        presence=Presence.HEARD if name == node else PRESENCE.get(as_peer or "", Presence.UNHEARD),
         monitors_lost=candidate.monitors is not None and candidate.monitors < len(group.monitors),
         checks_failed=candidate.checks is not None and candidate.checks < len(group.checks),
-        monitors=candidate.monitors,
-        checks=candidate.checks,
-        maintenance=candidate.name in group.maintenance,
+        maintenance=name in group.maintenance,
         candidate=candidate.candidate,
-        hindrances=() if candidate.candidate else (_hindrance(group, candidate, liveness),),
-        ready=candidate.ready,
-        links=peer.links if peer else (),
         in_sync=candidate.in_sync,
-        unserved=candidate.unserved,
-        favored=candidate.favored,
-        problems=reported,
-        handicap=candidate.handicap,
-    )
-
-
-def _hindrance(group: GroupStatus, member: CandidateReport, liveness: str | None) -> str:
-    """Return the possible reasons why a member is not a candidate. Heartbeats do not carry the exact reason."""
-    if member.name in group.maintenance:
-        return IN_MAINTENANCE
-    if member.state is None:
-        return SILENCE.get(liveness, SILENT)
-    if member.state == State.LISTENING:
-        return LISTENS
-    if member.checks is not None and member.checks < len(group.checks):
-        return "a port with a shared address is broken, or a health check with onFailure: Release fails"
-    return (
-        "a port with a shared address is broken, a host service failed or is missing, its node is cordoned, or it "
-        "has a shared address configured statically"
+        problems=of_member(name, group.name, problems(node, cluster, group)),
     )

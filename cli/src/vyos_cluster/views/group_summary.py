@@ -1,4 +1,4 @@
-"""A group as the commands show it. `from_daemon` and `from_resource` build it; `show` and `explain` render it."""
+"""A group as the commands show it. `from_daemon` and `from_resource` build it; `status` and `watch` render it."""
 
 from __future__ import annotations
 
@@ -7,17 +7,13 @@ import enum
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Deviation, HandoverReport, Votes
+from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK
-from vyos_api.models import status
-from vyos_api.states_and_reasons import DeviationKind, State
+from vyos_api.states_and_reasons import ProblemKind, State
 from vyos_cluster.output.diagnostics import CommandError
 
 IN_TRANSITION = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
 """States in which a group is changing its owner (docs/protocol.md)."""
-IN_MAINTENANCE = "it is in maintenance"
-LISTENS = "it has just started, and is still listening for peers"
-SILENT = "it reports nothing about this group"
 
 
 class Presence(enum.Enum):
@@ -40,45 +36,17 @@ class MemberSummary:
     state: str | None
     """The member's state in the group; None if it reports none."""
     presence: Presence
-    peer: str | None
-    """The member's state as a peer, such as Dead; None for the member whose view this is."""
     monitors_lost: bool
     """Whether at least one monitor of the group is unreachable from the member."""
     checks_failed: bool
     """Whether a health check of the group fails on the member."""
-    monitors: int | None
-    """The number of monitors that the member reaches; None if unknown."""
-    checks: int | None
-    """The number of health checks that the member passes; None if unknown."""
     maintenance: bool
     candidate: bool
-    """Whether the member offers to take the group. It may still lack the votes."""
-    hindrances: tuple[str, ...]
-    """Why the member cannot take the group, as clauses."""
-    ready: bool | None = None
-    """Whether a handover to the member could begin; None unless a daemon was queried."""
-    links: tuple[str, ...] = ()
-    """The links on which the member's heartbeats arrive; empty unless a daemon was queried."""
+    """Whether the member offers to take the group."""
     in_sync: bool | None = None
     """Whether the member has the group's conntrack entries; None if unknown, or without connection sync."""
-    unserved: int = 0
-    """The number of Kubernetes Services whose check fails on the member. The ranking compares it after monitors."""
-    favored: bool = False
-    """Whether the member is preferred for the group's Services, because its Node is Ready and another one is not."""
-    problems: tuple[str, ...] = ()
-    """The problems that the member reports about this group or the whole cluster."""
-    handicap: tuple[int, ...] = ()
-    """The ranking penalty of a member that cannot forward traffic. It is compared before checks; lower is better."""
-
-    @property
-    def own_checks(self) -> int | None:
-        """The number of passed health checks, counting all checks of Kubernetes Services as passed."""
-        return None if self.checks is None else self.checks + self.unserved
-
-    @property
-    def eligible(self) -> bool:
-        """Whether the member could take the group."""
-        return not self.hindrances
+    problems: tuple[Problem, ...] = ()
+    """The member's problems that concern this group, whichever member reports them."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,31 +58,19 @@ class GroupSummary:
     node: str | None
     """The member whose view this is, or None for a view of all reports."""
     owner: str | None
-    epoch: int | None
-    reason: str | None
-    """Why the state of `node` last changed, or, if `node` is None, why the owner took the group."""
     members: tuple[MemberSummary, ...]
     """The members in order of preference, beginning with the primary."""
-    ranking: tuple[MemberSummary, ...]
-    """The members in the order in which they would take over."""
     resources: tuple[str, ...]
     monitors: Mapping[str, bool | None]
     """Whether `node` or the owner reaches each monitor; None while undecided."""
     checks: Mapping[str, CheckStatus]
     """The results of the health checks on `node` or the owner, by name."""
-    in_use: tuple[str, ...]
-    """A message for each address that is not added because another host uses it."""
-    failback_ms: int | None
-    """The failback delay; None if autoFailback is off."""
     waits: tuple[str, ...]
     """Why no member makes the first claim of the group, if the reasons are known."""
     votes: Mapping[str, Votes]
     """The quorum votes that each member has; empty without a quorum."""
     fast_takeover: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The state of fast takeover on each member that reports one."""
-    state: str | None = None
-    """The state of `node`."""
-    service_state: str | None = None
     objects: tuple[str, ...] = ()
     """The virtual MAC addresses, routes and rules."""
     rejected_objects: tuple[str, ...] = ()
@@ -123,15 +79,6 @@ class GroupSummary:
     """The counters of connection sync, which only a daemon fills in; None if sync is off."""
     uplinks: tuple[str, ...] | None = None
     """The owner's addresses from the provider. None without uplinks, and in the view of a standby's daemon."""
-    handover: HandoverReport | None = None
-    recorded: str | None = None
-    """The owner in status.groups, to which `epoch` belongs."""
-    since: str | None = None
-    """When the owner took the group."""
-    paused: bool = False
-    placement: str | None = None
-    owner_label: str | None = None
-    """The key of the label that `labelOwner` asks for."""
 
     @property
     def me(self) -> MemberSummary | None:
@@ -180,17 +127,16 @@ class GroupSummary:
         return "primary" if name == self.members[0].name else "secondary"
 
 
-def problems(
-    group: str, addresses: Iterable[str], deviations: Iterable[Deviation | status.Deviation]
-) -> tuple[str, ...]:
-    """Return a line for each deviation that may concern a group, except those that `Presence` shows."""
-    ips = {text.partition("/")[0] for text in addresses}
-    return tuple(
-        ": ".join(filter(None, (f"{d.kind} {d.name}".strip(), d.state, d.message)))
-        for d in deviations
-        if d.group in ("", group) and d.kind != DeviationKind.PEER
-        if d.kind != DeviationKind.ADDRESS or d.name.partition("/")[0] in ips
-    )
+def of_member(member: str, group: str, problems: Iterable[Problem]) -> tuple[Problem, ...]:
+    """Return a member's problems that concern a group, except the missed peers, which `Presence` shows."""
+    relevant = (problem for problem in problems if problem.member == member and problem.concerns(group))
+    return tuple(problem for problem in relevant if problem.kind != ProblemKind.PEER or problem.endangers_failover)
+
+
+def problem_line(problem: Problem) -> str:
+    """Return a complete problem as a line of text: its reason, its message, and its effect if it has one."""
+    effect = f" (effect: {problem.effect})" if problem.endangers_failover else ""
+    return f"{problem.reason}: {problem.message}{effect}"
 
 
 def check_title(name: str) -> str:

@@ -135,7 +135,11 @@ def _member(group: GroupSummary, phase: Phase, member: MemberSummary) -> str:
         return "Active (standby, at least 1 health check fails)"
     if member.maintenance:
         return "Active (standby, in maintenance)"
-    return "Active (standby)" if member.candidate else "Active (standby, not a candidate)"
+    if not member.candidate:
+        return "Active (standby, not a candidate)"
+    if any(problem.endangers_failover for problem in member.problems):
+        return "Active (standby, not ready for a failover)"
+    return "Active (standby)"
 
 
 def _awaited(group: GroupSummary, me: MemberSummary) -> str:

@@ -401,7 +401,8 @@ class _Reader(Reader):
         command, interval_ms, timeout_ms = None, 1_000, None
         fall, rise = 1, 1
         weight: Sequence[Word] = ()
-        for statement in block.inner if block else ():
+        statements = block.inner if block else ()
+        for statement in statements:
             match statement.option.text:
                 case "script":
                     command = self._command(statement)

@@ -73,6 +73,7 @@ def unicast(groups: Sequence[VrrpGroup], interfaces: Sequence[str], report: Conv
     complete = bool(by_interface) and all(by_interface.values())
     listed = {address for addresses in by_interface.values() for address in addresses.values()} if complete else set()
     sources = {str(instance.source) for instance in instances}
+    knows_all_sources = complete or all(instance.source is not None for instance in instances)
     for instance in instances:
         if instance.source_option and str(instance.source) not in listed:
             report.add_note(instance.source_option.at, f"{instance.source_option.text}: {reasons.SOURCE}")
@@ -81,7 +82,7 @@ def unicast(groups: Sequence[VrrpGroup], interfaces: Sequence[str], report: Conv
                 report.add_note(peer.at, _LISTED)
             else:
                 report.add_note(peer.at, _OF_NODES, Rank.REQUIRED)
-            if (complete or "None" not in sources) and _ip(peer.text) not in {None, *sources, *listed}:
+            if knows_all_sources and _ip(peer.text) not in {None, *sources, *listed}:
                 text = f"no router here sends from {peer.text}; if another one runs VRRP, name it too"
                 report.add_note(peer.at, text, Rank.TWO_OWNERS)
     if not complete:

@@ -9,7 +9,7 @@ import resource
 import signal
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -27,9 +27,18 @@ from vyos_agent.conntrack.sweeper import Sweeper
 from vyos_agent.conntrack.table import Table
 from vyos_agent.conntrack.writer import Writer
 from vyos_agent.netlink import socket_buffers
-from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, GroupKey, GroupState, MergeResult, SyncConfig, SyncReport
+from vyos_agent.sync_protocol import (
+    LINE_MAX,
+    REPORT_S,
+    GroupKey,
+    GroupState,
+    MergeResult,
+    SyncConfig,
+    SyncProblem,
+    SyncReport,
+)
 from vyos_api.agent.control_protocol import ConnectionCounts
-from vyos_api.states_and_reasons import UNFIT, FailoverReason
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 HEAP_MAX = 160 << 20
 """The heap limit of this process. It prevents an OOM kill of the container, which would also kill the daemon."""
@@ -52,9 +61,14 @@ class Sync:
         self._listener = Listener(context, self._sender)
         self._receivers: dict[GroupKey, Receiver] = {}
         self._unsupported = host.unsupported(context.table)
-        for work in (self._sweeper.run(), self._sender.run(), self._stale_nat.run(), self._report()):
+        for work in (
+            self._sweeper.run(),
+            self._sender.run(),
+            self._stale_nat.run(),
+            self._report(),
+            self._expiry.run(),
+        ):
             context.spawn(work)
-        context.spawn(self._expiry.run(self._sender.pass_on_shortening))
 
     def apply_config(self, config: SyncConfig) -> None:
         """Apply a new configuration."""
@@ -70,6 +84,7 @@ class Sync:
                 self._receivers.pop(key).finish()
         for key in owners.keys() - self._receivers.keys():
             self._receivers[key] = Receiver(context, self._writer, self._sweeper, self._merges, key)
+        context.table.want_created(wanted=bool(self._receivers))
         context.changed.set()
 
     async def finish(self) -> None:
@@ -82,12 +97,21 @@ class Sync:
     def _notice_lost_copies(self) -> None:
         """Request a complete copy if a copied entry was evicted, or has expired early because of a stray packet."""
         context, expired = self._context, self._context.table.read_expired()
-        for ended in entry.usable(expired if self._receivers else ()):
+        if not self._receivers:
+            return
+        for ended in entry.usable(expired):
             key = context.classifier.group(ended.ends)
             # Ignore broadcasts and the connections of this node's pods, because their entries are created locally.
             matters = ended.is_lasting and (ended.seen_reply or context.classifier.has_shared_snat(ended.ends))
             if matters and key in self._receivers and not self._receivers[key].incomplete:
                 self._receivers[key].incomplete = not any(map(context.topology.is_hosted, ended.hosts))
+
+    def _notice_local_connections(self) -> None:
+        """Pass the entries that packets have created here to the receivers of their groups."""
+        for created in entry.usable(self._context.table.read_created()):
+            key = self._context.classifier.group(created.ends)
+            if key in self._receivers:
+                self._receivers[key].observe_local([created])
 
     def _copy_again(self, groups: Iterable[GroupKey | None]) -> None:
         for key in self._receivers.keys() & groups:
@@ -107,26 +131,35 @@ class Sync:
                 self._listener.apply_config()
                 self._stale_nat.apply_config()
             self._notice_lost_copies()
+            self._notice_local_connections()
             states = tuple(map(self._state, context.groups))
             report = SyncReport(
                 states, dict(context.errors), context.listings.request, self._expiry.has_copies, socket_buffers.capped
             )
-            context.problems = {g.key: "; ".join(g.problems.values())[:PROBLEM_MAX] for g in report.groups}
+            context.problems = {g.key: "; ".join(p.message for p in g.problems)[:PROBLEM_MAX] for g in report.groups}
             # This blocks if the daemon hangs. Its groups move then, so the configuration is out of date anyway.
             with contextlib.suppress(BrokenPipeError):
                 sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
                 sys.stdout.buffer.flush()
 
+    def _problems(self, key: GroupKey) -> Iterator[SyncProblem]:
+        context = self._context
+        if key in self._receivers:
+            yield from self._receivers[key].problems()
+        if context.owns(key):
+            yield from host.owner_problems(context.settings.of(context.groups[key]), context.groups[key])
+            yield from self._sender.uncopied.problems(key)
+        # A standby still receives a copy, but would send none after a takeover.
+        effect = FailoverEffect.LOSES_CONNECTIONS if context.owns(key) else FailoverEffect.LOSES_SOME_CONNECTIONS
+        if self._unsupported:
+            yield SyncProblem(FailoverReason.KERNEL_UNSUPPORTED, effect, self._unsupported)
+        if why := self._listener.problems.get(context.clusters[key[0]].port):
+            yield SyncProblem(FailoverReason.NOT_RUNNING, effect, why)
+
     def _state(self, key: GroupKey) -> GroupState:
         context, receiver, count = self._context, self._receivers.get(key), self._sender.entry_counts.get(key)
-        problems = receiver.problems() if receiver is not None else {}
-        if context.owns(key):
-            problems |= host.owner_problems(context.settings.of(context.groups[key]), context.groups[key])
-            problems |= self._sender.uncopied.problems(key)
-        if self._unsupported:
-            problems[FailoverReason.KERNEL_UNSUPPORTED] = self._unsupported
-        if why := self._listener.problems.get(context.clusters[key[0]].port):
-            problems[FailoverReason.NOT_RUNNING] = why
+        problems = tuple(self._problems(key))
+        has_copy = all(problem.effect is not FailoverEffect.LOSES_CONNECTIONS for problem in problems)
         entries, lag_ms = None if count is None else max(0, count), self._sender.lag_ms(key)
         if receiver is not None:
             entries = None if receiver.pong is None else receiver.pong.entries
@@ -138,7 +171,7 @@ class Sync:
         return GroupState(
             key,
             context.groups[key].owner,
-            in_sync=receiver is not None and UNFIT.isdisjoint(problems),
+            in_sync=receiver is not None and has_copy,
             problems=problems,
             counts=ConnectionCounts(entries, lag_ms, **counted),
             merged=self._merges.results.get(key, MergeResult()),

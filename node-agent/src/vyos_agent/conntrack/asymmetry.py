@@ -1,11 +1,13 @@
-"""Detect asymmetric routing, where replies arrive at this standby while the requests pass through the owner.
+"""Detect asymmetric routing, where one direction of a connection passes this standby, and the other one the owner.
 
-The local entry of such a connection has seen a reply, and the owner's entry has not.
+If the replies pass here, the local entry has seen a reply, and the owner's entry has not. If the requests pass here,
+they create a local entry that never sees a reply.
 """
 
 from __future__ import annotations
 
 import ipaddress
+import socket
 import time
 from collections.abc import Iterable
 
@@ -17,6 +19,10 @@ WATCH_S = 5.0
 """How long a connection is watched. A firewall drops a reply that precedes the copied entry, so TCP must retransmit."""
 HANDSHAKE_S = 0.8
 """After this time, the copy of a watched SYN is marked as unreplied again, so that a real reply can be detected."""
+UNREPLIED_S = 2.0
+"""How long a TCP connection that this standby forwards may lack a reply. The client has sent its SYN twice by then."""
+STALE_NEIGHBOR_S = 10.0
+"""For how long after a move a host that has missed the announcements may still send to the previous owner."""
 REPORT_S = 300.0
 """How long an asymmetric path stays reported, unless a group moves. The alert needs 2 minutes."""
 
@@ -31,6 +37,8 @@ class Asymmetry:
         self._suspects: set[bytes] = set()
         self._exact: set[bytes] = set()
         """The keys of the samples whose copied entry was marked as unreplied again."""
+        self._forwarded: dict[bytes, tuple[Entry, float]] = {}
+        """Connections whose first packet this standby has forwarded, with that time, by `Entry.key`."""
         self._message, self._seen_s = "", 0.0
 
     @property
@@ -46,6 +54,16 @@ class Asymmetry:
                 self._samples.pop(received.key, None)
             elif received.change > 0 and len(self._samples) < SAMPLES_MAX:
                 self._samples[received.key] = received, time.monotonic()
+
+    def observe_local(self, entries: Iterable[Entry]) -> None:
+        """Sample the TCP connections between other machines that this standby routes without NAT."""
+        context, now_s = self._context, time.monotonic()
+        if now_s < context.moved_s + STALE_NEIGHBOR_S:
+            return
+        for local in entries:
+            is_routed = not local.has_nat and context.classifier.shared.keys().isdisjoint(local.hosts)
+            if local.protocol == socket.IPPROTO_TCP and is_routed and len(self._forwarded) < SAMPLES_MAX:
+                self._forwarded.setdefault(local.key, (local, now_s))
 
     def check(self) -> None:
         """Compare the samples with the local entries. Call this at each PONG, when all earlier events have arrived."""
@@ -70,10 +88,28 @@ class Asymmetry:
             )
             self._seen_s = now_s
         self._suspects = suspects
+        self._check_forwarded(now_s)
 
     def reset(self) -> None:
         """Drop the samples, because events of the owner were missed."""
         self._samples.clear()
+
+    def _check_forwarded(self, now_s: float) -> None:
+        due = [key for key, (_, at_s) in self._forwarded.items() if now_s >= at_s + UNREPLIED_S]
+        for sample, _ in map(self._forwarded.pop, due):
+            local = self._context.table.get(sample)
+            if local is None or local.seen_reply or local.presumes_reply or not self._is_between_clients(sample):
+                continue
+            client, server = map(ipaddress.ip_address, sample.hosts)
+            self._message = self.problem or (
+                f"requests from {client} to {server} pass this standby, and no reply does: route through the group's "
+                f"shared addresses, so that both directions pass {self._owner}"
+            )
+            self._seen_s = now_s
+
+    def _is_between_clients(self, sample: Entry) -> bool:
+        topology = self._context.topology
+        return not any(topology.is_pod(host) or topology.is_hosted(host) for host in sample.hosts)
 
     def _hides_reply(self, sample: Entry) -> bool:
         if self._context.classifier.has_shared_snat(sample.ends):  # its replies go to the owner
@@ -82,11 +118,11 @@ class Asymmetry:
         return local is not None and local.presumes_reply and local.key == sample.key
 
     def _has_reply_here(self, sample: Entry) -> bool:
-        local, topology = self._context.table.get(sample, by_reply=True), self._context.topology
+        local = self._context.table.get(sample, by_reply=True)
         if local is None:
             return False
         if not (
             local.seen_reply or (local.presumes_reply and sample.key in self._exact) or local.is_reverse_of(sample)
         ):
             return False
-        return not any(topology.is_pod(host) or topology.is_hosted(host) for host in sample.hosts)
+        return self._is_between_clients(sample)

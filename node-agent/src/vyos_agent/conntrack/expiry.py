@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
-from collections.abc import Callable
 
 from vyos_agent.conntrack import entry, timeouts
 from vyos_agent.conntrack.classifier import Classifier
@@ -51,7 +50,7 @@ class Expiry:
             classifiers.append(self._classifier)
         self._wake.set()
 
-    async def run(self, on_shortened: Callable[[], None]) -> None:
+    async def run(self) -> None:
         """Process the requests until cancelled."""
         context = self._context
         while await self._wake.wait():
@@ -59,8 +58,8 @@ class Expiry:
                 self._wake.clear()
                 await asyncio.sleep(MOVE_S)
             edited = any(c.definitions != self._classifier.definitions for due in self._due.values() for c in due)
-            if (edited or not all(map(context.receives, self._due))) and await self._shorten(ending=False):
-                on_shortened()
+            if edited or not all(map(context.receives, self._due)):
+                await self._shorten(ending=False)
             if not self._wake.is_set():
                 self._due = {}
 
@@ -71,9 +70,9 @@ class Expiry:
         if self._due:
             await self._shorten(ending=True)
 
-    async def _shorten(self, *, ending: bool) -> int:
-        """Scan the table once, and return the number of shortened timeouts. Without conntrack, the result is 0."""
-        context, count = self._context, 0
+    async def _shorten(self, *, ending: bool) -> None:
+        """Scan the table once. Without conntrack, nothing happens."""
+        context = self._context
         limits_s = timeouts.with_policies()
         classifiers = {classifier for due in self._due.values() for classifier in due}
         keys = set(self._due)
@@ -87,7 +86,5 @@ class Expiry:
                 for part in parts:
                     copies = [e for e in entry.usable(part) if e.has_timeout_of_copy(limits_s) and is_orphan(e.ends)]
                     context.table.shorten(copies, limits_s)
-                    count += len(copies)
                     if not ending:  # yielding at exit would let the streams write more copies
                         await asyncio.sleep(0)
-        return count

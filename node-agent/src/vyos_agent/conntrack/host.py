@@ -1,9 +1,9 @@
-"""Compare the forwarding, NAT and conntrack settings of a standby with those of the owner."""
+"""Compare the NAT and conntrack settings of a standby with those of the owner."""
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -11,8 +11,8 @@ import msgspec
 from vyos_agent.conntrack import nat, timeouts
 from vyos_agent.conntrack.entry import Timeouts
 from vyos_agent.conntrack.table import Table
-from vyos_agent.sync_protocol import GroupSyncConfig
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_agent.sync_protocol import GroupSyncConfig, SyncProblem
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 TABLE_MAX, EVENTS = "net.netfilter.nf_conntrack_max", "net.netfilter.nf_conntrack_events"
@@ -58,36 +58,30 @@ def unsupported(table: Table) -> str:
     return "" if _sysctl(EVENTS) else f"the kernel sends no conntrack events: set the sysctl {EVENTS} to 1"
 
 
-def owner_problems(mine: Host, group: GroupSyncConfig) -> dict[str, str]:
-    """Return the problems of the owner's settings, by FailoverReason."""
+def owner_problems(mine: Host, group: GroupSyncConfig) -> Iterator[SyncProblem]:
+    """Yield the problems of the owner's settings."""
     if missing := [FORWARDING[version] for version in _versions(group.networks) if version not in mine.forwards]:
         hint = f"set {' and '.join(missing)} to 1, or list only routed networks in connectionSync.networks"
-        return {FailoverReason.OWNER_UNHEALTHY: f"the owner, {group.owner}, does not forward: {hint}"}
-    return {}
+        message = f"the owner, {group.owner}, does not forward: {hint}"
+        yield SyncProblem(FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RISKS_OUTAGE, message)
 
 
-def compare(mine: Host, owners: Host, group: GroupSyncConfig) -> dict[str, str]:
-    """Compare this standby's settings with the owner's, and return the problems by FailoverReason."""
-    problems: dict[str, str] = {}
-    owner, versions = group.owner, _versions((*group.networks, *group.addresses))
-    if missing := [
-        FORWARDING[version] for version in owners.forwards if version in versions and version not in mine.forwards
-    ]:
-        problems[FailoverReason.NOT_FORWARDING] = (
-            f"it does not forward, unlike {owner}: set {' and '.join(missing)} to 1"
-        )
+def compare(mine: Host, owners: Host, owner: str) -> Iterator[SyncProblem]:
+    """Compare what the gateway's profile lacks: NAT of iptables-legacy, SNAT for each address, and the table's size."""
+    hint = f"load the same firewall as on {owner}"
     if owners.translates and not mine.translates:
-        problems[FailoverReason.NO_NAT] = f"it has no NAT rules: load the same firewall as on {owner}"
+        yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, f"it has no NAT rules: {hint}")
     elif address := _missing_snat(mine, owners):
-        problems[FailoverReason.NO_NAT] = f"it has no SNAT rule for {address}: load the same firewall as on {owner}"
+        message = f"it has no SNAT rule for {address}: {hint}"
+        yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, message)
     if address := _missing_snat(owners, mine):
-        hint = "load the same firewall as on its standby"
-        problems[FailoverReason.OWNER_UNHEALTHY] = f"the owner, {owner}, has no SNAT rule for {address}: {hint}"
+        message = f"the owner, {owner}, has no SNAT rule for {address}: load the same firewall as on its standby"
+        yield SyncProblem(FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RISKS_OUTAGE, message)
     if mine.table_max < owners.table_max:
         hint = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
-        hint += "; kube-proxy overwrites it at each start unless its conntrack.maxPerCore is 0"
-        problems[FailoverReason.TABLE_TOO_SMALL] = f"its conntrack table holds only {mine.table_max} entries: {hint}"
-    return problems
+        hint += "; kube-proxy overwrites it unless its conntrack.maxPerCore is 0"
+        message = f"its conntrack table holds only {mine.table_max} entries: {hint}"
+        yield SyncProblem(FailoverReason.TABLE_TOO_SMALL, FailoverEffect.LOSES_SOME_CONNECTIONS, message)
 
 
 def _missing_snat(host: Host, other: Host) -> str | None:

@@ -91,7 +91,7 @@ class Merges:
             return
         complete, problem = self._late.pop(key, _Late()).complete, ""
         if reply is None:
-            problem = f"{winner} runs a release that cannot merge conntrack entries: upgrade it"
+            problem = f"{winner} has not asked for the conntrack entries: see its log"
         elif reply.lost:
             problem = (
                 f"{winner} could not add {reply.lost:,} of the conntrack entries, because it uses the same NAT port or "

@@ -10,18 +10,19 @@ import os
 import socket
 import ssl
 import time
+from collections.abc import Iterable, Iterator
 
-from vyos_agent.conntrack import entry, host, stream
+from vyos_agent.conntrack import host, stream
 from vyos_agent.conntrack.asymmetry import Asymmetry
 from vyos_agent.conntrack.context import Context
-from vyos_agent.conntrack.entry import Malformed
+from vyos_agent.conntrack.entry import Entry, Malformed
 from vyos_agent.conntrack.merge import Merges
 from vyos_agent.conntrack.stream import Hello, Kind, Merged, Ping, Pong, Stream
 from vyos_agent.conntrack.sweeper import Marks, Sweeper
 from vyos_agent.conntrack.writer import Writer
-from vyos_agent.sync_protocol import GroupKey, PeerPath
+from vyos_agent.sync_protocol import GroupKey, PeerPath, SyncProblem
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.states_and_reasons import FailoverReason, SyncError
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, SyncError
 
 PING_S = 0.5
 LAG_MAX_S = 1.0
@@ -73,25 +74,34 @@ class Receiver:
             return None
         return max(self._lag_s, 0.0 if self._ping_s is None else time.monotonic() - self._ping_s)
 
-    def problems(self) -> dict[str, str]:
-        """Return why this node could not carry the connections, by FailoverReason."""
-        problems: dict[str, str] = {}
+    def problems(self) -> Iterator[SyncProblem]:
+        """Yield why this node could not carry the connections."""
         if self.pong is not None:
             group = self._context.groups[self._key]
-            problems |= host.compare(self._context.settings.of(group), self.pong.host, group)
-        if skipped := max(self._skipped, self._skipped_before):
+            yield from host.compare(self._context.settings.of(group), self.pong.host, self.owner)
+        skipped = max(self._skipped, self._skipped_before)
+        if skipped:
             why = CAUSES.get(self._error) or os.strerror(self._error)
             hint = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"
-            problems[FailoverReason.ENTRIES_REFUSED] = f"it skips conntrack entries ({why}): {hint}"
-            if skipped * SKIPPED_SHARE > max(SKIPPED_SHARE, (self.pong and self.pong.entries) or 0):
-                problems[FailoverReason.NOT_IN_SYNC] = "it skips too many conntrack entries"
+            message = f"it skips conntrack entries ({why}): {hint}"
+            yield SyncProblem(FailoverReason.ENTRIES_REFUSED, FailoverEffect.LOSES_SOME_CONNECTIONS, message)
         if asymmetry := self._asymmetry.problem:
-            problems[FailoverReason.ASYMMETRIC_PATH] = asymmetry
+            yield SyncProblem(FailoverReason.ASYMMETRIC_PATH, FailoverEffect.RISKS_OUTAGE, asymmetry)
+        if why := self._why_out_of_sync(skipped):
+            yield SyncProblem(FailoverReason.NOT_IN_SYNC, FailoverEffect.LOSES_CONNECTIONS, why)
+
+    def observe_local(self, entries: Iterable[Entry]) -> None:
+        """Examine entries of this group that packets have created on this standby."""
+        self._asymmetry.observe_local(entries)
+
+    def _why_out_of_sync(self, skipped: int) -> str:
         if self._missing:
-            problems[FailoverReason.NOT_IN_SYNC] = self._missing
-        elif (self.lag_s or 0) > LAG_MAX_S:
-            problems[FailoverReason.NOT_IN_SYNC] = f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
-        return problems
+            return self._missing
+        if (self.lag_s or 0) > LAG_MAX_S:
+            return f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
+        if skipped * SKIPPED_SHARE > max(SKIPPED_SHARE, (self.pong and self.pong.entries) or 0):
+            return "it skips too many conntrack entries"
+        return ""
 
     def apply_config(self) -> None:
         """Apply a new configuration with the same owner."""
@@ -145,7 +155,7 @@ class Receiver:
             return f"it cannot connect to {self.owner} ({why}): {hint}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
         offers = self._merges.is_due(self._key), group.without_copy
-        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers, entry.LIFETIME_S))
+        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers))
         pinging = self._context.spawn(self._ping(secured))
         try:
             await self._receive(secured)

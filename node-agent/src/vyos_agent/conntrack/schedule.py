@@ -9,7 +9,7 @@ from vyos_agent.conntrack import entry
 from vyos_agent.conntrack.context import Context
 
 CHECK_S = 100
-"""The interval between complete copies if events are not enough. In release 0.1, copies may expire after 250 s."""
+"""The interval between complete copies if events are not enough."""
 SAMPLES_MAX = 256
 
 
@@ -40,7 +40,9 @@ class Schedule:
 
     def observe(self, events: Iterable[bytes]) -> None:
         """Stop watching the entries that these events report as deleted."""
-        for event in events if self._samples else ():
+        if not self._samples:
+            return
+        for event in events:
             if entry.change(event) < 0:
                 self._samples.pop(entry.original(event), None)
 

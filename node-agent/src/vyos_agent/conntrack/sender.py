@@ -40,8 +40,6 @@ class _Standby:
     key: GroupKey
     member: str
     stream: Stream
-    short_lived: bool
-    """Whether the standby's entries would expire between two hourly copies, as in release 0.1."""
     incomplete: bool = False
     lag_ms: int = 0
     problem: str = ""
@@ -92,7 +90,7 @@ class Sender:
         if hello.member not in group.members:
             return
         await self._merges.receive(key, hello, stream)
-        standby = _Standby(key, hello.member, stream, short_lived=hello.lifetime_s < 2 * entry.PASS_S)
+        standby = _Standby(key, hello.member, stream)
         others = self._standbys.setdefault(key, {})
         if hello.member in others:
             others[hello.member].stream.close()
@@ -134,11 +132,6 @@ class Sender:
                         await self._wake.wait()
                 loop.remove_reader(events)
 
-    def pass_on_shortening(self) -> None:
-        """Send the shortened timeouts to standbys of release 0.1, which do not shorten timeouts after a takeover."""
-        self._await_copies(standby for standby in self._all() if standby.short_lived)
-        self._wake.set()
-
     async def _send_batch(self) -> bool:
         """Send the pending events, and wait for more to accumulate. Returns whether any events were pending."""
         events = self._read_events()
@@ -151,7 +144,7 @@ class Sender:
         missing = self._schedule.missing()
         self._send_events(self._read_all_events())
         for_all = self._schedule.check(missing)
-        self._await_copies(standby for standby in self._all() if for_all or standby.short_lived or standby.incomplete)
+        self._await_copies(standby for standby in self._all() if for_all or standby.incomplete)
 
     def _waiting(self) -> list[_Standby]:
         return [standby for standby in self._all() if standby.waits]

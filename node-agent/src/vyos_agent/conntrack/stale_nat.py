@@ -129,7 +129,8 @@ class StaleNat:
         return any(
             sum((":" in subnet) == (":" in address) for subnet in group.subnets) == 1 and rules.has_snat_to(address)
             for group in self._context.config.groups.values()
-            for address in (group.held if group.has_routes else ())
+            if group.has_routes
+            for address in group.held
         )
 
     def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:

@@ -28,7 +28,7 @@ from typing import TypeVar
 
 import msgspec
 
-from vyos_agent.conntrack.entry import Malformed
+from vyos_agent.conntrack.entry import LIFETIME_S, Malformed
 from vyos_agent.conntrack.host import Host
 
 MAGIC = b"VYCS"
@@ -77,8 +77,8 @@ class Hello(msgspec.Struct, frozen=True, rename="camel"):
     """Whether the standby has owned the group until now, and has entries that the owner may lack."""
     started: bool = False
     """Whether the standby has received no copy since it started. It may still have entries from being the owner."""
-    lifetime_s: int = 250
-    """The minimum timeout of the standby's copied entries. Release 0.1 does not send this field."""
+    lifetime_s: int = LIFETIME_S
+    """Only an owner of 0.2 reads this. Without it, that owner would repeat its complete copy every 100 s."""
 
 
 class Merged(msgspec.Struct, frozen=True):

@@ -23,6 +23,8 @@ EVENT_BYTES = 16 << 20
 """The size of the receive buffer for events. The kernel doubles this value, so about 30,000 events fit."""
 EXPIRED_BYTES = 1 << 18
 """The buffer for `read_expired`, which holds about 500 events."""
+CREATED_BYTES = 1 << 15
+"""The buffer for `read_created`, which holds about 60 events."""
 EVENTS_MAX = 2_000
 """The maximum number of events to read at a time, so that other work is not delayed."""
 
@@ -31,7 +33,7 @@ _ERRORS_BYTES = 4096
 """The space that the error replies for one entry, at most three, take in the receive buffer."""
 _EVENT_GROUPS = 0b111
 """The netlink multicast groups for new, updated and deleted entries."""
-_DELETIONS = 0b100
+_CREATIONS, _DELETIONS = 0b001, 0b100
 _REPLY = struct.Struct("=4xH2xI4xi")
 """The type and the sequence number of a reply, and the error code if it has one."""
 _DUMP_BYTES = 1 << 15
@@ -67,6 +69,8 @@ class Table:
         self.want_events(wanted=False)
         self._expired = _open(_DELETIONS, EXPIRED_BYTES)
         socket_filter.attach(self._expired, socket_filter.program(socket_filter.netlink_event_of(0)))
+        self._created = _open(_CREATIONS, CREATED_BYTES)
+        self.want_created(wanted=False)
 
     def probe(self) -> None:
         """Raise OSError if the kernel does not support ctnetlink."""
@@ -76,6 +80,11 @@ class Table:
         """Enable or disable the events caused by packets and timeouts. Changes by other programs always arrive."""
         own, of_kernel = map(socket_filter.netlink_event_of, (self._quiet.getsockname()[0], 0))
         socket_filter.attach(self.events, socket_filter.all_except(own, *([] if wanted else [of_kernel])))
+
+    def want_created(self, *, wanted: bool) -> None:
+        """Enable or disable the events of `read_created`."""
+        of_kernel = socket_filter.program(socket_filter.netlink_event_of(0))
+        socket_filter.attach(self._created, of_kernel if wanted else socket_filter.NOTHING)
 
     def read_events(self) -> list[bytes]:
         """Return the oldest events. If the queue has overflowed, discard all queued events and raise EventsLost."""
@@ -95,11 +104,11 @@ class Table:
 
     def read_expired(self) -> list[bytes]:
         """Return the events of entries that have expired or were evicted. Events that overflow the buffer are lost."""
-        events: list[bytes] = []
-        for _ in range(2):  # an overflow is reported once, before the events
-            with contextlib.suppress(OSError):
-                events += itertools.islice(_queued(self._expired), EVENTS_MAX)
-        return events
+        return _sample(self._expired)
+
+    def read_created(self) -> list[bytes]:
+        """Return a sample of the events of entries that packets have created since the last call."""
+        return _sample(self._created)
 
     def write(self, entries: Collection[Entry]) -> list[Entry]:
         """Apply received entries to the local table. Returns the entries that failed and need `replace`."""
@@ -212,6 +221,14 @@ def _open(groups: int = 0, receive_bytes: int = 2 << 20) -> socket.socket:
         sock.bind((0, groups))
         failed.pop_all()
     return sock
+
+
+def _sample(sock: socket.socket) -> list[bytes]:
+    events: list[bytes] = []
+    for _ in range(2):  # an overflow is reported once, before the events
+        with contextlib.suppress(OSError):
+            events += itertools.islice(_queued(sock), EVENTS_MAX)
+    return events
 
 
 def _queued(sock: socket.socket) -> Iterator[bytes]:

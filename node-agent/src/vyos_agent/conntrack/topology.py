@@ -66,7 +66,8 @@ class Topology:
         return {
             (key, network.max_prefixlen // 8)
             for key, group in self._config.groups.items()
-            for network in map(ipaddress.ip_network, group.networks if group.networks != group.subnets else ())
+            if group.networks != group.subnets
+            for network in map(ipaddress.ip_network, group.networks)
             if key in self.groups_toward(network[network.num_addresses // 2].packed)
             or any(network.overlaps(ipaddress.ip_network(subnet)) for subnet in group.subnets)
         }

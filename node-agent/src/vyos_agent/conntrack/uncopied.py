@@ -6,14 +6,14 @@ import dataclasses
 import functools
 import ipaddress
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from vyos_agent.conntrack import entry, nat
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Ends
-from vyos_agent.sync_protocol import GroupKey
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_agent.sync_protocol import GroupKey, SyncProblem
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 EXAMPLES_MAX = 1_000
 """How many connections are tracked for each group and reason. The problem is reported until all of them have ended."""
@@ -33,7 +33,7 @@ class _Example(NamedTuple):
 
 
 @dataclasses.dataclass(slots=True)
-class _Finding:
+class _Evidence:
     examples: dict[bytes, _Example] = dataclasses.field(default_factory=dict)
     """The affected connections, by their original tuple."""
     message: str = ""
@@ -45,7 +45,7 @@ class Uncopied:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._findings: dict[Cause, _Finding] = {}
+        self._evidence: dict[Cause, _Evidence] = {}
         self._is_endpoint = {b"": False}
         """Whether each DNAT target is a Service endpoint. Only kube-proxy's rules distinguish a Service whose pods
         have hostNetwork from hairpin NAT, and reading them takes too long to do it for each connection."""
@@ -57,11 +57,11 @@ class Uncopied:
         for message in messages:
             original, ends = entry.original(message), entry.ends(message)
             if entry.change(message) < 0:
-                for finding in self._findings.values():
-                    finding.examples.pop(original, None)
+                for evidence in self._evidence.values():
+                    evidence.examples.pop(original, None)
             elif (verdict := diagnose(ends)) and self._is_evidence(verdict[1], message):
                 key, reason, cause = verdict
-                examples = self._findings.setdefault((key, reason), _Finding()).examples
+                examples = self._evidence.setdefault((key, reason), _Evidence()).examples
                 target = ends[2] if ends[2] != ends[1] else b""
                 if (len(examples) < EXAMPLES_MAX or original in examples) and not self._is_endpoint.get(target):
                     examples[original] = _Example(cause, target, now_s, message)
@@ -75,31 +75,34 @@ class Uncopied:
         self._retain(lambda example: self._context.table.has(example.message))
 
     def _retain(self, is_current: Callable[[_Example], bool]) -> None:
-        for finding in self._findings.values():
-            finding.examples = {name: kept for name, kept in finding.examples.items() if is_current(kept)}
-        self._findings = {cause: finding for cause, finding in self._findings.items() if finding.examples}
+        for evidence in self._evidence.values():
+            evidence.examples = {name: kept for name, kept in evidence.examples.items() if is_current(kept)}
+        self._evidence = {cause: evidence for cause, evidence in self._evidence.items() if evidence.examples}
 
-    def problems(self, key: GroupKey) -> dict[str, str]:
-        """Return the messages for a group that this node owns, by FailoverReason."""
-        problems: dict[str, str] = {}
-        for (group, reason), finding in self._findings.items():
+    def problems(self, key: GroupKey) -> Iterator[SyncProblem]:
+        """Yield the problems of a group that this node owns."""
+        for (group, reason), evidence in self._evidence.items():
             if group != key:
                 continue
-            self._drop_services(finding)
-            addresses = [example.cause for example in finding.examples.values() if self._applies(reason, example.cause)]
-            if addresses and time.monotonic() >= finding.recount_s:
-                finding.message = self._explain(key, reason, addresses[0], len(addresses))
-                finding.recount_s = time.monotonic() + RECOUNT_S
-            problems |= {reason: finding.message} if addresses else {}
-        return problems
+            self._drop_services(evidence)
+            addresses = [
+                example.cause for example in evidence.examples.values() if self._applies(reason, example.cause)
+            ]
+            if addresses and time.monotonic() >= evidence.recount_s:
+                evidence.message = self._explain(key, reason, addresses[0], len(addresses))
+                evidence.recount_s = time.monotonic() + RECOUNT_S
+            if addresses:
+                is_failing = reason == FailoverReason.ASYMMETRIC_PATH
+                effect = FailoverEffect.RISKS_OUTAGE if is_failing else FailoverEffect.LOSES_SOME_CONNECTIONS
+                yield SyncProblem(reason, effect, evidence.message)
 
-    def _drop_services(self, finding: _Finding) -> None:
-        if unknown := {example.target for example in finding.examples.values()} - self._is_endpoint.keys():
+    def _drop_services(self, evidence: _Evidence) -> None:
+        if unknown := {example.target for example in evidence.examples.values()} - self._is_endpoint.keys():
             if len(self._is_endpoint) > EXAMPLES_MAX:
                 self._is_endpoint = {b"": False}
             endpoints = nat.service_endpoints(unknown)
             self._is_endpoint |= {target: target in endpoints for target in unknown}
-        finding.examples = {n: kept for n, kept in finding.examples.items() if not self._is_endpoint.get(kept.target)}
+        evidence.examples = {n: kept for n, kept in evidence.examples.items() if not self._is_endpoint.get(kept.target)}
 
     def _diagnose(self, ends: Ends) -> tuple[GroupKey, FailoverReason, bytes] | None:
         """Return the group of the client, the reason, and the address that causes it; None if there is no problem."""

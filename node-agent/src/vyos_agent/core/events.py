@@ -164,7 +164,7 @@ class InSync:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Examination:
+class GatewayHealth:
     """This node's findings for one gateway: its own settings, and the forwarding checks through the owner."""
 
     profile: bytes = b""
@@ -181,10 +181,10 @@ class Examination:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Examined:
-    """The examinations of all gateways, by group. Initially there are none."""
+class GatewaysChecked:
+    """The health of all gateways, by group. Initially there are none."""
 
-    gateways: Mapping[str, Examination]
+    gateways: Mapping[str, GatewayHealth]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -284,7 +284,7 @@ Notification = (
     | Unprepared
     | ObjectsRejected
     | InSync
-    | Examined
+    | GatewaysChecked
     | Served
     | Forced
     | Configured

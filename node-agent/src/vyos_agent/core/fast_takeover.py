@@ -161,10 +161,10 @@ class FastTakeover:
                 return refusal
         if self.echoes is not Arming.ARMED:
             return self.echoes
-        able = [(machine, snap) for machine, snap in standby if machine.able(snap)]
-        if not able or any(snap.mine.handicap.unfit or snap.down or snap.damaged for _, snap in able):
+        takeable = [(machine, snap) for machine, snap in standby if machine.can_hold(snap)]
+        if not takeable or any(snap.mine.handicap.unfit or snap.down or snap.damaged for _, snap in takeable):
             return Arming.STANDBY_UNHEALTHY
-        if any(machine.group.connection_sync and not machine.copy.in_sync for machine, _ in able):
+        if any(machine.group.connection_sync and not machine.copy.in_sync for machine, _ in takeable):
             return Arming.NOT_IN_SYNC
         return Arming.ARMED
 

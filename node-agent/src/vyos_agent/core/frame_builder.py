@@ -99,7 +99,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         verdict=machine.forwarding.verdict,
         forwards=machine.forwarding.passes,
         handicap=snap.mine.handicap,
-        profile=machine.forwarding.examination.profile,
+        profile=machine.forwarding.gateway_health.profile,
     )
 
 

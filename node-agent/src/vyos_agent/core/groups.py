@@ -12,7 +12,7 @@ from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Serve
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, view
-from vyos_agent.core.events import Examination, Hint
+from vyos_agent.core.events import GatewayHealth, Hint
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, Damage, LinkName, MemberId, wire_id
 from vyos_agent.core.ownership import guards
@@ -215,11 +215,14 @@ class Groups:
         """Return this node as a candidate, after the latest verdicts on its forwarding."""
         group, rank = machine.group, max(0, machine.rank)
         mine = self._health.standing(node.me, rank, group, in_sync=machine.copy.in_sync)
-        claim, examination = Claim(node.me, machine.epoch, rank), self._health.gateways.get(group.name, Examination())
+        claim, gateway_health = (
+            Claim(node.me, machine.epoch, rank),
+            self._health.gateways.get(group.name, GatewayHealth()),
+        )
         damage = self._health.damage(group)
         is_doubted = any(port.is_doubted for port in self._health.ports_of(group).values())
-        machine.forwarding.record_cause(group, node.now, is_present=bool(damage) or is_doubted or examination.unfit)
-        machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, examination)
+        machine.forwarding.record_cause(group, node.now, is_present=bool(damage) or is_doubted or gateway_health.unfit)
+        machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, gateway_health)
         handicap = machine.forwarding.handicap
         damage = min(damage + handicap.damage, Damage.USELESS) if reported.compares_damage else Damage.NONE
         return msgspec.structs.replace(mine, handicap=handicap._replace(damage=damage))

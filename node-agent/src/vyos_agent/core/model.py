@@ -12,7 +12,7 @@ import functools
 import hashlib
 from typing import NamedTuple, NewType
 
-from vyos_api.agent.node_config import Address, Group, KernelObject, Macvlan
+from vyos_api.agent.node_config import Address, Group, KernelObject, Macvlan, Route
 from vyos_api.lease_timing import is_quiet
 from vyos_api.states_and_reasons import Fence, Quorum
 
@@ -151,10 +151,28 @@ class Config:
         """Every macvlan that this member needs."""
         return frozenset(macvlan for g in self.my_groups for macvlan in g.macvlans)
 
+    @property
+    def digest(self) -> int:
+        """32 bits, never 0, of what all members must agree on. Interface names may differ between them ([SKEW-14])."""
+        parts: list[str] = []
+        for group in self.groups:
+            shared = [*group.members, *group.units, *(uplink.text for uplink in group.uplinks)]
+            shared += (f"{address.ip} {address.prefix} {address.mac}" for address in group.addresses)
+            shared += (f"{o.to} {o.table} {o.via if isinstance(o, Route) else o.source}" for o in group.objects)
+            if group.is_gateway:
+                shared += [*group.monitors, *(check.name for check in group.checks if not check.of_service)]
+                shared.append(f"connectionSync {group.connection_sync is not None}")
+            parts += (f"{group.name} {text}" for text in shared)
+        return int.from_bytes(hashlib.sha256("\n".join(sorted(parts)).encode()).digest()[:4], "big") or 1
+
     def address_links(self, group: Group) -> tuple[int, ...]:
         """Return the numbers of the heartbeat links whose interfaces carry addresses of this group."""
         used = {address.interface for address in group.addresses}
         return tuple(number for number, link in enumerate(self.interfaces) if link in used)
+
+    def group_of(self, address: Address) -> str:
+        """Return the name of the group that has an address; "" if none has it."""
+        return next((group.name for group in self.groups if address in group.addresses), "")
 
     def addresses_of(self, group: str) -> tuple[Address, ...]:
         """Return the addresses of a group, or none if this configuration does not have the group."""

@@ -46,7 +46,7 @@ from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states_and_reasons import OWNING, Reason, State
 
 SEQUENCE_MAX = wire.LOW_32 - 256
 """The number of frames after which a node restarts with a new incarnation (16 months at 100 frames a second). Peer
@@ -207,6 +207,20 @@ class Node:
             fast_takeover=self.fast_takeover() if self.config.fast_takeover_ms else None,
         )
 
+    def owns(self, group: str) -> bool:
+        """Return whether this member claims a group."""
+        machine = self._groups.get(group)
+        return machine is not None and machine.state in OWNING
+
+    def digests(self) -> dict[str, int]:
+        """Return the `Config.digest` of this member, and that in each peer's latest frame; 0 if it has stated none."""
+        stated = {
+            name: self._peers.table[member].options.digest
+            for member, name in self._names.items()
+            if member in self._peers.table
+        }
+        return stated | {self.config.me: self._digest}
+
     def fast_takeover(self) -> FastTakeoverReport:
         """Return whether the fast takeover is armed, and which member must be pinged."""
         fast = self._fast_takeover
@@ -277,7 +291,7 @@ class Node:
                 self._health.checks.refused = groups
             case events.InSync(groups):
                 self._health.in_sync = groups
-            case events.Examined(gateways):
+            case events.GatewaysChecked(gateways):
                 self._health.gateways = gateways
             case events.Served(group, state, message):
                 if (serving := self._groups.get(group)) is not None:
@@ -376,6 +390,7 @@ class Node:
         self._address_plan.lease.outdate()
         self._path_change.configure(config, now)
         self._names = {MemberId(wire_id(m)): m for m in config.members}
+        self._digest = config.digest
         self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
         self._ports.configure(config, now)
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
@@ -553,7 +568,7 @@ class Node:
             self._peers,
             self._groups.entries.values(),
             now,
-            node=wire.NodeOptions(self._macs, self._ports.reports),
+            node=wire.NodeOptions(self._macs, self._ports.reports, self._digest),
             cut_off=self._cut_off.is_cut_off,
             leaving=self._graceful_leave.begun,
             reply_requested=reply_requested,

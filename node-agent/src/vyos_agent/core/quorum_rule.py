@@ -38,6 +38,8 @@ class QuorumReport:
     needed: int
     witness: WitnessState | None
     """The state of the witness; None if it has no vote, because the member count is odd or the rule is Majority."""
+    spare: int
+    """How many more members may die before the quorum is lost, if the witness then grants its vote."""
 
     @property
     def reached(self) -> bool:
@@ -298,7 +300,8 @@ class QuorumRule:
         heard = sum(p.id in voters.members and p.promises.pledged > 0 for p in peers.living())
         granted = voters.witness and self.witness.state is not WitnessState.UNUSED and self._grant_ms(peers) > now
         state = WitnessState.GRANTED if granted else self.witness.state
-        return QuorumReport(1 + heard + granted, voters.needed, state if voters.witness else None)
+        spare = 1 + heard + voters.witness - voters.needed
+        return QuorumReport(1 + heard + granted, voters.needed, state if voters.witness else None, spare)
 
 
 def _is_known(peers: Peers) -> bool:

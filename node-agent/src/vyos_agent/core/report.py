@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+import msgspec
 
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.ranking import Candidate
@@ -11,7 +14,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.fast_takeover import FalseTakeover
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, wire_id
+from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, rank_of, wire_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
@@ -59,7 +62,7 @@ class CoreGroupReport:
     owner_forwarding: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
     """The result of each forwarding check that this standby runs through the present owner."""
     profiles: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
-    """The `Examination.profile` of each other living member that has one."""
+    """The `GatewayHealth.profile` of each other living member that has one."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -110,6 +113,19 @@ class NodeReport:
     fast_takeover: FastTakeoverReport | None = None
     """The state of the fast takeover; None if it is not configured."""
 
+    @property
+    def interfaces(self) -> dict[str, bool]:
+        """Whether each interface is up. The other `links` are not interfaces."""
+        return {name: up for name, up in self.links.items() if isinstance(name, str)}
+
+
+class _Offer(NamedTuple):
+    """What a member states about its part in a group."""
+
+    state: State
+    candidate: bool
+    ready: bool
+
 
 def groups(
     entries: Iterable[tuple[GroupMachine, GroupSnapshot]], held: frozenset[Address]
@@ -126,7 +142,7 @@ def peers(config: Config, table: Peers) -> tuple[PeerReport, ...]:
 
 def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address]) -> CoreGroupReport:
     # The condition Available must not become true before the group's addresses can be used.
-    owner = machine.owner_tracker.owner if not machine.unserved else None
+    owner = machine.owner_tracker.owner if not machine.is_about_to_add else None
     waits = machine.state is State.OWNER and machine.services.wanted is not True
     syncs = machine.group.connection_sync is not None
     return CoreGroupReport(
@@ -179,57 +195,50 @@ def _handover(machine: GroupMachine, snap: GroupSnapshot) -> HandoverReport | No
 
 
 def _owner_forwarding(machine: GroupMachine, snap: GroupSnapshot) -> Mapping[str, bool | None]:
-    latest = machine.forwarding.examination
+    latest = machine.forwarding.gateway_health
     current = any((claim.owner, claim.epoch) == (latest.owner, latest.epoch) for claim in snap.view.claims)
     return latest.results if current else {}
 
 
 def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateReport, ...]:
     """Return all members of the group, best first. Members without a report come last."""
-    mine = snap.mine
-    rows = {mine: (machine.state, machine.candidate(snap), machine.ready(snap))}
+    known = {snap.mine: _Offer(machine.state, machine.candidate(snap), machine.ready(snap))}
     for standing in snap.view.standings.values():
         entry = standing.entry
-        rows[standing.candidate] = (entry.state, entry.candidate, handover.is_ready(standing, snap))
-    known = {c.member: c for c in rows}
-    members = [(name, MemberId(wire_id(name)), rank) for rank, name in enumerate(machine.group.members)]
-    ranked = [c for c in rows if c.member in member_ids(machine.group)]
-    order = sorted(ranked, key=lambda c: (not rows[c][1], ranking.position(ranked, c), c.rank))
-    names = {member: name for name, member, _ in members}
-    syncs = machine.group.connection_sync is not None
-    reports = [_row(names[c.member], c, rows[c], mine, c.in_sync if syncs else None, machine.group) for c in order]
-    unknown = [CandidateReport(n, None, rank, False, False, None) for n, m, rank in members if m not in known]
-    return (*reports, *unknown)
+        known[standing.candidate] = _Offer(entry.state, entry.candidate, handover.is_ready(standing, snap))
+    ranked = [candidate for candidate in known if candidate.member in member_ids(machine.group)]
+    order = sorted(ranked, key=lambda c: (not known[c].candidate, ranking.position(ranked, c), c.rank))
+    reports = [_row(machine.group, candidate, known[candidate], mine=snap.mine, best=order[0]) for candidate in order]
+    reported = {report.name for report in reports}
+    for rank, name in enumerate(machine.group.members):
+        if name not in reported:
+            reports.append(CandidateReport(name, None, rank, candidate=False, ready=False, monitors=None))
+    return tuple(reports)
 
 
-def _row(
-    name: str,
-    candidate: Candidate,
-    reported: tuple[State, bool, bool],
-    mine: Candidate,
-    in_sync: bool | None,
-    group: Group,
-) -> CandidateReport:
-    state, able, ready = reported
+def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, best: Candidate) -> CandidateReport:
+    row = CandidateReport(
+        name=group.members[rank_of(candidate.member, group)],
+        state=offer.state,
+        rank=candidate.rank,
+        candidate=offer.candidate,
+        ready=offer.ready,
+        monitors=None,
+        in_sync=candidate.in_sync if group.connection_sync is not None else None,
+        worse_in="" if candidate is best else candidate.worse_in(best),
+    )
     if candidate.list_hash != mine.list_hash:
-        return CandidateReport(name, state, candidate.rank, able, ready, None, None, in_sync)
+        return row
     services, handicap = sum(check.of_service for check in group.checks), candidate.handicap
     unserved = min(candidate.unserved, services)
     forwarding = len(group.forwarding_checks) - (handicap.failures or handicap.suspect)
-    checks = candidate.checks + services - unserved + forwarding
-    shown = tuple(map(int, handicap)) if any(handicap) else ()
-    return CandidateReport(
-        name,
-        state,
-        candidate.rank,
-        able,
-        ready,
-        candidate.monitors,
-        checks,
-        in_sync,
-        unserved,
-        candidate.favored,
-        shown,
+    return msgspec.structs.replace(
+        row,
+        monitors=candidate.monitors,
+        checks=candidate.checks + services - unserved + forwarding,
+        unserved=unserved,
+        favored=candidate.favored,
+        handicap=tuple(map(int, handicap)) if any(handicap) else (),
     )
 
 

@@ -65,7 +65,7 @@ CACHED_FRAMES = 512
 """How many complete lists of group entries, and how many keys, are cached: two for each of 256 clusters."""
 
 MACS_MAX = 9
-"""How many MAC addresses a frame states. They fit into the 60 bytes that 8 members and 32 groups leave ([WIRE-10])."""
+"""How many MAC addresses a frame states. Seven still fit into one datagram with 8 members and 32 groups."""
 MAC_BYTES = 6
 
 LEAVE_AHEAD = 128
@@ -77,9 +77,10 @@ _CONSENT_SHIFT = 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _WITHHOLDS_ALL, _CLAIM_WITHHOLDS_ALL = 1, 2, 4, 8, 16, 32, 64
 _IN_SYNC = 128
-_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS, _PORT = range(1, 9)
+_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS, _PORT, _DIGEST = range(1, 10)
 """The types of options. Each value begins with the identity of a group, or with _OF_NODE."""
 _OF_NODE = GroupId(0)
+_DIGEST_BYTES = 4
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
 """`GroupEntry.forwards`, and `GroupEntry.handicap` without its damage. That follows, except in frames of 0.2."""
@@ -198,6 +199,8 @@ class NodeOptions(msgspec.Struct, frozen=True, cache_hash=True):
     macs: tuple[bytes, ...] = ()
     """The MAC addresses of the sender's interfaces with shared addresses ([ELECT-21])."""
     ports: tuple[PortReport, ...] = ()
+    digest: int = 0
+    """The sender's `Config.digest`; 0 in frames of 0.2."""
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -455,6 +458,8 @@ def _with_node_option(node: NodeOptions, kind: int, value: bytes) -> NodeOptions
         return msgspec.structs.replace(node, macs=tuple(value[at : at + MAC_BYTES] for at in starts))
     if kind == _PORT and len(value) >= _PORT_VALUE.size:
         return msgspec.structs.replace(node, ports=(*node.ports, _unpack_port(value)))
+    if kind == _DIGEST and len(value) >= _DIGEST_BYTES:
+        return msgspec.structs.replace(node, digest=int.from_bytes(value[:_DIGEST_BYTES], "big"))
     return node
 
 
@@ -478,6 +483,8 @@ def _pack_node_options(node: NodeOptions) -> list[bytes]:
         for address, asked, replied in (*port.replies, *map(Replies, port.proposed)):
             value += _REPLIES.pack(asked, replied, len(address)) + address
         options.append(_pack_option(_PORT, _OF_NODE, value))
+    if node.digest:
+        options.append(_pack_option(_DIGEST, _OF_NODE, node.digest.to_bytes(_DIGEST_BYTES, "big")))
     return options
 
 

@@ -30,6 +30,7 @@ from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.components.addresses import AddressComponent
 from vyos_agent.daemon.components.component import Change, Component, Notice, PeerAddress
+from vyos_agent.daemon.components.configuration import ConfigurationComponent
 from vyos_agent.daemon.components.connections import ConnectionComponent
 from vyos_agent.daemon.components.fast_takeover import FastTakeoverComponent
 from vyos_agent.daemon.components.fence import FenceComponent
@@ -42,7 +43,7 @@ from vyos_agent.daemon.components.ports import PortComponent
 from vyos_agent.daemon.components.routing import RoutingComponent
 from vyos_agent.daemon.components.services import ServiceComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
-from vyos_agent.daemon.gateway.inspector import Inspector
+from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.gateway.uplinks import Uplinks
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
@@ -109,7 +110,7 @@ class SharedResources:
     """Runs programs on the host."""
     witness: WitnessQueue
     sync: SyncProcess
-    inspector: Inspector
+    profile_reader: ProfileReader
 
 
 class Cluster:
@@ -150,7 +151,8 @@ class Cluster:
             LanComponent(self, shared.prober, shared.announcer, shared.state),
             PortComponent(self, shared.neighborhood),
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
-            GatewayComponent(self, shared.inspector),
+            GatewayComponent(self, shared.profile_reader),
+            ConfigurationComponent(self),
             HookComponent(self, shared.hooks),
             self._services,
             self._connections,
@@ -190,7 +192,7 @@ class Cluster:
         self.desired = desired  # set only now, so that a failed update can be repeated
         self.turn(*self._configure(), Configured(self._heartbeats.core))
         self._heartbeats.current.settle()
-        self.deviations_changed()
+        self.problems_changed()
         self._log.info("generation %d applied", desired.core.generation)
 
     async def stop(self) -> None:
@@ -226,7 +228,7 @@ class Cluster:
     def _configure(self) -> list[Event]:
         """Configure the components. Returns the events that the core must get before the new configuration."""
         for edit in self.desired.deferred:
-            self._log.warning("deferred an edit of group %s", edit.text)
+            self._log.warning("deferred an edit of group %s: %s", edit.group, edit.message)
         self._save_endpoints()
         events = [event for component in self._components for event in component.configure()]
         return [*self._link_states.events(self.desired), *events, self._unprepared()]
@@ -253,10 +255,10 @@ class Cluster:
         if self._runner is None:
             return None
         if self._report is None:
-            deviations = [*self._link_states.deviations(), *(d for part in self._components for d in part.deviations())]
-            deviations += self.desired.deferred
-            config, keyring = self.desired.config, self.desired.core.keyring
-            built = self._reporter.build(config, keyring, self.node.report(), deviations)
+            problems = [*self._link_states.problems(), *(d for part in self._components for d in part.problems())]
+            problems += self.desired.deferred
+            config = self.desired.config
+            built = self._reporter.build(config, self.desired.core, self.node.report(), problems)
             self._report = msgspec.structs.replace(
                 built, catching_up=self._connections.catching_up, taken_over_ms=dict(self._services.units.taken_over_ms)
             )
@@ -307,7 +309,7 @@ class Cluster:
         if self._runner is not None:
             self._heartbeats.link_changed(name, link)
             self._link_states.update()
-            self.deviations_changed()  # an interface that is down may have been missing before
+            self.problems_changed()  # an interface that is down may have been missing before
             self.notify(Change.INTERFACES)
 
     def addresses_changed(self) -> None:
@@ -326,6 +328,9 @@ class Cluster:
     def may_hold(self, at_ms: int) -> bool:
         runner = self._runner  # read once, because the address worker calls this while the cluster may end
         return runner is not None and runner.node.may_hold(at_ms) and not self._release.done
+
+    def owns(self, group: str) -> bool:
+        return self.node.owns(group)
 
     def served(self) -> list[Address]:
         return self.node.served(now()) if self.may_hold(now()) else []
@@ -352,7 +357,7 @@ class Cluster:
                     self._next_error_log_ms = now() + ERROR_LOG_MS
                     self._log.exception("internal error in reporting; the addresses are not affected")
 
-    def deviations_changed(self) -> None:
+    def problems_changed(self) -> None:
         self._report = None
         self._on_change()
 
@@ -410,7 +415,7 @@ class Cluster:
             self.turn(Configured(self._heartbeats.core))
         if node.revision != self._revision:
             self._revision = node.revision
-            self.deviations_changed()
+            self.problems_changed()
             self.notify(Change.REPORT)
 
     def _prepare_guardian(self, frame: Send) -> None:

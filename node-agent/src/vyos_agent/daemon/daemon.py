@@ -88,7 +88,7 @@ class Daemon:
         self.file_unread = False
         """Whether there is an initial manifest that has not been read. It may have a cluster that Kubernetes lacks."""
         self._state = state
-        self._self_check = SelfCheck(state, self.tuning)
+        self._self_check = SelfCheck(node, state, self.tuning)
         self._saved: tuple[DesiredCluster, ...] = ()
         """The clusters in the state directory, until kube-sync confirms them."""
         self._keep_configs = keep_configs
@@ -135,7 +135,7 @@ class Daemon:
             executor=executor,
             witness=self.witness,
             sync=system.sync_process(addresses),
-            inspector=system.inspector(self._links, addresses),
+            profile_reader=system.profile_reader(self._links, addresses),
         )
         self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
@@ -221,7 +221,7 @@ class Daemon:
         self._shared.unicast.close()
         self._shared.prober.close()
         self._shared.neighborhood.close()
-        self._shared.inspector.close()
+        self._shared.profile_reader.close()
         await self._shared.sync.close()
         await self._shared.hooks.close()
         await self._shared.services.close()
@@ -437,7 +437,7 @@ class Daemon:
             clusters=self._query("report", _report_with_drops),
             refused=tuple(rejection.report for rejection in self._rejections()),
             process=self.tuning.report(),
-            weaknesses=self._self_check.problems,
+            daemon_problems=self._self_check.problems,
             listed_units=dict(self._shared.services.restorer.ledger.listed),
         )
 
@@ -454,7 +454,7 @@ class Daemon:
             revision=self._report_revision.revision,
             clusters=self._query("status", Cluster.status),
             refused=tuple(rejection.report for rejection in self._rejections()),
-            weaknesses=self._self_check.problems,
+            daemon_problems=self._self_check.problems,
         )
 
     def history(self, cluster: str | None) -> tuple[protocol.ClusterHistory, ...]:
@@ -470,7 +470,7 @@ class Daemon:
             process=self.tuning.report(),
             clusters=self._query("metrics", Cluster.metrics),
             sync_errors=self._shared.sync.errors,
-            weaknesses=self._self_check.problems,
+            daemon_problems=self._self_check.problems,
         )
 
     async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:

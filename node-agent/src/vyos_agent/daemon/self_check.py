@@ -11,9 +11,9 @@ from pathlib import Path
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.realtime import ProcessTuning
 from vyos_agent.daemon.state_store import StateStore
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
-from vyos_api.states_and_reasons import DegradedReason, DeviationKind
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
 
 logger = logging.getLogger(__name__)
 
@@ -27,9 +27,10 @@ SHORT_DEAD_MS = 1_000
 class SelfCheck:
     """The problems of this daemon's process. `watch` keeps them up to date."""
 
-    def __init__(self, state: StateStore, tuning: ProcessTuning) -> None:
-        self.problems: tuple[Deviation, ...] = ()
+    def __init__(self, node: str, state: StateStore, tuning: ProcessTuning) -> None:
+        self.problems: tuple[Problem, ...] = ()
         """The current problems. The `name` of each is the affected cluster, or "" for all clusters."""
+        self._daemon = f"the daemon on {node}"
         self._state = state
         self._tuning = tuning
         self._throttled_until_ms = 0
@@ -43,25 +44,25 @@ class SelfCheck:
             if periods > before:
                 self._throttled_until_ms = now() + THROTTLED_MS
             problems = tuple(
-                Deviation(DeviationKind.AGENT, name, reason, message=text)
+                Problem(ProblemKind.AGENT, name, reason, effect=FailoverEffect.NONE, message=text)
                 for name, reason, text in self._find(configs())
             )
             if problems != self.problems:
                 for problem in (problem for problem in problems if problem not in self.problems):
-                    logger.warning("%s", problem.text)
+                    logger.warning("%s", problem.message)
                 self.problems = problems
                 on_change()
 
     def _find(self, configs: Iterable[NodeConfig]) -> Iterator[tuple[str, DegradedReason, str]]:
         if problem := self._state.problem:
             effect = "so it would restart with an old configuration and old keys"
-            yield "", DegradedReason.STATE_NOT_SAVED, f"the daemon {problem}, {effect}: make room there"
+            yield "", DegradedReason.STATE_NOT_SAVED, f"{self._daemon} {problem}, {effect}: make room there"
         if now() < self._throttled_until_ms:
             hint = "remove the limit, which a LimitRange may have set"
-            yield "", DegradedReason.THROTTLED, f"a CPU limit has paused the daemon in the last 10 minutes: {hint}"
+            yield "", DegradedReason.THROTTLED, f"a CPU limit has paused {self._daemon} in the last 10 minutes: {hint}"
         for config in (config for config in configs if config.dead_ms < SHORT_DEAD_MS and not self._tuning.real_time):
             hint = "allow it (agents.heartbeat.realTime), or set deadInterval to 1s or more"
-            yield config.cluster, DegradedReason.NOT_REAL_TIME, f"the daemon lacks real-time scheduling: {hint}"
+            yield config.cluster, DegradedReason.NOT_REAL_TIME, f"{self._daemon} lacks real-time scheduling: {hint}"
 
 
 def _throttled_periods() -> int:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.components import fence
-from vyos_agent.daemon.gateway.inspector import Inspector
+from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.health.ping_thread import PingThread
@@ -40,7 +40,7 @@ class System:
     interface_name: Callable[[int], str] = socket.if_indextoname
     address_worker: type[AddressWorker] = AddressWorker
     ruleset: type[Ruleset] = Ruleset
-    inspector: type[Inspector] = Inspector
+    profile_reader: type[ProfileReader] = ProfileReader
     # Sockets:
     multicast_socket: multicast.OpenSocket = multicast.open_socket
     poll: Callable[[], select.poll] = select.poll

@@ -23,7 +23,8 @@ from vyos_agent.kube_sync.status import status_entries
 from vyos_api import states_and_reasons
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.problems import complete
+from vyos_api.states_and_reasons import ProblemKind
 
 logger = logging.getLogger(__name__)
 
@@ -98,6 +99,11 @@ REJECTED_OBJECTS = Series(
 )
 IN_SYNC = Series("vyos_cluster_connection_sync_in_sync", "Whether this standby has the conntrack entries.", _GROUP)
 UPLINK_ADDRESSES = Series("vyos_cluster_uplink_addresses", "Addresses from the provider; 0 on a standby.", _GROUP)
+FAILOVER_PROBLEM = Series(
+    "vyos_cluster_failover_problem",
+    "1 for each reason and effect of the problems that endanger a failover.",
+    (*_GROUP, "reason", "effect"),
+)
 GATEWAY_PROBLEM = Series(
     "vyos_cluster_gateway_problem",
     "1 for each reason for which this member may not forward the traffic of a group.",
@@ -247,7 +253,7 @@ def _families(metrics: protocol.Metrics) -> list[Metric]:
         FALSE_TAKEOVERS.of(((c.cluster,), c.fast_takeover.false_takeovers) for c in clusters if c.fast_takeover),
         SILENCES.histogram(((c.cluster,), s.bounds_ms, s.counts, s.sum_ms) for c in clusters if (s := c.silences)),
         REJECTED_OBJECTS.of(
-            ((c.cluster, g.name), sum((d.kind, d.group) == (DeviationKind.ROUTING, g.name) for d in c.deviations))
+            ((c.cluster, g.name), sum((d.kind, d.group) == (ProblemKind.ROUTING, g.name) for d in c.problems))
             for c in clusters
             for g in c.groups
             if OBJECTS_CHECK in g.checks
@@ -257,19 +263,25 @@ def _families(metrics: protocol.Metrics) -> list[Metric]:
         ),
         GATEWAY_PROBLEM.of(
             {
-                (c.cluster, d.group, d.state): 1
-                for c in clusters
-                for d in c.deviations
-                if d.kind == DeviationKind.GATEWAY
+                (c.cluster, d.group, d.state): 1 for c in clusters for d in c.problems if d.kind == ProblemKind.GATEWAY
             }.items()
         ),
+        FAILOVER_PROBLEM.of(dict.fromkeys(_failover_problems(metrics), 1).items()),
         *_connection_sync(metrics),
     ]
 
 
+def _failover_problems(metrics: protocol.Metrics) -> Iterator[tuple[str, ...]]:
+    for cluster in metrics.clusters:
+        for stated in cluster.problems:
+            problem = complete(stated, metrics.node)
+            if problem.endangers_failover:
+                yield cluster.cluster, problem.group, problem.reason, problem.effect
+
+
 def _connection_sync(metrics: protocol.Metrics) -> list[Metric]:
     groups = [((c.cluster, g.name), g, g.connections) for c in metrics.clusters for g in c.groups if g.connections]
-    problems = [(c.cluster, d) for c in metrics.clusters for d in c.deviations if d.kind == DeviationKind.CONNECTIONS]
+    problems = [(c.cluster, d) for c in metrics.clusters for d in c.problems if d.kind == ProblemKind.CONNECTIONS]
     return [
         IN_SYNC.of((key, g.in_sync) for key, g, _ in groups if g.in_sync is not None),
         SYNC_PROBLEM.of(((cluster, d.group, d.state), 1) for cluster, d in problems),

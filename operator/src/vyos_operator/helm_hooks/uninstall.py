@@ -10,10 +10,10 @@ from kubernetes.aio import client
 
 from vyos_api import names
 from vyos_api.states_and_reasons import AvailableReason, ConditionType
-from vyos_operator import owner_labels
+from vyos_operator.controllers import owner_labels
+from vyos_operator.controllers.cluster.status import conditions
 from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.kube_client import KubeClient, NotFound
-from vyos_operator.status import conditions
 
 MESSAGE = (
     "The chart was uninstalled, so the state is unknown: install it again. Static pods serve this cluster until their "
@@ -37,7 +37,8 @@ async def run() -> None:
     try:
         if os.environ.get("OWNER_LABELS") == "true":
             nodes = await api.request("GET", resources.NODES.path(), accept=kube_client.METADATA_ONLY, what="Nodes")
-            await api.label_nodes(owner_labels.changes({}, nodes.get("items") or ()))
+            present = {node["metadata"]["name"]: owner_labels.of_node(node) for node in nodes.get("items") or ()}
+            await owner_labels.write(owner_labels.changes({}, present), api)
         for name in await api.versions(resources.ResourceWatch(kind, None)):
             path, query = kind.path(name=name, sub="status"), {"fieldManager": names.OPERATOR_MANAGER}
             await api.request("PATCH", path, query, what=name, body=body, content_type=kube_client.MERGE)

@@ -34,16 +34,22 @@ RENEW_S = 10
 """The time without a renewal after which the leader stops writing."""
 RETRY_S = 2
 """The interval of attempts to acquire or renew the Lease. Like LEASE_S and RENEW_S, it is client-go's default."""
+CONNECTED_S = 20
+"""How long the API server may be silent before this process is not ready. The probe adds 15 s to that."""
 ATTEMPT_S = 3
 """The timeout of one attempt to renew the Lease. It leaves time for a retry within RENEW_S."""
 
 
 class _Lock(LeaseLock):
     _version = ""
+    read_s = -math.inf
+    """When the Lease could last be read, by the event loop's clock."""
 
     async def get(self, name: str, namespace: str) -> Any:
         """Read the Lease. It changes every 2 s, so it is the first object that shows a restored etcd."""
         result = await super().get(name, namespace)
+        if result[0]:
+            self.read_s = asyncio.get_running_loop().time()
         if result[0] and self.lease_reference is not None and self.lease_reference.metadata is not None:
             before, self._version = self._version, self.lease_reference.metadata.resource_version or ""
             if is_older(self._version, before):
@@ -70,6 +76,11 @@ class Election:
     def leading(self) -> bool:
         """Whether this process may write."""
         return asyncio.get_running_loop().time() < self._until_s
+
+    @property
+    def connected(self) -> bool:
+        """Whether the API server responds to this process, which reads the Lease every RETRY_S, even as a standby."""
+        return self.leading or asyncio.get_running_loop().time() < self._lock.read_s + CONNECTED_S
 
     async def lead(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Run `work()` each time this process becomes the leader, and cancel it when the Lease cannot be renewed."""

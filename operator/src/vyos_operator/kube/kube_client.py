@@ -10,7 +10,9 @@ import contextlib
 import json
 import logging
 import os
-from collections.abc import Callable, Iterable, Mapping
+import re
+from collections.abc import Callable, Iterable
+from http import HTTPStatus
 from typing import Any
 
 import aiohttp
@@ -18,13 +20,10 @@ from kubernetes.aio import client, config
 
 from vyos_api import names
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_operator import manifests
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Store, Version, version
-from vyos_operator.kube.resources import ResourceKind, ResourceWatch
+from vyos_operator.kube.cache import Cache, Version, version
+from vyos_operator.kube.resources import Body, Ref, ResourceKind, ResourceWatch
 from vyos_operator.kube.workqueue import Outage, Retry
-from vyos_operator.load_balancer import Assignment
-from vyos_operator.observed import Body, Ref
 
 logger = logging.getLogger(__name__)
 
@@ -37,16 +36,25 @@ REQUEST_S = 15
 """Timeout of a request. An apply takes about 0.5 s on a busy API server."""
 LIST_PAGE = 500
 """Objects in a page of a list; the default of client-go."""
+QUOTED_MAX = 1_024
+"""How many characters of the API server's message an error repeats."""
+_ENCODED = re.compile(r"[A-Za-z0-9+/]{40,}=*")
+"""Base64 that is long enough for a heartbeat key. An admission webhook may repeat the object that it denies."""
 SENT_MAX = 10_000
 """Number of sent Events whose names are remembered. The API server also rejects a second Event with the same name."""
 
 
 class ApiError(Retry):
-    """An API error response. The message names the object and its fields, but omits values, which may be secret."""
+    """An API error response. The message names the object, and has no secret."""
 
-    def __init__(self, what: str, status: int, reason: str, fields: str = "") -> None:
-        super().__init__(f"{what}: {status} {reason}{f' ({fields})' if fields else ''}")
+    def __init__(self, what: str, status: int, reason: str, details: str = "") -> None:
+        super().__init__(f"{what}: {status} {reason}{f' ({details})' if details else ''}")
         self.status = status
+
+    @property
+    def denial(self) -> str:
+        """The message, unless the error is a conflict with another write, which the next attempt resolves."""
+        return "" if self.status == HTTPStatus.CONFLICT else str(self)
 
 
 class NotFound(ApiError):
@@ -78,8 +86,11 @@ async def configuration() -> client.Configuration:
 class KubeClient:
     """The requests that the operator sends to the API server."""
 
-    def __init__(self, api: client.ApiClient, may_write: Callable[[], bool] = lambda: True) -> None:
-        """Wrap a connection. Writes raise NotLeading while `may_write()` is false."""
+    def __init__(
+        self, api: client.ApiClient, cache: Cache | None = None, may_write: Callable[[], bool] = lambda: True
+    ) -> None:
+        """Wrap a connection. Writes put their results into `cache`, and raise NotLeading unless `may_write()`."""
+        self._cache = cache or Cache()
         self._api = api
         self._may_write = may_write
         self._sent: dict[str, None] = {}
@@ -119,48 +130,14 @@ class KubeClient:
                 return versions
             query["continue"] = continue_token
 
-    async def patch_pod_status(self, patch: Body, store: Store) -> None:
-        """Send a strategic merge patch to the pod that it names. Raises ApiError, Unreachable or NotLeading."""
-        meta = patch["metadata"]
-        path = resources.PODS.path(meta["namespace"], meta["name"], sub="status")
-        what = f"patch of the status of Pod {meta['namespace']}/{meta['name']}"
-        store.put(
-            resources.PODS, await self.request("PATCH", path, body=patch, content_type=STRATEGIC_MERGE, what=what)
+    async def patch(self, kind: ResourceKind, patch: Body, *, sub: str = "", content_type: str = MERGE) -> None:
+        """Patch the object that `patch` names, and cache the result. Raises ApiError, Unreachable or NotLeading."""
+        namespace, name = patch["metadata"].get("namespace"), patch["metadata"]["name"]
+        path, query = kind.path(namespace, name, sub), {"fieldManager": names.OPERATOR_MANAGER}
+        what = f"patch of {kind.name} {'/'.join(filter(None, (namespace, name, sub)))}"
+        self._cache.put(
+            kind, await self.request("PATCH", path, query, body=patch, content_type=content_type, what=what)
         )
-
-    async def label_nodes(self, changes: Mapping[str, Body], store: Store | None = None) -> None:
-        """Merge labels into each named Node. Try all Nodes, then raise the first ApiError, if any."""
-        errors: list[ApiError] = []
-        for node, labels in changes.items():
-            path, query = resources.NODES.path(name=node), {"fieldManager": names.OPERATOR_MANAGER}
-            body, what = {"metadata": {"labels": labels}}, f"patch of the labels of Node {node}"
-            try:
-                response = await self.request("PATCH", path, query, body=body, content_type=MERGE, what=what)
-            except NotFound:  # deleted meanwhile
-                continue
-            except ApiError as error:
-                errors.append(error)
-                continue
-            for key, value in labels.items():
-                logger.info("Node %s: label %s %s", node, key, "added" if value else "removed")
-            if store is not None:
-                store.put(resources.NODES, response)
-        if errors:
-            raise errors[0]
-
-    async def patch_service_status(self, assignment: Assignment, store: Store) -> None:
-        """Write the addresses to the status of a Service, replacing any addresses that another controller wrote."""
-        service = assignment.service
-        path = resources.SERVICES.path(service.namespace, service.name, sub="status")
-        status = {"loadBalancer": {"ingress": list(assignment.ingress) or None}}
-        body = {"metadata": {"uid": service.uid}, "status": status}  # rejected if another Service has replaced this one
-        what = f"patch of the status of Service {service.path}"
-        try:
-            response = await self.request("PATCH", path, body=body, content_type=MERGE, what=what)
-        except NotFound:  # deleted meanwhile
-            return
-        store.put(resources.SERVICES, response)
-        logger.info("Service %s: addresses: %s", service.path, ", ".join(assignment.addresses) or "none")
 
     async def cluster_exists(self, name: str, uid: str) -> bool:
         """Return whether the cluster with this uid still exists."""
@@ -171,18 +148,18 @@ class KubeClient:
             return False
         return bool(cluster["metadata"].get("uid") == uid)
 
-    async def apply(self, body: Body, store: Store) -> None:
+    async def apply(self, body: Body) -> None:
         """Create or update an object with server-side apply, and cache the result."""
         kind, meta = resources.WRITTEN[body["kind"]], body["metadata"]
         path = kind.path(meta["namespace"], meta["name"])
         query = {"fieldManager": names.OPERATOR_MANAGER, "force": "true"}
         what = f"{kind.name} {meta['namespace']}/{meta['name']}"
-        store.put(
+        self._cache.put(
             kind, await self.request("PATCH", path, query, body=body, content_type=APPLY, what=f"apply of {what}")
         )
         logger.info("%s: written", what)
 
-    async def delete(self, ref: Ref, store: Store) -> None:
+    async def delete(self, ref: Ref) -> None:
         """Delete an object, and update the cache."""
         what = f"{ref.kind.name} {ref.namespace}/{ref.name}"
         body = {"preconditions": {"uid": ref.uid}}
@@ -194,22 +171,24 @@ class KubeClient:
                 raise
             return
         if response.get("kind") == ref.kind.name:  # a finalizer keeps the object; otherwise, the response is a Status
-            store.put(ref.kind, response)
+            self._cache.put(ref.kind, response)
             return
-        store.drop(ref.kind, ref.namespace, ref.name, ref.uid)
+        self._cache.drop(ref.kind, ref.namespace, ref.name, ref.uid)
         logger.info("%s: deleted", what)
 
-    async def apply_status(self, name: str, fields: Body | None, manager: str, store: Store) -> None:
+    async def apply_status(self, name: str, fields: Body | None, manager: str) -> None:
         """Apply a cluster's status as a field manager. If `fields` is None, remove all fields of that manager."""
         path = resources.CLUSTERS.path(name=name, sub="status")
         query = {"fieldManager": manager, "force": "true"}
-        body = manifests.status(name, fields)
+        body: dict[str, Any] = {**resources.CLUSTERS.type_meta, "metadata": {"name": name}}
+        if fields is not None:
+            body["status"] = fields
         what = f"apply of the status of {name} as {manager}"
         try:
             response = await self.request("PATCH", path, query, body=body, content_type=APPLY, what=what)
         except NotFound:  # deleted meanwhile
             return
-        store.put(resources.CLUSTERS, response)
+        self._cache.put(resources.CLUSTERS, response)
 
     async def send_events(self, events: Iterable[Body]) -> None:
         """Create the Events that were not sent before. An outage leaves the rest to the next reconciliation."""
@@ -258,9 +237,8 @@ class KubeClient:
                 self._load_authority()
             raise Unreachable(f"{what}: {type(error).__name__}") from None
         if not 200 <= response.status < 300:
-            overloaded = response.status == 429 or response.status >= 500
-            kind = Overloaded if overloaded else NotFound if response.status == 404 else ApiError
-            raise kind(what, response.status, *_parse_error(data))
+            # A message about a VyosCluster may repeat its preSharedSecret.value.
+            raise _api_error(what, response.status, data, may_quote=f"/{names.PLURAL}/" not in path)
         decoded: dict[str, Any] = json.loads(data)
         return decoded
 
@@ -280,12 +258,17 @@ def _log_event(regarding: Body, reason: str, note: str) -> None:
         logger.info("%s: %s: %s", subject, reason, note, extra={"reason": reason})
 
 
-def _parse_error(data: bytes) -> tuple[str, str]:
-    """Return reason and fields of an error response, without its messages, which may contain secret values."""
+def _api_error(what: str, status: int, data: bytes, *, may_quote: bool) -> ApiError:
+    """Return the exception for an error response. Its message is quoted only with `may_quote`, and without keys."""
     try:
-        status = json.loads(data)
-        causes = (status.get("details") or {}).get("causes") or ()
+        response = json.loads(data)
+        causes = (response.get("details") or {}).get("causes") or ()
         fields = ", ".join(sorted({cause.get("field", "") for cause in causes} - {""}))
-        return status.get("reason") or "no reason given", fields
+        reason, message = response.get("reason"), str(response.get("message") or "")
     except (ValueError, AttributeError):
-        return "no reason given", ""
+        reason, message, fields = None, "", ""
+    kind = NotFound if status == HTTPStatus.NOT_FOUND else ApiError
+    if status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        kind = Overloaded
+    details = _ENCODED.sub("...", message)[:QUOTED_MAX] if may_quote else ""
+    return kind(what, status, reason or "no reason given", details or fields)

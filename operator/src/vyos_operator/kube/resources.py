@@ -1,11 +1,15 @@
-"""The resources that the operator reads and writes, and the namespaces in which it watches them."""
+"""The resources that the operator reads and writes."""
 
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping
+from typing import Any
 
 from vyos_api import names
-from vyos_operator.settings import Settings
+
+Body = Mapping[str, Any]
+"""An object from the API server, or one to apply."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -55,10 +59,12 @@ REVISIONS = ResourceKind(
 SERVICES = ResourceKind("v1", "Service", "services", namespaced=True)
 NAMESPACES = ResourceKind("v1", "Namespace", "namespaces", namespaced=False)
 EVENTS = ResourceKind("events.k8s.io/v1", "Event", "events", namespaced=True)
+POD_REJECTIONS = ResourceKind(
+    "v1", "Event", "events", namespaced=True, field_selector="involvedObject.kind=DaemonSet,reason=FailedCreate"
+)
 
-WATCHED = (CLUSTERS, NODES, CONFIG_MAPS, SECRETS, LEASES, PODS, REVISIONS, SERVICES, NAMESPACES)
 WRITTEN = {kind.name: kind for kind in (CONFIG_MAPS, SECRETS, LEASES)}
-"""The kinds of the objects in `Plan.apply`, by their `kind` field."""
+"""The kinds of the objects that `KubeClient.apply` writes, by their `kind` field."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -66,33 +72,25 @@ class ResourceWatch:
     """A resource in one namespace, or in all namespaces if `namespace` is None."""
 
     kind: ResourceKind
-    namespace: str | None
+    namespace: str | None = None
 
     def __str__(self) -> str:
         return self.kind.plural if self.namespace is None else f"{self.kind.plural} in {self.namespace}"
+
+    def covers(self, namespace: str) -> bool:
+        """Return whether the watch shows the objects of a namespace, which is empty if they have none."""
+        return self.namespace in (None, namespace)
 
     def name(self, namespace: str | None, name: str) -> str:
         """Return an object's unique name within this watch. A watch of all namespaces uses NAMESPACE/NAME."""
         return f"{namespace}/{name}" if self.kind.namespaced and self.namespace is None else name
 
 
-def watches(settings: Settings) -> dict[str | None, tuple[ResourceWatch, ...]]:
-    """Return the operator's watches by namespace, or None for all namespaces. Each key has its own kopf operator.
+@dataclasses.dataclass(frozen=True, slots=True)
+class Ref:
+    """An object to delete, unless another one with the same name has replaced it."""
 
-    A single kopf operator would watch ConfigMaps in both namespaces, which RBAC forbids in the operator's namespace.
-    The kopf operator for the agents' namespace also watches cluster-scoped resources.
-    """
-    agents, own = settings.agent_namespace, settings.operator_namespace
-    kinds = (kind for kind in WATCHED if kind not in (REVISIONS, SERVICES, NAMESPACES))
-    by_namespace: dict[str | None, tuple[ResourceWatch, ...]] = {
-        agents: tuple(ResourceWatch(kind, agents if kind.namespaced else None) for kind in kinds)
-    }
-    if settings.protect_last_member:
-        by_namespace[agents] += (ResourceWatch(REVISIONS, agents),)
-    if own != agents:
-        by_namespace[own] = (ResourceWatch(SECRETS, own),)
-    if settings.services:
-        by_namespace[None] = (ResourceWatch(SERVICES, None), ResourceWatch(NAMESPACES, None))
-    elif settings.report_external_ips:
-        by_namespace[None] = (ResourceWatch(SERVICES, None),)
-    return by_namespace
+    kind: ResourceKind
+    namespace: str
+    name: str
+    uid: str

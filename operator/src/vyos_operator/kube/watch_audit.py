@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from vyos_api.runtime.resource_version import is_older
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import restore
-from vyos_operator.kube.cache import Store, Version
+from vyos_operator.kube.cache import Cache, Version
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.resources import ResourceWatch
 from vyos_operator.kube.workqueue import Retry
@@ -69,14 +69,14 @@ class WatchAudit:
     def __init__(
         self,
         api: KubeClient,
-        store: Store,
+        cache: Cache,
         liveness: ProcessHealth,
         watches: Iterable[ResourceWatch],
         *,
         every_s: float,
     ) -> None:
         self._api = api
-        self._store = store
+        self._cache = cache
         self._liveness = liveness
         self._watches = tuple(watches)
         self._every_s = every_s
@@ -92,7 +92,7 @@ class WatchAudit:
             logged = ""
             while True:
                 try:
-                    missed = compare(await self._api.versions(watch), self._store.versions(watch)).missed
+                    missed = compare(await self._api.versions(watch), self._cache.versions(watch)).missed
                     if all(cached is not None for cached in missed.values()):
                         break
                 except Retry as error:
@@ -117,13 +117,13 @@ class WatchAudit:
         """Compare one watch with the API server's list, and again after GRACE_S if they differ."""
         topic = f"watch of {watch}"
         try:
-            cached, listed = self._store.versions(watch), await self._api.versions(watch)
+            cached, listed = self._cache.versions(watch), await self._api.versions(watch)
             for name in (name for name in listed.keys() & cached.keys() if is_older(listed[name][1], cached[name][1])):
                 restore.restart(f"{name} ({watch})")
-            before = compare(listed, self._store.versions(watch))
+            before = compare(listed, self._cache.versions(watch))
             if before:
                 await asyncio.sleep(GRACE_S)
-                after = compare(await self._api.versions(watch), self._store.versions(watch))
+                after = compare(await self._api.versions(watch), self._cache.versions(watch))
                 before = lasting(before, after)
         except Retry as error:
             logger.warning("cannot compare the %s with a list: %s", topic, error)
@@ -131,7 +131,7 @@ class WatchAudit:
         for name, (uid, _) in before.deleted.items():
             logger.warning("%s: %s was deleted, but the watch missed the event", topic, name)
             namespace, _, object_name = name.rpartition("/")
-            self._store.drop(watch.kind, namespace or watch.namespace, object_name, uid)
+            self._cache.drop(watch.kind, namespace or watch.namespace, object_name, uid)
         if before.missed:
             examples = ", ".join(sorted(before.missed)[:3])
             self._liveness.set_problem(topic, f"the watch missed changes to {len(before.missed)} objects ({examples})")

@@ -22,7 +22,7 @@ class FirstUse:
     def __init__(self) -> None:
         self.awaited = False
         """Whether the group was claimed for the first time, and the conflict probe has no result yet."""
-        self.unserved = False
+        self.is_about_to_add = False
         """Whether the group was claimed for the first time, and the kernel has not added the addresses yet."""
         self._unheld: frozenset[str] = frozenset()
         self._asks = False
@@ -50,7 +50,7 @@ class FirstUse:
         """Schedule a conflict probe for a newly claimed group. `first` is true for a first claim."""
         self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
         self.awaited = first and bool(self.withheld)
-        self.unserved = first
+        self.is_about_to_add = first
 
     def ask(self, addresses: Iterable[Address], now: int) -> tuple[Address, ...]:
         """Return the withheld addresses if a conflict probe is due, and schedule the next probe."""

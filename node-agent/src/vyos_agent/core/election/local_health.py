@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
-from vyos_agent.core.events import Examination
+from vyos_agent.core.events import GatewayHealth
 from vyos_agent.core.model import Config, Damage, LinkName, MemberId, wire_id
 from vyos_agent.core.wire import MAC_BYTES, MACS_MAX
 from vyos_api.agent.node_config import Group
@@ -39,7 +39,7 @@ class LocalHealth:
         """Groups whose conntrack entries this node has."""
         self.monitors: Mapping[str, bool] = {}
         self.checks = CheckResults()
-        self.gateways: Mapping[str, Examination] = {}
+        self.gateways: Mapping[str, GatewayHealth] = {}
         self.ports: Mapping[str | None, PortHealth] = {}
 
     def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:

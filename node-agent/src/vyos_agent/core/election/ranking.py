@@ -17,6 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from vyos_agent.core.model import NAMES_MAX, Handicap, MemberId
+from vyos_api.states_and_reasons import RankingCriterion
 
 STAGGER_MS = 50
 """The margin for a better candidate's frame to arrive. Candidate i waits i x (keepalive + margin) ([ELECT-6])."""
@@ -99,6 +100,16 @@ class Candidate(msgspec.Struct, frozen=True):
         """Return the first criterion in which two members differ."""
         mine, theirs = self.health, other.health
         return next((criterion for criterion in Criterion if mine[criterion] != theirs[criterion]), None)
+
+    def worse_in(self, better: Candidate) -> RankingCriterion:
+        """Return the criterion that ranks this member below another one, as `comes_before` compares them."""
+        if not better.is_healthier(self):
+            return RankingCriterion.IN_SYNC if better.in_sync and not self.in_sync else RankingCriterion.PREFERENCE
+        criterion = self.first_difference(better)
+        assert criterion is not None
+        if criterion is Criterion.SERVICES and self.unserved == better.unserved:
+            return RankingCriterion.NODE_READY
+        return RankingCriterion[criterion.name]
 
     def outranks(self, other: Candidate) -> bool:
         """Whether this member is as healthy as the other, and has a better rank."""

@@ -227,14 +227,14 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
     silent = [p for p in living if p.id in members and p.id not in standings]
     named_ms = peers.groups_since_ms.get(identity, 0)
     unknown = [max(p.since_ms, named_ms) + 2 * p.keepalive_ms for p in silent]
-    able = [s for m, s in standings.items() if m in peers.members and not s.peer.leaving and s.entry.candidate]
+    offering = [s for m, s in standings.items() if m in peers.members and not s.peer.leaving and s.entry.candidate]
     return GroupView(
         claims=tuple(claims.values()),
         releasing_until_ms=max((ms for ms in releasing if ms > now), default=None),
         unknown_until_ms=max((ms for ms in unknown if ms > now), default=None),
-        candidates=tuple(s.candidate for s in able if s.entry.state is State.STANDBY),
+        candidates=tuple(s.candidate for s in offering if s.entry.state is State.STANDBY),
         silent=tuple(Candidate(p.id, rank_of(p.id, group)) for p in silent),
-        coming=tuple(s.candidate for s in able if s.entry.state is State.LISTENING),
+        coming=tuple(s.candidate for s in offering if s.entry.state is State.LISTENING),
         heard_claim=heard_claim,
         epoch=max([s.entry.epoch for s in standings.values()] + [c.epoch for c in claims.values()], default=0),
         standings=standings,

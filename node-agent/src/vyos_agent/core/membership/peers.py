@@ -185,7 +185,7 @@ class Peers:
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
         if frame.part == 0 and frame.node != peer.options:
-            self.revised |= frame.node.macs != peer.options.macs
+            self.revised |= (frame.node.macs, frame.node.digest) != (peer.options.macs, peer.options.digest)
             peer.options = frame.node
         peer.changes_path, peer.cut_off, peer.cut_off_ms = frame.changes_path, frame.cut_off, at_ms
         if frame.compares_ports != peer.compares_ports:

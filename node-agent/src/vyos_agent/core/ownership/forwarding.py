@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupView
-from vyos_agent.core.events import Examination
+from vyos_agent.core.events import GatewayHealth
 from vyos_agent.core.model import NEVER_MS, Damage, Handicap, MemberId, Verdict
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import OWNING, State
@@ -35,7 +35,7 @@ class Forwarding:
         """Whether this member is the owner, and passes all forwarding checks."""
         self.verdict: Verdict | None = None
         """The results of this standby's forwarding checks through the owner."""
-        self.examination = Examination()
+        self.gateway_health = GatewayHealth()
         self._circumstances: object = None
         self._tried = False
         """Whether this member has failed in the present outage, and must not be tried again yet."""
@@ -55,7 +55,7 @@ class Forwarding:
         self._retry_ms = self._recovered_ms = NEVER_MS
 
     def update(
-        self, group: Group, state: State, claim: Claim, list_hash: int, view: GroupView, now: int, latest: Examination
+        self, group: Group, state: State, claim: Claim, list_hash: int, view: GroupView, now: int, latest: GatewayHealth
     ) -> None:
         """Bring all attributes up to date. `claim` and `list_hash` are this member's own."""
         names = [check.name for check in group.forwarding_checks]
@@ -63,7 +63,7 @@ class Forwarding:
         if circumstances != self._circumstances:
             self._circumstances = circumstances
             self._forget()
-        self.examination = latest
+        self.gateway_health = latest
         is_excused = now < self._excused_until_ms
         self.verdict = _verdict(latest, names, is_excused=is_excused) if state is State.STANDBY else None
         if state in (State.OWNER, State.ASKING):
@@ -73,13 +73,10 @@ class Forwarding:
             self.results, self.passes = {name: name not in self.failed for name in names}, False
         failures = sum(result is False for result in self.results.values())
         counted = failures if state in OWNING or self._tried else 0
-        # Release 0.1 ignores handicaps, and would give the group back to an unfit member ([GATEWAY-6]).
-        peers = [s.entry for s in view.standings.values() if s.entry.state is not State.NONE and not s.peer.leaving]
-        unfit = latest.unfit and all(entry.profile for entry in peers)
         has_passed_last = self._passed_last == claim.owner
         damage = Damage.NONE
         # A passed check shows that a difference in the settings does not cut all clients off.
-        if unfit and not (has_passed_last and self._is_pass_current):
+        if latest.unfit and not (has_passed_last and self._is_pass_current):
             damage = Damage.UNFIT
         elif self._is_outdone(view):
             damage = Damage.OUTDONE
@@ -88,7 +85,7 @@ class Forwarding:
             failures=counted,
             not_last=counted > 0 and not has_passed_last,
             suspect=failures > 0,
-            unfit=unfit,
+            unfit=latest.unfit,
         )
 
     def record_cause(self, group: Group, now: int, *, is_present: bool) -> None:
@@ -145,7 +142,7 @@ class Forwarding:
         owner = view.standings[claim.owner].entry
         if claim.owner != self._owner:
             self._owner, self._retry_ms, self._recovered_ms = claim.owner, now + RETRY_MS, NEVER_MS
-        if owner.handicap.failures or (self.examination.passed_late and self.examination.owner == claim.owner):
+        if owner.handicap.failures or (self.gateway_health.passed_late and self.gateway_health.owner == claim.owner):
             self._also_failed.add(claim.owner)
         if owner.forwards:
             self._passed_last, self._is_pass_current = claim.owner, True
@@ -164,11 +161,11 @@ class Forwarding:
         self.failed, self._tried, self._at_fault = frozenset(), False, False
 
 
-def _verdict(examination: Examination, names: list[str], *, is_excused: bool) -> Verdict | None:
+def _verdict(gateway_health: GatewayHealth, names: list[str], *, is_excused: bool) -> Verdict | None:
     passed, failed = (
-        sum(1 << bit for bit, name in enumerate(names) if examination.results.get(name) is result)
+        sum(1 << bit for bit, name in enumerate(names) if gateway_health.results.get(name) is result)
         for result in (True, False)
     )
     if is_excused:  # the same repair may have healed the owner
         failed = 0
-    return Verdict(examination.owner, examination.epoch, passed, failed) if passed | failed else None
+    return Verdict(gateway_health.owner, gateway_health.epoch, passed, failed) if passed | failed else None

@@ -155,15 +155,17 @@ class GroupMachine:
         return tuple(address for address in self.group.addresses if withheld and address.scoped in withheld)
 
     @property
-    def unserved(self) -> bool:
+    def is_about_to_add(self) -> bool:
         """Whether this member has claimed the group for the first time, and is about to add its addresses."""
         first = self.first_use
-        return self.state in OWNING and (first.awaited or (first.unserved and (self.preparing or bool(self.wanted))))
+        return self.state in OWNING and (
+            first.awaited or (first.is_about_to_add and (self.preparing or bool(self.wanted)))
+        )
 
     def record_kernel_result(self, answered: frozenset[Address]) -> None:
         """Record which addresses the kernel has added or rejected."""
         if not self._waits and answered.issuperset(self.wanted):
-            self.first_use.unserved = False
+            self.first_use.is_about_to_add = False
 
     @property
     def renewed(self) -> tuple[Address, ...]:
@@ -234,7 +236,7 @@ class GroupMachine:
         """Whether this member could serve any network of the group without these interfaces."""
         return not down or any(address.interface not in down for address in self.group.addresses)
 
-    def able(self, snap: GroupSnapshot) -> bool:
+    def can_hold(self, snap: GroupSnapshot) -> bool:
         """Whether this node could hold the group."""
         barred = self.move_policy.leave_reason is not None or self.me in self.group.maintenance
         absent = bool(self.group.units) and self.services.reported is Serving.ABSENT
@@ -244,7 +246,7 @@ class GroupMachine:
     def candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
         is_last_resort = self.backoff.active(snap.now) or snap.node.config.standby or snap.is_more_damaged
-        return self.able(snap) and not is_last_resort
+        return self.can_hold(snap) and not is_last_resort
 
     def ready(self, snap: GroupSnapshot) -> bool:
         """Whether a planned move to this node may begin ([MOVE-3]).

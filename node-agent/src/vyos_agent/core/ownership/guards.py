@@ -31,7 +31,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
     steps = 0
     while steps < STEPS_MAX and _has_moved(m, snap):
         steps += 1
-    if m.unserved and m.wanted:  # no kernel report follows if another group has already added the addresses
+    if m.is_about_to_add and m.wanted:  # no kernel report follows if another group has already added the addresses
         m.record_kernel_result(node.held)
     m.learn_epoch(snap.view.epoch)
     m.learn_holders(snap)
@@ -90,7 +90,7 @@ def _adopt_or_leave(
     rival = ranking.strongest(snap.view.claims)
     # This member's epoch may be the one that it has just learned from that rival.
     beaten = rival is not None and rival.epoch >= m.epoch and not rival.withholds_all
-    if beaten or not m.able(snap) or snap.now >= adoption.end_ms:
+    if beaten or not m.can_hold(snap) or snap.now >= adoption.end_ms:
         listening.adoption = None
     elif node.awake and node.acknowledged and (node.heard or snap.now >= adoption.due_ms):
         m.adopt(adoption, snap)
@@ -115,7 +115,7 @@ def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> N
     open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
     open_to_claims &= snap.node.may_claim and not _may_miss_the_owner(m, snap)
     m.lacks_quorum = False
-    if not (open_to_claims and snap.node.awake and m.able(snap)) or damped:
+    if not (open_to_claims and snap.node.awake and m.can_hold(snap)) or damped:
         standby.vacant_since_ms = None
         return
     if standby.vacant_since_ms is None:
@@ -365,7 +365,7 @@ def _is_willing(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     if giver.peer.id == m.declined:
         return False
     # In a hard move, a cordoned member or one that backs off is better than no owner.
-    return m.able(snap) if giver.entry.hard else m.candidate(snap)
+    return m.can_hold(snap) if giver.entry.hard else m.candidate(snap)
 
 
 def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:

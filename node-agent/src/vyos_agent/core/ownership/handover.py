@@ -220,14 +220,14 @@ def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> li
 
     With `hard`, any standby is acceptable, because otherwise the group would have no owner.
     """
-    able = [
+    offering = [
         s for s in snap.view.standings.values() if s.direct and not s.peer.leaving and s.candidate.member not in tried
     ]
     if not hard:
-        return _preferred([s.candidate for s in able if is_ready(s, snap)], snap)
+        return _preferred([s.candidate for s in offering if is_ready(s, snap)], snap)
     # A member with a newer configuration than this node knows better whether it belongs to the group.
-    ready = [s.candidate for s in able if _could_take(s) and s.peer.generation >= snap.node.config.generation]
-    standby = [s for s in able if s.entry.state is State.STANDBY and s.candidate not in ready]
+    ready = [s.candidate for s in offering if _could_take(s) and s.peer.generation >= snap.node.config.generation]
+    standby = [s for s in offering if s.entry.state is State.STANDBY and s.candidate not in ready]
     willing = [s.candidate for s in standby if s.entry.candidate]
     unwilling = [s.candidate for s in standby if not s.entry.candidate]
     return [c for tier in (ready, willing, unwilling) for c in _preferred(tier, snap)]
@@ -243,8 +243,10 @@ def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
 
 def successor(group: Group, snap: GroupSnapshot, *, tried: Iterable[MemberId]) -> Standing | None:
     """Return the best other member of the group that could take it now, regardless of its generation."""
-    able = [s for m, s in snap.view.standings.items() if m in member_ids(group) and m not in tried and _could_take(s)]
-    ranked = _ranked([s.candidate for s in able])
+    offering = [
+        s for m, s in snap.view.standings.items() if m in member_ids(group) and m not in tried and _could_take(s)
+    ]
+    ranked = _ranked([s.candidate for s in offering])
     return snap.view.standings[ranked[0].member] if ranked else None
 
 

@@ -12,9 +12,9 @@ from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, Addr
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.routing.objects import MemberPath
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, is_link_local
-from vyos_api.states_and_reasons import AddressProblem, DeviationKind, State
+from vyos_api.states_and_reasons import AddressProblem, DegradedReason, FailoverEffect, ProblemKind, State
 
 
 class AddressComponent(Component):
@@ -58,18 +58,44 @@ class AddressComponent(Component):
             if any(group.objects for group in self._member.desired.core.groups):
                 self._protect()
 
-    def deviations(self) -> Iterator[Deviation]:
-        for address in self._failed:
-            yield Deviation(DeviationKind.ADDRESS, address.text, AddressProblem.FAILED)
-        for address in (address for address in self._member.desired.core.addresses if address.interface is None):
-            yield Deviation(DeviationKind.ADDRESS, f"{address.ip}/{address.prefix}", AddressProblem.NO_INTERFACE)
+    def problems(self) -> Iterator[Problem]:
+        me = self._member.desired.core.me
+        for group in self._member.desired.core.my_groups:
+            for address in group.addresses:
+                if address in self._failed:
+                    yield Problem(
+                        kind=ProblemKind.ADDRESS,
+                        name=address.text,
+                        state=AddressProblem.FAILED,
+                        group=group.name,
+                        reason=DegradedReason.ADDRESS_FAILED,
+                        effect=FailoverEffect.RANKS_LOWER,
+                        message=f"{me} cannot add {address.text}: the log of its heartbeat daemon gives the reason",
+                    )
+                if address.interface is None:
+                    text = f"{address.ip}/{address.prefix}"
+                    yield Problem(
+                        kind=ProblemKind.ADDRESS,
+                        name=text,
+                        state=AddressProblem.NO_INTERFACE,
+                        group=group.name,
+                        reason=DegradedReason.ADDRESS_FAILED,
+                        effect=FailoverEffect.RANKS_LOWER,
+                        message=f"no interface of {me} is in the subnet of {text}: add the interface's name to it",
+                    )
         for address, interface in self._occupied.items():
             hint = "remove it there, or take it out of the cluster"
             if interface == kube_proxy.INTERFACE:
                 hint = "set strictARP in kube-proxy, then restart this agent"
-            message = f"{interface} has it permanently: {hint}"
-            yield Deviation(
-                DeviationKind.ADDRESS, address.text, AddressProblem.OCCUPIED, message=message, cause=interface
+            yield Problem(
+                kind=ProblemKind.ADDRESS,
+                name=address.text,
+                state=AddressProblem.OCCUPIED,
+                group=self._member.desired.core.group_of(address),
+                reason=DegradedReason.ADDRESS_OCCUPIED,
+                effect=FailoverEffect.BLOCKS_TAKEOVER,
+                message=f"{address.ip} is configured permanently on {interface} of {me}: {hint}",
+                cause=interface,
             )
 
     async def close(self, *, keep: bool) -> None:

@@ -16,7 +16,7 @@ from vyos_agent.core.effects import Decided, Effect
 from vyos_agent.core.events import Event, Held
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.config.configure_request import DesiredCluster
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
 
 
@@ -81,6 +81,9 @@ class LocalMember(Protocol):
     def may_hold(self, at_ms: int) -> bool:
         """Return whether addresses may be added, renewed and announced ([LEASE-5]). Any thread may call it."""
 
+    def owns(self, group: str) -> bool:
+        """Return whether this member claims a group."""
+
     def served(self) -> Collection[Address]:
         """Return the shared addresses that may be announced now, or be the sender of an ARP request ([ARP-2])."""
 
@@ -93,8 +96,8 @@ class LocalMember(Protocol):
     def notify(self, notice: Notice) -> None:
         """Pass a notice to all components."""
 
-    def deviations_changed(self) -> None:
-        """Ask all components for their deviations again."""
+    def problems_changed(self) -> None:
+        """Ask all components for their problems again."""
 
     def preparation_changed(self) -> None:
         """Collect `unprepared` from all components again."""
@@ -120,8 +123,8 @@ class Component:
         """Return the groups whose addresses must wait for this component (docs/protocol.md [HAND-19])."""
         return ()
 
-    def deviations(self) -> Iterable[Deviation]:
-        """Return the current problems, in any order."""
+    def problems(self) -> Iterable[Problem]:
+        """Return the current problems, in any order. Each states its effect on a failover, and its whole message."""
         return ()
 
     async def close(self, *, keep: bool) -> None:

@@ -18,17 +18,17 @@ from vyos_agent.daemon.gateway.uplinks import AddressHistory, Uplinks, ips
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupState, GroupSyncConfig, PeerPath
-from vyos_api.agent.control_protocol import Deviation
+from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupState, GroupSyncConfig, PeerPath, SyncProblem
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, subnets
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import (
     CONNECTIONS_LOST,
     OWNING,
-    DeviationKind,
+    FailoverEffect,
     FailoverReason,
+    ProblemKind,
     Reason,
-    connections_outcome,
 )
 
 logger = logging.getLogger(__name__)
@@ -66,7 +66,7 @@ class ConnectionComponent(Component):
         self._in_sync: frozenset[str] = frozenset()
         self._listing = False
         self._lost: frozenset[str] = frozenset()
-        self._deviations: list[Deviation] = []
+        self._problems: list[Problem] = []
         self._merges: dict[str, _Merge] = {}
         self._failed_merges: dict[str, tuple[int, str]] = {}
         """For each group with a failed merge, the time until which the failure is reported, and its cause."""
@@ -87,8 +87,8 @@ class ConnectionComponent(Component):
             elif notice.before in OWNING and notice.reason is not Reason.HANDED_OVER:
                 self._merges[notice.group] = _Merge(now() + round(MERGE_S * 1000), notice.reason is Reason.SETTLED)
 
-    def deviations(self) -> list[Deviation]:
-        return self._deviations
+    def problems(self) -> list[Problem]:
+        return self._problems
 
     def states(self) -> dict[str, GroupState]:
         """Return the latest report on each group that has connection sync."""
@@ -201,13 +201,12 @@ class ConnectionComponent(Component):
             self._member.turn(Listing(self._listing))
         self._end_merges()
         in_sync = frozenset(name for name in self._owners if (state := self._state(name)) and state.in_sync)
-        before, self._deviations = self._deviations, list(self._find_deviations())
-        if before != self._deviations:
-            self._member.deviations_changed()
-        for deviation in (deviation for deviation in self._deviations if deviation not in before and deviation.group):
-            level = logging.INFO if deviation.state == FailoverReason.NOT_IN_SYNC else logging.WARNING
-            outcome = connections_outcome(deviation.state)
-            self._log(deviation.group).log(level, "connections %s: %s", outcome, deviation.message)
+        before, self._problems = self._problems, list(self._find_problems())
+        if before != self._problems:
+            self._member.problems_changed()
+        for problem in (problem for problem in self._problems if problem not in before and problem.group):
+            level = logging.INFO if problem.state == FailoverReason.NOT_IN_SYNC else logging.WARNING
+            self._log(problem.group).log(level, "%s: %s", problem.state, problem.message)
         for name in in_sync - self._in_sync:
             self._log(name).info("in sync with %s", self._owners[name])
         me = self._member.desired.core.me
@@ -219,18 +218,29 @@ class ConnectionComponent(Component):
 
     def _caught_up(self) -> None:
         self.catching_up = False
-        self._member.deviations_changed()
+        self._member.problems_changed()
 
-    def _find_deviations(self) -> Iterator[Deviation]:
-        kind = DeviationKind.CONNECTIONS
+    def _find_problems(self) -> Iterator[Problem]:
+        """Yield the problems of the sync process, and those that it has observed, with their groups."""
+        core, observed = self._member.desired.core, list[tuple[str, SyncProblem]]()
         if self._owners and self._process.problem:
-            yield Deviation(kind, "", FailoverReason.NOT_RUNNING, message=self._process.problem)
-        for group in self._member.desired.core.groups:
-            state = self._state(group.name) if group.name in self._owners else None
-            for reason, message in state.problems.items() if state else ():
-                yield Deviation(kind, "", reason, group.name, message)
-        for name, (_, problem) in self._failed_merges.items():
-            yield Deviation(kind, "", CONNECTIONS_LOST, name, problem)
+            ended = SyncProblem(FailoverReason.NOT_RUNNING, FailoverEffect.LOSES_CONNECTIONS, self._process.problem)
+            observed.append(("", ended))
+        for name in self._owners:
+            if state := self._state(name):
+                observed += ((name, problem) for problem in state.problems)
+        for name, (_, cause) in self._failed_merges.items():
+            message = f"connections may have been lost when a split brain ended, because {cause}"
+            observed.append((name, SyncProblem(CONNECTIONS_LOST, FailoverEffect.NONE, message)))
+        for group, problem in observed:
+            yield Problem(
+                kind=ProblemKind.CONNECTIONS,
+                name="",
+                state=problem.reason,
+                group=group,
+                effect=problem.effect,
+                message=f"connection sync on {core.me}: {problem.message}",
+            )
 
     def _log(self, group: str) -> ClusterLogger:
         return ClusterLogger(logger, f"{self._member.desired.config.cluster}/{group}")

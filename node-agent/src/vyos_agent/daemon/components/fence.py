@@ -22,7 +22,7 @@ import ipaddress
 import logging
 import socket
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 from vyos_agent.core.effects import Effect, Hold, RenewFence
 from vyos_agent.core.model import Config
@@ -35,10 +35,10 @@ from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX, Ruleset, Tables, T
 from vyos_agent.daemon.kernel.rtnetlink import Link, packed
 from vyos_agent.daemon.lan import announcer
 from vyos_agent.daemon.process.clock import now
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
 from vyos_api.states_and_reasons import Fence as FenceKind
 
 logger = logging.getLogger(__name__)
@@ -86,7 +86,7 @@ class FenceComponent(Component):
         self._member = member
         name = member.desired.config.cluster
         self._fence = NftablesFence(
-            name, executor, ruleset, find_link, member.deviations_changed, open_socket=open_socket
+            name, executor, ruleset, find_link, member.problems_changed, open_socket=open_socket
         )
 
     def configure(self) -> tuple[()]:
@@ -103,9 +103,18 @@ class FenceComponent(Component):
         if notice is Change.INTERFACES:
             self.configure()
 
-    def deviations(self) -> list[Deviation]:
-        problem = self._fence.problem
-        return [Deviation(DeviationKind.FENCE, "", "Failed", message=problem)] if problem else []
+    def problems(self) -> Iterator[Problem]:
+        if error := self._fence.problem:
+            me = self._member.desired.core.me
+            yield Problem(
+                kind=ProblemKind.FENCE,
+                name="",
+                state="Failed",
+                reason=DegradedReason.FENCE_FAILED,
+                effect=FailoverEffect.NONE,
+                message=f"{me} cannot set up the nftables fence ({error}): correct this there, or change spec.fence",
+                cause=error,
+            )
 
     async def close(self, *, keep: bool) -> None:
         await self._fence.close(keep=keep)

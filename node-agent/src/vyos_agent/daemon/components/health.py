@@ -12,10 +12,11 @@ from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api import service_checks
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, LinkProbe
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import OWNING, DeviationKind
+from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, ProblemKind
 
 logger = logging.getLogger(__name__)
 
@@ -58,18 +59,35 @@ class HealthComponent(Component):
             if self._checks is not None:
                 self._checks.own(notice.group, owns=owns)
 
-    def deviations(self) -> Iterator[Deviation]:
-        for group, checks in self._problems.items():
-            for check, problem in checks.items():
-                yield Deviation(DeviationKind.CHECK, check, "Failed", group, problem)
-        for (group, check), problem in self._carriers.items():
-            if problem:
-                yield Deviation(DeviationKind.CHECK, check, "Failed", group, problem)
+    def problems(self) -> Iterator[Problem]:
+        me = self._member.desired.config.node
+        for group, check in self._configured():
+            error = self._problems.get(group, {}).get(check.name) or self._carriers.get((group, check.name))
+            if not error:
+                continue
+            message = f"health check {check.name} fails on {me} ({error}): correct this there, or change the check"
+            yield Problem(
+                kind=ProblemKind.CHECK,
+                name=check.name,
+                state="Failed",
+                group=group,
+                reason=DegradedReason.CHECK_FAILED,
+                effect=self._effect(group, check),
+                message=service_checks.explain(check.name, error, me) if check.of_service else message,
+                cause=error,
+            )
 
     async def close(self, *, keep: bool) -> None:
         self._monitors.close()
         if self._checks is not None:
             self._checks.close()
+
+    def _effect(self, group: str, check: Check) -> FailoverEffect:
+        if check.of_service:  # a tenant's pods must neither raise an alarm nor hold a rollout back
+            return FailoverEffect.NONE
+        if check.when == "Owner" and self._member.owns(group):
+            return FailoverEffect.RISKS_OUTAGE
+        return FailoverEffect.BLOCKS_TAKEOVER if check.on_failure == "Release" else FailoverEffect.RANKS_LOWER
 
     def _checked(self, results: Results, problems: Problems) -> None:
         self._results, self._problems = results, problems

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, Decided, Effect
 from vyos_agent.core.events import AddressUsed, ConflictEnded, Held, LanAnswered
+from vyos_agent.core.model import Config
 from vyos_agent.daemon.components.component import (
     Announced,
     Change,
@@ -19,16 +20,25 @@ from vyos_agent.daemon.components.component import (
     Notice,
     Verified,
 )
+from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.announcer import Announcer
-from vyos_agent.daemon.lan.prober import Prober
-from vyos_agent.daemon.lan.verifier import Verifier
+from vyos_agent.daemon.lan.prober import ProbeFailure, Prober
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, macvlans
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import AWAY, AddressProblem, DeviationKind, Reason, State
+from vyos_api.states_and_reasons import (
+    AWAY,
+    AddressProblem,
+    DegradedReason,
+    FailoverEffect,
+    FailoverReason,
+    ProblemKind,
+    Reason,
+    State,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -54,12 +64,12 @@ class LanComponent(Component):
         self._timer: asyncio.TimerHandle | None = None
         self._recent: dict[tuple[Address, bool], int] = {}
         """When each address was last seen in an announcement (True) or in another request (False)."""
-        self._verifier = Verifier(
+        self._address_checks = AddressChecks(
             prober,
             self._announce_again,
             member.desired.config.cluster,
             peer_ip=lambda name, interface: self._sources.get(name, {}).get(interface),
-            on_change=member.deviations_changed,
+            on_change=member.problems_changed,
             on_conflict=lambda address, mac: member.notify(DuplicateAddress(address, mac)),
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
             on_mac_conflict=self._teach_now,
@@ -79,37 +89,55 @@ class LanComponent(Component):
             for address in effect.addresses:
                 self._announce_again(address)
         elif isinstance(effect, AskLan):
-            self._verifier.ask(effect.addresses, functools.partial(self._probed, effect.addresses), self._yields_to)
+            self._address_checks.ask(
+                effect.addresses, functools.partial(self._probed, effect.addresses), self._yields_to
+            )
 
     def observe(self, notice: Notice) -> None:
         core = self._member.desired.core
         if notice is Change.REPORT:
             self._sources = self._member.node.sources()
-            self._verifier.update(core, self._member.node)
+            self._address_checks.update(core, self._member.node)
             self._state.save_addresses(core.cluster_id, self._record.updated(core, self._member.node.report()))
         elif isinstance(notice, Held):
             self._without_macvlan = notice.without_macvlan
             if self._timer is None and any(address.mac for address in notice.addresses):
                 self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach)
         elif isinstance(notice, Decided) and notice.reason is Reason.FIRST_CLAIM and not core.asks_first:
-            self._verifier.first_claim(core.addresses_of(notice.group))
+            self._address_checks.first_claim(core.addresses_of(notice.group))
 
-    def deviations(self) -> Iterator[Deviation]:
+    def problems(self) -> Iterator[Problem]:
+        core = self._member.desired.core
         for address, mac in self._in_use.items():
             hint = "remove it there, or take it out of the cluster"
             if unheard := self._unheard():
                 hint = f"if that is {' or '.join(unheard)}, repair the heartbeats; otherwise {hint}"
-            message = f"{mac.hex(':')} has it: {hint}"
-            yield Deviation(
-                DeviationKind.ADDRESS, address.text, AddressProblem.IN_USE, message=message, cause=mac.hex(":")
+            yield Problem(
+                kind=ProblemKind.ADDRESS,
+                name=address.text,
+                state=AddressProblem.IN_USE,
+                group=core.group_of(address),
+                reason=DegradedReason.ADDRESS_OCCUPIED,
+                effect=FailoverEffect.RISKS_OUTAGE,
+                message=f"{address.ip} belongs to {mac.hex(':')} on the LAN, so {core.me} does not add it: {hint}",
+                cause=mac.hex(":"),
             )
-        for text, state in self._verifier.failures.items():
-            groups = self._member.desired.core.groups
-            macs = (address.mac for group in groups for address in group.addresses if address.scoped == text)
-            yield Deviation(DeviationKind.ANSWER, text, state, cause=next(macs, None) or "")
+        failures = self._address_checks.failures
+        for address in core.addresses:
+            if address.scoped in failures:
+                yield Problem(
+                    kind=ProblemKind.ANSWER,
+                    name=address.scoped,
+                    state=failures[address.scoped],
+                    group=core.group_of(address),
+                    reason=FailoverReason.NOT_VERIFIED,
+                    effect=FailoverEffect.RISKS_OUTAGE,
+                    message=_explain(failures[address.scoped], address, core),
+                    cause=address.mac or "",
+                )
 
     async def close(self, *, keep: bool) -> None:
-        self._verifier.close()
+        self._address_checks.close()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -173,3 +201,19 @@ class LanComponent(Component):
                 log.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
                 self._member.notify(DuplicateAddress(address, mac))
         self._member.turn(LanAnswered(frozenset(asked), frozenset(duplicates)))
+
+
+def _explain(failure: str, address: Address, core: Config) -> str:
+    """Return the cause and the fix of a wrong or missing ARP or NDP reply."""
+    me, ip = core.me, address.scoped
+    if failure == ProbeFailure.WRONG_MAC:
+        return f"a host other than the owner replies to {me} for {ip}: remove the address from it"
+    if failure == ProbeFailure.TWO_MACS:
+        return f"two hosts reply to {me} for {ip}: remove the address from the one that is not the owner"
+    if failure == ProbeFailure.NO_ANSWER:
+        also = f", which must permit the virtual MAC {address.mac}" if address.mac else ""
+        return f"{me} gets no reply from {ip}: check the switch ports and VLANs of {me} and of the owner{also}"
+    hint = "permit a second MAC address on the members' ports"
+    if any(other.mac == address.mac and other.interface != address.interface for other in core.addresses):
+        hint += ", let the switch keep a MAC table for each VLAN"
+    return f"the owner of {ip} replies to {me}, but not at the virtual MAC {address.mac}: {hint}, or remove virtualMAC"

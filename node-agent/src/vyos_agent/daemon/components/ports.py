@@ -11,7 +11,7 @@ from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.wire import MACS_MAX
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.lan.neighborhood import Members, Neighborhood
-from vyos_agent.daemon.telemetry.report import port_deviations
+from vyos_agent.daemon.telemetry import core_problems
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import AWAY
 
@@ -37,8 +37,8 @@ class PortComponent(Component):
         if notice is not Change.REPORT:
             return
         config, before = self._member.desired.config, self._logged
-        deviations = port_deviations(config.node, self._member.node.report())
-        self._logged = {(deviation.state, deviation.name): deviation.message for deviation in deviations}
+        problems = core_problems.of_ports(self._member.node.config, self._member.node.report())
+        self._logged = {(problem.state, problem.name): problem.message for problem in problems}
         for state, interface in sorted(before.keys() - self._logged.keys()):
             ClusterLogger(logger, config.cluster).info("%s %s has ended", state, interface)
         for state, interface in sorted(self._logged.keys() - before.keys()):

@@ -21,10 +21,10 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import ObjectErrors
 from vyos_agent.daemon.process.clock import now
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, KernelObject, Macvlan, Route
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
 
 logger = logging.getLogger(__name__)
 
@@ -82,10 +82,22 @@ class RoutingComponent(Component):
         if isinstance(notice, Held) or notice in (Change.INTERFACES, Change.NODE_ADDRESSES):
             self._report()
 
-    def deviations(self) -> Iterator[Deviation]:
+    def problems(self) -> Iterator[Problem]:
+        me = self._member.desired.core.me
         for group, failure in self._failures.items():
             for obj, error in failure.errors.items():
-                yield Deviation(DeviationKind.ROUTING, obj.text, "Refused", group, error)
+                yield Problem(
+                    kind=ProblemKind.ROUTING,
+                    name=obj.text,
+                    state="Refused",
+                    group=group,
+                    reason=DegradedReason.ROUTING_FAILED,
+                    # Only an owner adds routes, so a standby's kernel may reject them, too.
+                    effect=FailoverEffect.RISKS_OUTAGE if self._member.owns(group) else FailoverEffect.RANKS_LOWER,
+                    message=f"{me} cannot add the {obj.text} ({error}): correct the node or the spec, or retry with "
+                    "force active",
+                    cause=error,
+                )
 
     async def close(self, *, keep: bool) -> None:
         for timer in filter(None, (self._retry_timer, self._review_timer)):

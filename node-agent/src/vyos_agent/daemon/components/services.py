@@ -9,8 +9,8 @@ from vyos_agent.core.events import Served
 from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api import host_units
-from vyos_api.agent.control_protocol import Deviation
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
 
 
 class ServiceComponent(Component):
@@ -19,7 +19,7 @@ class ServiceComponent(Component):
     def __init__(self, member: LocalMember, services: HostServices) -> None:
         self._member = member
         name = member.desired.config.cluster
-        self.units = services.open(name, member.turn, member.crashed, member.deviations_changed)
+        self.units = services.open(name, member.turn, member.crashed, member.problems_changed)
         """The host services. The cluster renews their leases after each heartbeat that it sends."""
 
     def configure(self) -> list[Served]:
@@ -29,14 +29,31 @@ class ServiceComponent(Component):
         if isinstance(effect, Serve):
             self.units.serve(effect.running)
 
-    def deviations(self) -> Iterator[Deviation]:
+    def problems(self) -> Iterator[Problem]:
+        me = self._member.desired.core.me
         for group, units in self.units.forbidden.items():
             for unit, why in units.items():
-                message = f"{why}: {host_units.hint(why)}"
-                yield Deviation(DeviationKind.SERVICE, unit, host_units.NOT_ALLOWED, group, message, cause=why)
+                yield Problem(
+                    kind=ProblemKind.SERVICE,
+                    name=unit,
+                    state=host_units.NOT_ALLOWED,
+                    group=group,
+                    reason=DegradedReason.SERVICE_NOT_ALLOWED,
+                    effect=FailoverEffect.IMPAIRS_SERVICE,
+                    message=f"{me} neither starts nor stops {unit}, because {why}: {host_units.hint(why)}",
+                    cause=why,
+                )
         for group, units in self.units.triggered.items():
-            for unit, message in units.items():
-                yield Deviation(DeviationKind.SERVICE, unit, host_units.TRIGGERED, group, message)
+            for unit, explanation in units.items():
+                yield Problem(
+                    kind=ProblemKind.SERVICE,
+                    name=unit,
+                    state=host_units.TRIGGERED,
+                    group=group,
+                    reason=DegradedReason.SERVICE_TRIGGERED,
+                    effect=FailoverEffect.NONE,
+                    message=f"{me} cannot confine {unit} to the owner, because {explanation}",
+                )
 
     async def close(self, *, keep: bool) -> None:
         await self.units.close(keep=keep)

@@ -63,7 +63,7 @@ class DesiredCluster:
     """The epoch and owner of each group, from the cluster's status."""
     unlocated: frozenset[str] = frozenset()
     """Addresses without a configured interface; `core` has the interface that was found."""
-    deferred: tuple[control_protocol.Deviation, ...] = ()
+    deferred: tuple[control_protocol.Problem, ...] = ()
     """The edits that cannot be applied yet. `config` and `core` do not contain them (`kernel/deferred_edits.py`)."""
 
     @property
@@ -189,8 +189,10 @@ def without_targets(desired: DesiredCluster, shared: set[str], previous: Desired
 
     The operator also removes these addresses, but it does not know clusters from files, and may be an older release.
     """
+    if not desired.config.unicast:
+        return desired
     nodes, known = dict(desired.config.nodes), previous.config.nodes if previous else {}
-    for member in desired.config.members if desired.config.unicast else ():
+    for member in desired.config.members:
         if member not in nodes or shared.intersection(nodes[member]):
             candidates = dict.fromkeys((*nodes.pop(member, ()), *known.get(member, ())))
             if own := tuple(ip for ip in candidates if ip not in shared):

@@ -97,9 +97,10 @@ class Client:
         for attempt, share in enumerate(WAITS):
             for target in targets:
                 self._send(paths[target.version], target, probe.size, forwarded)
-            for path in paths.values() if attempt else ():
-                owner_replies.append((path, replied := asyncio.Event()))
-                self._send(path, path.gateway, probe.size, replied)
+            if attempt > 0:
+                for path in paths.values():
+                    owner_replies.append((path, replied := asyncio.Event()))
+                    self._send(path, path.gateway, probe.size, replied)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(share * timeout_s):
                     return await forwarded.wait()

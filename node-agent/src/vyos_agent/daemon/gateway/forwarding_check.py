@@ -19,12 +19,12 @@ DIAL_S = 30.0
 time (RFC 2131 section 4.1)."""
 
 
-class OwnerTests:
+class ForwardingChecks:
     """The forwarding checks with which a standby tests the current owner of one group."""
 
     def __init__(self, new_client: Callable[[], Client], on_change: Callable[[], None]) -> None:
         self.owner, self.epoch = "", 0
-        self.testers: dict[ForwardingTester, asyncio.Task[None]] = {}
+        self.running: dict[RunningCheck, asyncio.Task[None]] = {}
         self._new_client, self._on_change = new_client, on_change
         self._settings: object = None
         self._handed_over_for: set[str] = set()
@@ -38,23 +38,25 @@ class OwnerTests:
         specs = [check for check in group.forwarding_checks if owner and check.runs_on(owner)]
         macs = peers[owner].macs(group) if specs else {}
         if (settings := (owner, report.epoch, specs, macs)) != self._settings:
-            for task in self.testers.values():
+            for task in self.running.values():
                 task.cancel()
-            self._settings, self.owner, self.epoch, self.testers = settings, owner, report.epoch, {}
+            self._settings, self.owner, self.epoch, self.running = settings, owner, report.epoch, {}
             for spec in specs:
-                tester = ForwardingTester(spec, lan_works=spec.name in self._handed_over_for)
-                runs = tester.repeat(self._new_client(), macs, self._on_change)
-                self.testers[tester] = asyncio.get_running_loop().create_task(runs, name=f"check {spec.name}")
-        for tester in self.testers if group.uplinks else ():
+                running_check = RunningCheck(spec, lan_works=spec.name in self._handed_over_for)
+                runs = running_check.repeat(self._new_client(), macs, self._on_change)
+                self.running[running_check] = asyncio.get_running_loop().create_task(runs, name=f"check {spec.name}")
+        if group.uplinks and self.running:
             addresses = peers[owner].uplink_addresses.values()
-            tester.set_dialing(dialing=not any(len(packed) == 4 for of_uplink in addresses for packed in of_uplink))
+            has_ipv4 = any(len(packed) == 4 for of_uplink in addresses for packed in of_uplink)
+            for running_check in self.running:
+                running_check.set_dialing(dialing=not has_ipv4)
         if report.state is State.GIVING:
             self._handed_over_for = {name for name, passes in results.items() if passes is False}
         elif report.state is not State.YIELDING:
             self._handed_over_for = set()
 
 
-class ForwardingTester:
+class RunningCheck:
     """Runs one forwarding check through one owner, and keeps its verdict."""
 
     def __init__(self, spec: Check, *, lan_works: bool) -> None:
@@ -64,7 +66,7 @@ class ForwardingTester:
         self._verdict = Damping(spec.fall, spec.rise, doubles=False)
         self.passed_late = False
         """Whether a run has failed before there was a verdict."""
-        self.obstacle = ""
+        self.why_undecided = ""
         """Why the check has no verdict despite enough runs, and how to fix that."""
         self._runs_since_pass = 0
         self._dialing = False
@@ -92,7 +94,7 @@ class ForwardingTester:
         assert isinstance(spec.probe, ForwardingProbe)
         with contextlib.closing(client):
             while True:
-                next_s, before = loop.time() + spec.interval_ms / 1000, (self.passes, self.obstacle)
+                next_s, before = loop.time() + spec.interval_ms / 1000, (self.passes, self.why_undecided)
                 try:
                     passed = await client.run(spec.probe, macs, spec.timeout_ms / 1000)
                     if passed:
@@ -105,8 +107,8 @@ class ForwardingTester:
                     if self._lan_works:
                         self._record(passed=False)
                     else:
-                        self._record_obstacle(str(error))
-                if (self.passes, self.obstacle) != before:
+                        self._record_inconclusive(str(error))
+                if (self.passes, self.why_undecided) != before:
                     on_change()
                 await asyncio.sleep(next_s - loop.time())
 
@@ -114,10 +116,10 @@ class ForwardingTester:
         self.passed_late |= self.passes is None and not passed
         self._runs_since_pass = 0 if passed else self._runs_since_pass + 1
         if self._verdict.record(passed, now()):
-            self.obstacle = ""
+            self.why_undecided = ""
 
-    def _record_obstacle(self, obstacle: str) -> None:
+    def _record_inconclusive(self, why_undecided: str) -> None:
         self._verdict.interrupt()
         self._runs_since_pass += 1
         if self.passes is False or self._runs_since_pass >= self.spec.fall:
-            self._verdict.passes, self.obstacle = None, obstacle
+            self._verdict.passes, self.why_undecided = None, why_undecided

@@ -12,9 +12,10 @@ from typing import NamedTuple
 
 import msgspec
 
-from vyos_agent.daemon.kernel.nftables.firewall import Firewall, digest
+from vyos_agent.daemon.kernel.nftables.firewall import Firewall, digest, ignoring_entry
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Group, Route
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
 
 INTERFACES_MAX, INTERFACES_BESIDE_UPLINKS = 40, 24
 """The maximum number of interfaces in a profile, without and with uplinks. A profile must fit into one datagram."""
@@ -22,7 +23,7 @@ INVITATIONS_MAX = 4
 """So many still fit into the largest profile."""
 ROWS, COLUMNS = 6, 16
 """The size of a ruleset's `sketch`. If three chains differ, the false positive rate is 1 in 30,000."""
-NAMED_MAX = 3
+NAMED_MAX = 2
 """How many chains a message names. The status has room for 256 characters."""
 
 UplinkAddresses = dict[int, tuple[bytes, ...]]
@@ -50,6 +51,13 @@ class Interface(msgspec.Struct, frozen=True, array_like=True):
     """The MAC address that clients send to while this member is the owner."""
 
 
+class RulesetDigest(msgspec.Struct, frozen=True, array_like=True):
+    """The digest of a ruleset, and the `firewall.DIGEST_METHOD` by which it was computed."""
+
+    method: int
+    digest: bytes
+
+
 class Profile(msgspec.Struct, frozen=True, array_like=True):
     """A member's forwarding settings for one group. This is a wire format, so only append fields, with defaults."""
 
@@ -59,12 +67,12 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     """The NextHop of each `key(route.via, route.interface)`."""
     nat: bool | None = None
     """Whether the member has source NAT for the group, or None if it cannot read its ruleset."""
-    ruleset: bytes | None = None
-    """The digest of the nftables ruleset, or None if the member cannot read it."""
+    ruleset_of_0_2: bytes | None = None
+    """Never sent, and never compared: 0.2 ignores fewer chains, so its digest of the same ruleset may differ."""
     sketch: bytes = b""
     """A summary of the chains (see `sketch`). It is sent only while a peer's ruleset differs."""
     configuration: int = 0
-    """A hash of the group's configuration, or 0 if it is unknown."""
+    """A hash of the group's configuration. Only members of 0.2 compare it, because they lack `Config.digest`."""
     uplinks: dict[int, Interface] = {}
     """The uplinks, keyed as in the function `uplinks`. `settings` omits them, because a PPP client may create them."""
     uplink_addresses: UplinkAddresses = {}
@@ -72,11 +80,19 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     invitations: dict[int, bytes] | None = None
     """The MAC addresses of up to INVITATIONS_MAX `next_hops` that have just replied to this owner ([GATEWAY-7]).
     None in the profile of a member of 0.2."""
+    ruleset: RulesetDigest | None = None
+    """The digest of the nftables ruleset, or None if the member cannot read it."""
 
-    @property
-    def settings(self) -> object:
-        """The settings that should be equal on all members: forwarding, MTUs and the ruleset."""
-        return {key: (link.forwards, link.mtu) for key, link in self.interfaces.items()}, self.ruleset
+    def has_other_ruleset(self, other: Profile) -> bool:
+        """Return whether two rulesets differ. Digests that were computed in different ways show nothing."""
+        if self.ruleset is None or other.ruleset is None or self.ruleset.method != other.ruleset.method:
+            return False
+        return self.ruleset.digest != other.ruleset.digest
+
+    def has_other_settings(self, other: Profile) -> bool:
+        """Return whether forwarding, an MTU or the ruleset differs."""
+        mine, theirs = ({key: (link.forwards, link.mtu) for key, link in p.interfaces.items()} for p in (self, other))
+        return mine != theirs or self.has_other_ruleset(other)
 
     def macs(self, group: Group) -> dict[Address, bytes]:
         """Return this member's MAC address for each shared address, or b"" where the interface is missing."""
@@ -94,25 +110,20 @@ class InterfaceUse(NamedTuple):
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Inspection:
+class LocalProfile:
     """This node's profile, with the details that are not sent to peers."""
 
     profile: Profile
     firewall: Firewall = dataclasses.field(default_factory=Firewall)
     next_hops: Mapping[int, str] = dataclasses.field(default_factory=dict)
     """A description of each next hop in the profile, such as "203.0.113.1 on eth1"."""
-    uplink_problems: tuple[GatewayProblem, ...] = ()
+    link_problems: tuple[Problem, ...] = ()
+    """The problems of the uplinks, and of the interfaces that only routes name."""
 
 
-class GatewayProblem(NamedTuple):
-    """A fault or a difference that may prevent this member from forwarding traffic."""
-
-    reason: FailoverReason
-    name: str
-    """The affected interface, next hop or other member."""
-    message: str
-    unfit: bool = False
-    """Whether the problem makes this member a worse candidate."""
+def problem(reason: FailoverReason, effect: FailoverEffect, name: str, message: str, member: str = "") -> Problem:
+    """Return a problem of a gateway, without its group. `name` is the affected interface, next hop or other member."""
+    return Problem(ProblemKind.GATEWAY, name, reason, effect=effect, message=message, member=member)
 
 
 def decode(encoded: bytes) -> Profile | None:
@@ -129,7 +140,7 @@ def key(*names: object) -> int:
 
 
 def configuration(group: Group) -> int:
-    """Hash the configuration that all members must share. Without Kubernetes, each member reads its own file."""
+    """Hash a group's configuration as 0.2 does."""
     parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
     parts += (key(obj.to, obj.table, obj.via if isinstance(obj, Route) else obj.source) for obj in group.objects)
     parts += (key(check.name) for check in group.checks if not check.of_service)
@@ -191,54 +202,59 @@ def _cells(name: str) -> list[int]:
     return [2 * (row * COLUMNS + byte % COLUMNS) for row, byte in enumerate(digest(name)[:ROWS])]
 
 
-def compare(group: Group, me: str, mine: Inspection, peer: str, theirs: Profile) -> Iterator[GatewayProblem]:
-    """Yield the problems found by comparing with a peer's profile. Both members use the same text for a difference."""
-    both = " and ".join(sorted((me, peer)))
-    if theirs.configuration not in (0, configuration(group)):
-        message = f"{both} run different addresses, routes, uplinks, checks or connectionSync: apply the same manifest"
-        yield GatewayProblem(FailoverReason.CONFIGURATION_DIFFERS, peer, message)
+def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profile) -> Iterator[Problem]:
+    """Yield what this member lacks, and a peer has."""
     for number, use in uplinks(group).items():
         other = theirs.uplinks.get(number)
         if other and other.mac and use.device != use.interface and number not in mine.profile.uplinks:
             message = f"{me} lacks the uplink {use.interface}, which {peer} has: give it the same name on both"
-            yield GatewayProblem(FailoverReason.UPLINK_DOWN, use.interface, message, unfit=True)
+            yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, use.interface, message)
     my_links, their_links = mine.profile.interfaces | mine.profile.uplinks, theirs.interfaces | theirs.uplinks
     for number, use in (interfaces(group) | uplinks(group)).items():
         own, other = my_links.get(number), their_links.get(number)
         if own and other and other.forwards and not own.forwards:
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
             message = f"{me} does not forward on {use.device}, as {peer} does: set {sysctl}.forwarding to 1"
-            yield GatewayProblem(FailoverReason.NOT_FORWARDING, use.device, message, unfit=True)
+            yield problem(FailoverReason.NOT_FORWARDING, FailoverEffect.RANKS_LOWER, use.device, message)
         if own and other and own.mtu < other.mtu:
             message = f"the MTU of {use.interface} is {own.mtu} on {me} and {other.mtu} on {peer}: set the same on both"
-            yield GatewayProblem(FailoverReason.MTU_DIFFERS, use.interface, message)
+            yield problem(FailoverReason.MTU_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, use.interface, message)
     if theirs.nat and mine.profile.nat is False:
         message = f"{me} has no rule for source NAT: load the same firewall as on {peer}"
-        yield GatewayProblem(FailoverReason.NO_NAT, "", message, unfit=True)
+        yield problem(FailoverReason.NO_NAT, FailoverEffect.RANKS_LOWER, "", message)
     for number, state in mine.profile.next_hops.items():
         next_hop, hint = mine.next_hops[number], f"check the cable, the switch port and the VLAN of {me}"
         replies_to_peer = theirs.next_hops.get(number) in (NextHop.REPLIES, NextHop.IGNORES_PROBES)
         if state in (NextHop.SILENT, NextHop.UNRESOLVED) and replies_to_peer:
             message = f"the next hop {next_hop} replies to {peer}, but not to {me}: {hint}"
-            yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message, unfit=True)
-    if theirs.sketch and mine.profile.ruleset not in (None, theirs.ruleset):
-        cells = sketch(mine.firewall)
-        unequal = {at for at in range(0, len(cells), 2) if cells[at : at + 2] != theirs.sketch[at : at + 2]}
-        # If only the peer has a chain, the peer reports that chain.
-        if chains := [name for name in mine.firewall.digests if unequal.issuperset(_cells(name))]:
-            hint = "load the same, or see spec.ignoredChains"
-            message = f"the rulesets of {both} differ in {_listed(chains)}: {hint}"
-            yield GatewayProblem(FailoverReason.RULESET_DIFFERS, peer, message)
+            yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RANKS_LOWER, next_hop, message)
 
 
-def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -> Iterator[GatewayProblem]:
+def compare_rulesets(me: str, mine: LocalProfile, peer: str, theirs: Profile, *, owns: bool) -> Iterator[Problem]:
+    """Yield a difference in this member's chains. If only the peer has a chain, the peer reports it.
+
+    The owner's ruleset is the one that serves the clients, so the standby has the problem, whichever reports it.
+    """
+    if not (theirs.sketch and mine.profile.has_other_ruleset(theirs)):
+        return
+    cells = sketch(mine.firewall)
+    unequal = {at for at in range(0, len(cells), 2) if cells[at : at + 2] != theirs.sketch[at : at + 2]}
+    if chains := sorted(name for name in mine.firewall.digests if unequal.issuperset(_cells(name))):
+        entries = ", ".join(f'"{ignoring_entry(name)}"' for name in chains[:NAMED_MAX])
+        hint = f"load the same, or add {entries} to spec.ignoredChains"
+        message = f"the rulesets of {' and '.join(sorted((me, peer)))} differ in {_listed(chains)}: {hint}"
+        standby = peer if owns else ""
+        yield problem(FailoverReason.RULESET_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, peer, message, standby)
+
+
+def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int) -> Iterator[Problem]:
     """Yield the problems that need no comparison."""
-    yield from mine.uplink_problems
+    yield from mine.link_problems
     for number, state in mine.profile.next_hops.items():
         if state == NextHop.UNRESOLVED:
             next_hop, hint = mine.next_hops[number], "check the route's via, the interface, its VLAN and the provider"
             message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
-            yield GatewayProblem(FailoverReason.NEXT_HOP_UNREACHABLE, next_hop, message)
+            yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RISKS_OUTAGE, next_hop, message)
     with_mac = {number for number, link in mine.profile.uplinks.items() if link.mac}
     on_ethernet = {use.interface for number, use in uplinks(group).items() if number in with_mac}
     for macvlan in sorted(other for other in group.macvlans if not other.of_uplink or other.interface in on_ethernet):
@@ -253,7 +269,9 @@ def own_problems(group: Group, me: str, mine: Inspection, heartbeat_port: int) -
         if chains:
             hint = f'write "{macvlan.interface}*" in {_listed(chains)}'
             message = f"the firewall rules for {macvlan.interface} do not match {macvlan.name} on {me}: {hint}"
-            yield GatewayProblem(FailoverReason.VIRTUAL_MAC_UNMATCHED, macvlan.interface, message)
+            yield problem(
+                FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, macvlan.interface, message
+            )
 
 
 def _listed(names: list[str]) -> str:

@@ -7,13 +7,14 @@ import ipaddress
 from collections.abc import Iterator
 
 from vyos_agent.daemon.gateway import profile
-from vyos_agent.daemon.gateway.profile import GatewayProblem, UplinkAddresses
+from vyos_agent.daemon.gateway.profile import UplinkAddresses, problem
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, KernelAddress
 from vyos_api import limits
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Uplink, subnets
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 
 class Uplinks:
@@ -34,7 +35,7 @@ class Uplinks:
         """Return this node's addresses on the uplinks of a group, as ADDRESS/PREFIX/INTERFACE."""
         return tuple(f"{entry.address}/{entry.prefix}/{uplink.interface}" for uplink, entry in self._assigned(group))
 
-    def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[GatewayProblem]:
+    def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[Problem]:
         """Yield the problems of this member's uplinks. An uplink that its client creates (ppp0) may be missing."""
         # An IPv6 address may come from a router advertisement, although the client has no lease.
         version = min((address.version for address in group.addresses), default=4)
@@ -44,26 +45,27 @@ class Uplinks:
             if not any(self._links.get(uplink.interface) for uplink in group.uplinks):
                 hint = "the interface does not exist; check its name, or the journal of the client that creates it"
             message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
-            yield GatewayProblem(FailoverReason.NO_UPLINK_ADDRESS, "", message)
-        for uplink, entry in self._assigned(group) if owns else ():
+            yield problem(FailoverReason.NO_UPLINK_ADDRESS, FailoverEffect.RISKS_OUTAGE, "", message)
+        of_owner = self._assigned(group) if owns else ()
+        for uplink, entry in of_owner:
             lans = subnets(address for address in group.addresses if address.interface != uplink.interface)
             for lan in filter(entry.network.overlaps, map(ipaddress.ip_network, lans)):
                 message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
-                yield GatewayProblem(FailoverReason.UPLINK_OVERLAPS, uplink.interface, message)
+                yield problem(FailoverReason.UPLINK_OVERLAPS, FailoverEffect.RISKS_OUTAGE, uplink.interface, message)
         for uplink in group.uplinks:
             name, link, device = uplink.interface, self._links.get(uplink.interface), self.device(uplink)
             # Without a virtual MAC, a disabled interface is normal, because the DHCP or PPP client may enable it.
             if link and link.type == ARPHRD_ETHER and not link.up and (link.details.enabled or uplink.mac):
                 message = f"the uplink {name} of {me} is down: set it up, and check its cable"
-                yield GatewayProblem(FailoverReason.UPLINK_DOWN, name, message, unfit=True)
+                yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, name, message)
             if device != name and (own := self._on(name)):
                 hint = f"turn off DHCP and IPv6 on {name}, and run the client on {device}"
                 message = f"{me} has {own[0].address} on {name}, so the provider sees its real MAC address: {hint}"
-                yield GatewayProblem(FailoverReason.UPLINK_IN_USE, name, message)
+                yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, message)
             elif not owns and (own := [entry for entry in self._on(device) if entry.ip.version == 4]):
                 hint = "only the group's host service may add it, and must remove it when it stops"
                 message = f"the standby {me} has {own[0].address} on {device}: {hint}"
-                yield GatewayProblem(FailoverReason.UPLINK_IN_USE, name, message)
+                yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, message)
 
     def device(self, uplink: Uplink) -> str:
         """Return the name of the uplink's macvlan if that exists, and otherwise the uplink's interface."""

@@ -13,11 +13,12 @@ from collections.abc import Iterable
 
 import msgspec
 
+from vyos_agent.core.model import Config
 from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
-from vyos_api.states_and_reasons import DeviationKind, ProgrammedReason
+from vyos_api.states_and_reasons import FailoverEffect, ProblemKind, ProgrammedReason
 
 
 def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:
@@ -26,10 +27,10 @@ def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:
 
 
 def defer(open_kernel: type[Kernel], desired: DesiredCluster, previous: AppliedGroups) -> DesiredCluster:
-    """Return the usable configuration, with a deviation for each deferred part. Blocks. Raises OSError."""
+    """Return the usable configuration, with a problem for each deferred part. Blocks. Raises OSError."""
     core = desired.core
     with contextlib.closing(open_kernel()) as kernel:
-        edit = _Edit(kernel, core.groups, previous)
+        edit = _Edit(kernel, core, previous)
         # Addresses are first, because their subnets decide which next hops are reachable.
         my_groups = [edit.with_addresses(group) for group in core.my_groups]
         my_groups = [edit.with_routes_and_checks(group, my_groups) for group in my_groups]
@@ -48,12 +49,13 @@ def defer(open_kernel: type[Kernel], desired: DesiredCluster, previous: AppliedG
 class _Edit:
     """The difference between the running groups and those in the new spec."""
 
-    def __init__(self, kernel: Kernel, written: Iterable[Group], previous: AppliedGroups) -> None:
-        self.deferred: list[Deviation] = []
+    def __init__(self, kernel: Kernel, written: Config, previous: AppliedGroups) -> None:
+        self.deferred: list[Problem] = []
+        self._me = written.me
         self._kernel = kernel
         self._previous = {group.name: group for group in previous.in_use}
         self._in_use = _parts(previous.in_use)
-        self._removed = sorted(self._in_use - _parts(written), key=str)
+        self._removed = sorted(self._in_use - _parts(written.groups), key=str)
         self._waiting = _parts(previous.written) - self._in_use
         """The parts that were deferred before. They stay deferred even if the old interface is missing, as at boot."""
         self._moves: set[tuple[str | None, str | None]] = set()
@@ -128,9 +130,17 @@ class _Edit:
         self._report(group, f"check {check.name}", f"{problem}, so the check stays on {old.interface}")
         return msgspec.structs.replace(check, probe=msgspec.structs.replace(check.probe, interface=old.interface))
 
-    def _report(self, group: Group, name: str, message: str) -> None:
+    def _report(self, group: Group, name: str, cause: str) -> None:
         self.deferred.append(
-            Deviation(DeviationKind.CONFIGURATION, name, ProgrammedReason.DEFERRED, group.name, message)
+            Problem(
+                kind=ProblemKind.CONFIGURATION,
+                name=name,
+                state=ProgrammedReason.DEFERRED,
+                group=group.name,
+                effect=FailoverEffect.IMPAIRS_SERVICE,
+                message=f"{self._me} does not apply {name}: {cause}. Correct the field, or the node",
+                cause=cause,
+            )
         )
 
     def _exists(self, interface: str | None) -> bool:

@@ -44,6 +44,9 @@ WAIT_MS = 1_000
 """How long a check waits for replies."""
 MISSES = 2
 """Number of checks without a reply before a missing reply, or the end of a conflict, is reported."""
+PASSES = 10
+"""Number of checks in a row that must reach a virtual MAC before its failure ends. A switch that learns the MAC on two
+ports in turn passes some of them."""
 PROBES, PROBE_GAP_MS = 3, 100
 """Requests before an address is used for the first time, and the time between them and after the last one. RFC 5227
 also sends three, but takes up to 7 s. systemd 258 and Fedora's NetworkManager take 200 ms, because hosts on a LAN
@@ -110,7 +113,7 @@ class AddressProbe:
         """Another address of the owner, used to learn its MAC."""
         self.heard: set[bytes] = set()
         self.owner_macs: set[bytes] = set()
-        self.misses = 0
+        self.misses = self.passes = 0
 
     @property
     def verified(self) -> bool:
@@ -127,13 +130,15 @@ class AddressProbe:
         only_owner = bool(self.heard or self.owner_macs) and self.heard <= owner_macs
         dropped = self.mac is not None and not self.reached and only_owner
         if dropped or not self.heard:
-            self.misses += 1
+            self.misses, self.passes = self.misses + 1, 0
             missing = ProbeFailure.VIRTUAL_MAC_DROPPED if dropped else ProbeFailure.NO_ANSWER
             return missing if self.misses >= MISSES else self.verdict
-        self.misses = 0
+        self.misses, self.passes = 0, self.passes + 1
         if len(self.heard) > 1:
             return ProbeFailure.TWO_MACS
-        return ProbeFailure.WRONG_MAC if owner_macs and not self.heard <= owner_macs else None
+        if owner_macs and not self.heard <= owner_macs:
+            return ProbeFailure.WRONG_MAC
+        return self.verdict if self.verdict is ProbeFailure.VIRTUAL_MAC_DROPPED and self.passes < PASSES else None
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -361,7 +366,8 @@ class Prober:
             probe.cluster.on_verified(probe.address, probe.role.owner)
         if probe.role.mine and probe.misses == 1:
             self._loop.call_soon(probe.cluster.on_conflict_ended, probe.address)  # later, because it may change roles
-        unsettled = verdict is not None and (probe.role.mine or verdict != probe.verdict)
+        is_recovering = verdict is ProbeFailure.VIRTUAL_MAC_DROPPED and not probe.misses
+        unsettled = verdict is not None and (probe.role.mine or verdict != probe.verdict or is_recovering)
         wait_ms = AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS
         probe.next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
         if wait_ms > AGAIN_MS + SHARED_MS:

@@ -10,13 +10,23 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
-from vyos_agent.core.model import LinkName
+from vyos_agent.core.model import Handicap, LinkName
 from vyos_agent.core.report import CoreGroupReport, NodeReport
-from vyos_agent.daemon.telemetry.report import interfaces
 from vyos_agent.sync_protocol import GroupState
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Group, NodeConfig, object_texts
-from vyos_api.states_and_reasons import DeviationKind, Force
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, RankingCriterion
+
+_FAULTS: Mapping[str, str] = {
+    criterion: criterion.text
+    for criterion in (
+        RankingCriterion.DAMAGE,
+        RankingCriterion.FORWARDING,
+        RankingCriterion.CHECKS,
+        RankingCriterion.MONITORS,
+    )
+}
+"""The texts of the criteria in which a member is behind because of a fault of its own."""
 
 
 def cluster(
@@ -32,32 +42,41 @@ def cluster(
         generation=report.generation,
         groups=tuple(
             _group(
-                written[group.name], group, known[group.name], report, reported.deviations, connections.get(group.name)
+                group,
+                me=config.node,
+                written=written[group.name],
+                group=known[group.name],
+                report=report,
+                problems=reported.problems,
+                connections=connections.get(group.name),
             )
             for group in reported.groups
             if group.name in written
         ),
         peers=tuple(protocol.PeerStatus(p.name, p.state, tuple(map(_link, p.links))) for p in report.peers),
-        interfaces=interfaces(report),
+        interfaces=report.interfaces,
         monitors=dict(report.monitors),
-        deviations=reported.deviations,
+        problems=reported.problems,
         votes=reported.votes,
         fast_takeover=reported.fast_takeover,
     )
 
 
 def _group(
-    written: Group,
     reported: protocol.GroupReport,
+    *,
+    me: str,
+    written: Group,
     group: CoreGroupReport,
     report: NodeReport,
-    deviations: Sequence[protocol.Deviation],
+    problems: Sequence[protocol.Problem],
     connections: GroupState | None,
 ) -> protocol.GroupStatus:
-    problems = {d.name: d.message for d in deviations if (d.kind, d.group) == (DeviationKind.CHECK, group.name)}
-    rejected = (d for d in deviations if (d.kind, d.group) == (DeviationKind.ROUTING, group.name))
-    problems[OBJECTS_CHECK] = "; ".join(f"{d.name}: {d.message}" for d in rejected)
+    errors = {d.name: d.cause for d in problems if (d.kind, d.group) == (ProblemKind.CHECK, group.name)}
+    rejected = (d for d in problems if (d.kind, d.group) == (ProblemKind.ROUTING, group.name))
+    errors[OBJECTS_CHECK] = "; ".join(f"{d.name}: {d.cause}" for d in rejected)
     owner_checks = (check for check in written.checks if check.periodic and check.when == "Owner")
+    peer_problems = {name: text for name, text in connections.peer_problems.items() if text} if connections else {}
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
         members=written.members,
@@ -66,23 +85,54 @@ def _group(
         resources=(*(address.text for address in written.addresses), *written.units),
         monitors={text: report.monitors.get(str(ipaddress.ip_address(text))) for text in written.monitors},
         checks={
-            name: protocol.CheckStatus(passes, problems.get(name, ""))
+            name: protocol.CheckStatus(passes, errors.get(name, ""))
             for name, passes in report.checks.get(group.name, {}).items()
         },
         service_state=group.services,
-        waits=tuple(_waits(group, report, deviations)),
+        waits=tuple(_waits(group, report, problems)),
         handover=group.handover,
         candidates=group.candidates,
         objects=object_texts(written.addresses, written.objects),
         connections=connections.counts if connections else None,
         owner_forwarding={check.name: group.owner_forwarding.get(check.name) for check in written.forwarding_checks},
         settle_ms=max((c.fall * max(c.interval_ms, c.timeout_ms) + c.timeout_ms for c in owner_checks), default=0),
-        peer_problems={name: text for name, text in connections.peer_problems.items() if text} if connections else {},
+        peer_problems=peer_problems,
+        standby_problems=tuple(_of_standbys(me, written, group, peer_problems)),
     )
 
 
+def _of_standbys(
+    me: str, written: Group, group: CoreGroupReport, sync_problems: Mapping[str, str]
+) -> Iterator[protocol.Problem]:
+    """Yield the problems of the other standbys, or that there is no standby at all."""
+
+    def problem(member: str, reason: FailoverReason, effect: FailoverEffect, message: str) -> protocol.Problem:
+        return protocol.Problem(
+            ProblemKind.PEER, member, reason, group.name, message=message, effect=effect, member=member
+        )
+
+    standbys = [c for c in group.candidates if c.state and c.name not in (group.owner, *written.maintenance)]
+    if not standbys:
+        message = "no standby could take over: start another member, or end its maintenance"
+        yield problem("", FailoverReason.NO_STANDBY, FailoverEffect.RISKS_OUTAGE, message)
+    unhealthy = FailoverReason.STANDBY_UNHEALTHY
+    for standby in standbys:
+        name, hint = standby.name, "vyos-cluster status there has the details"
+        if name == me:
+            continue
+        if not standby.candidate:
+            yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, f"{name} is not a candidate: {hint}")
+        elif standby.worse_in in _FAULTS:
+            message = f"{name} ranks lower, because {_FAULTS[standby.worse_in]}: {hint}"
+            yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, message)
+        if name in sync_problems or standby.in_sync is False:
+            effect = FailoverEffect.LOSES_SOME_CONNECTIONS if standby.in_sync else FailoverEffect.LOSES_CONNECTIONS
+            message = f"connection sync on {name}: {sync_problems.get(name, 'it is not in sync')}"
+            yield problem(name, FailoverReason.NOT_IN_SYNC, effect, message)
+
+
 def lacking_copies(status: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> Iterator[str]:
-    """Yield a message for each group that this command would move to a member that lacks its conntrack entries."""
+    """Yield a message for each group that this command would move to a member that cannot carry its connections."""
     for group in (g for g in status.groups if name in (None, g.name) and g.owner is not None):
         if (group.owner == me) == (command is Force.ACTIVE):
             continue
@@ -90,14 +140,20 @@ def lacking_copies(status: protocol.ClusterStatus, me: str, command: Force, name
             c for c in group.candidates if (c.name == me if command is Force.ACTIVE else c.ready and c.name != me)
         )
         target = next(targets, None)
-        if target is not None and target.in_sync is False:
-            mine = (d for d in status.deviations if d.kind == DeviationKind.CONNECTIONS and d.group in ("", group.name))
+        if target is None or target.in_sync is None:
+            continue
+        if not target.in_sync:
+            mine = (p.message for p in status.problems if p.kind == ProblemKind.CONNECTIONS and p.concerns(group.name))
             theirs = group.peer_problems.get(target.name, "its status gives the reason")
-            why = next((d.message for d in mine if target.name == me), theirs)
-            yield f"{target.name} could not carry the connections of group {group.name} ({why})"
+            why = next(mine, theirs) if target.name == me else theirs
+        elif dict(zip(Handicap._fields, target.handicap, strict=False)).get("unfit"):
+            why = "it lacks IP forwarding, NAT or a next hop"
+        else:
+            continue
+        yield f"{target.name} could not carry the connections of group {group.name} ({why})"
 
 
-def _waits(group: CoreGroupReport, report: NodeReport, deviations: Sequence[protocol.Deviation]) -> list[str]:
+def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[protocol.Problem]) -> list[str]:
     """Return why this member does not claim a group without an owner."""
     if group.owner is not None:
         return []
@@ -107,7 +163,7 @@ def _waits(group: CoreGroupReport, report: NodeReport, deviations: Sequence[prot
         reasons.append(f"it has {report.quorum.votes} of {report.quorum.needed} votes{witness}")
     if report.mute:
         reasons.append("no heartbeat link carries a frame here")
-        reasons += [d.text for d in deviations if d.kind == DeviationKind.HEARTBEAT and d.name]
+        reasons += [d.message for d in problems if d.kind == ProblemKind.HEARTBEAT and d.name]
     return reasons
 
 

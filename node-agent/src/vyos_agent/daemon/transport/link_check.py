@@ -5,34 +5,47 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from vyos_agent.daemon.kernel.rtnetlink import Link
-from vyos_api.agent.control_protocol import Deviation
-from vyos_api.states_and_reasons import DeviationKind
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
 
 
 def link_problem(
-    name: str, link: Link | None, group: str, families: Collection[int] | None, error: str | None
-) -> Deviation | None:
+    me: str, name: str, link: Link | None, *, group: str, families: Collection[int] | None, error: str | None
+) -> Problem | None:
     """Return why an interface cannot carry heartbeats, given its IP versions (`families`) and last send `error`."""
-    kind = DeviationKind.INTERFACE
-    if link is None:
-        message = f"there is no such interface: correct spec.interfaces, or create {name}"
-        return Deviation(kind, name, "Missing", message=message)
-    if not link.up:
-        message = "it has no carrier: connect it and set it up, or name another in spec.interfaces"
-        return Deviation(kind, name, "Down", message=message)
+    if link is None or not link.up:
+        return interface_down(me, name, exists=link is not None)
     version = 6 if ":" in group else 4
     if families is not None and version not in families:
         lacks, has = f"IPv{version}", "IPv6" if version == 4 else "IPv4"
         hint = f"give it one, or set spec.mcastGroup to an {has} group"
-        message = f"it has no {lacks} address of its own for mcastGroup {group}: {hint}"
-        return Deviation(kind, name, "NoAddress", message=message)
+        return _problem(name, "NoAddress", f"{name} on {me} has no {lacks} address for mcastGroup {group}: {hint}")
     if error is not None:
-        message = f"the kernel rejects heartbeats ({error}): look at the node's firewall and log"
-        return Deviation(kind, name, "Refused", message=message, cause=error)
+        message = f"{me} cannot send heartbeats on {name} ({error}): look at the node's firewall and log"
+        return _problem(name, "Refused", message, cause=error)
     return None
 
 
-def missing_unicast_address(name: str, address: str) -> Deviation:
+def interface_down(me: str, name: str, *, exists: bool) -> Problem:
+    """Return the problem of an interface that is missing or has no carrier, and that no group needs."""
+    if exists:
+        return _problem(name, "Down", f"{name} is down on {me}: connect it and set it up, or correct the spec")
+    return _problem(name, "Missing", f"{name} does not exist on {me}: correct the spec, or create the interface")
+
+
+def missing_unicast_address(me: str, name: str, address: str) -> Problem:
     """Return the problem of an interface for which `spec.unicastAddresses` names an address that this node lacks."""
-    message = f"this node does not have {address}: add it to {name}, or correct spec.unicastAddresses"
-    return Deviation(DeviationKind.INTERFACE, name, "NoAddress", message=message, cause=address)
+    message = f"{me} does not have {address}: add it to {name}, or correct spec.unicastAddresses"
+    return _problem(name, "NoAddress", message, cause=address)
+
+
+def _problem(name: str, state: str, message: str, cause: str = "") -> Problem:
+    return Problem(
+        kind=ProblemKind.INTERFACE,
+        name=name,
+        state=state,
+        reason=DegradedReason.INTERFACE_DOWN,
+        effect=FailoverEffect.NONE,
+        message=message,
+        cause=cause,
+    )

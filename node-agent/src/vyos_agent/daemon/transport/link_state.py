@@ -13,7 +13,7 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.transport.link_check import link_problem, missing_unicast_address
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
-from vyos_api.agent.control_protocol import Deviation
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import LinkProbe
 
 
@@ -29,7 +29,7 @@ class LinkStates:
     ) -> None:
         self._links = links
         self._addresses = addresses
-        self._reported: dict[LinkName, tuple[LinkChanged, Deviation | None]] = {}
+        self._reported: dict[LinkName, tuple[LinkChanged, Problem | None]] = {}
         self._soon = False
         self._unsure = True
         self._heartbeats = heartbeats
@@ -70,12 +70,12 @@ class LinkStates:
             self._soon = True  # later, because the caller is in the middle of a turn
             asyncio.get_running_loop().call_soon(self.update)
 
-    def deviations(self) -> list[Deviation]:
+    def problems(self) -> list[Problem]:
         """Return why heartbeat interfaces cannot carry frames."""
         names = self._desired.config.interfaces if self._desired is not None else ()
         return [why for name in names if (why := self._reported[name][1]) is not None]
 
-    def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Deviation | None]:
+    def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Problem | None]:
         """Return the state for the core, and why the link cannot carry heartbeats."""
         interface = interface_of(name)
         if interface is None:
@@ -83,19 +83,20 @@ class LinkStates:
         mac = link.mac if (link := self._links.get(interface)) is not None else b""
         if name not in (*self._heartbeats.core.interfaces, *desired.config.interfaces):
             return LinkChanged(name, self._is_up(interface), mac=mac), None
-        why = self._problem(name, interface)
+        why = self._problem(desired.core.me, name, interface)
         return LinkChanged(name, self._is_up(interface), why is None, mac), why
 
-    def _problem(self, name: LinkName, interface: str) -> Deviation | None:
+    def _problem(self, me: str, name: LinkName, interface: str) -> Problem | None:
         link = self._links.get(interface)
         heartbeats = self._heartbeats.over(name)
         group, error = heartbeats.endpoints.group, heartbeats.send_error(interface)
         if link is None or interface not in heartbeats.endpoints.addresses:
-            return link_problem(interface, link, group, self._addresses.families(link.index) if link else None, error)
+            families = self._addresses.families(link.index) if link else None
+            return link_problem(me, interface, link, group=group, families=families, error=error)
         own = heartbeats.unicast_address(interface)
         if link.up and own is not None and not self._addresses.has(own):
-            return missing_unicast_address(interface, own)
-        return link_problem(interface, link, group, None, error)
+            return missing_unicast_address(me, interface, own)
+        return link_problem(me, interface, link, group=group, families=None, error=error)
 
     def scope(self) -> int:
         """Return the interface for link-local monitors: the first one that carries heartbeats."""

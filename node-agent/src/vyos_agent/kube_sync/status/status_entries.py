@@ -21,15 +21,15 @@ import msgspec
 from vyos_api import __version__, limits, names
 from vyos_api.agent.control_protocol import (
     ClusterReport,
-    Deviation,
     FastTakeover,
     GroupReport,
     Metrics,
+    Problem,
     Refusal,
     Report,
     Votes,
 )
-from vyos_api.states_and_reasons import OWNING, DegradedReason, DeviationKind, State
+from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, ProblemKind, ProgrammedReason, State
 
 EPOCH_STEP_MAX = 1000
 """The maximum increase of an epoch in one write, which the chart's ValidatingAdmissionPolicy enforces."""
@@ -124,13 +124,20 @@ def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> 
     return claims
 
 
-def daemon_problems(daemon: Report | Metrics) -> tuple[Deviation, ...]:
+def daemon_problems(daemon: Report | Metrics) -> tuple[Problem, ...]:
     """Return the daemon's own problems, including a version older than kube-sync's, as can happen in a static pod."""
     theirs, mine = (tuple(map(int, re.findall(r"\d+", text)[:3])) for text in (daemon.agent_version, __version__))
     if theirs >= mine:
-        return daemon.weaknesses
-    text = f"the daemon has version {daemon.agent_version}, and kube-sync {__version__}: replace its static pod's file"
-    return (*daemon.weaknesses, Deviation(DeviationKind.AGENT, "", DegradedReason.DAEMON_OUTDATED, message=text))
+        return daemon.daemon_problems
+    outdated = Problem(
+        kind=ProblemKind.AGENT,
+        name="",
+        state=DegradedReason.DAEMON_OUTDATED,
+        effect=FailoverEffect.NONE,
+        message=f"the daemon on {daemon.node} has version {daemon.agent_version}, and kube-sync {__version__}: replace "
+        "its static pod's file",
+    )
+    return (*daemon.daemon_problems, outdated)
 
 
 def timestamp(epoch_ms: int) -> str:
@@ -169,7 +176,7 @@ def _resources(texts: Sequence[str]) -> list[str]:
 
 
 def _node_entry(node: str, public_key: str, report: Report, cluster: ClusterReport, shown: NodeView) -> StatusEntry:
-    rejections = [_rejection(r) for r in report.refused if r.cluster == cluster.cluster]
+    rejections = [_rejection(node, r) for r in report.refused if r.cluster == cluster.cluster]
     value: dict[str, Any] = {
         "name": node,
         "agentVersion": report.agent_version[: limits.VERSION_TEXT],
@@ -184,7 +191,7 @@ def _node_entry(node: str, public_key: str, report: Report, cluster: ClusterRepo
         "peers": cluster.peers.text,
         "monitors": cluster.monitors.text,
         "interfaces": cluster.interfaces.text,
-        "deviations": _deviations((*rejections, *problems, *cluster.deviations), len(shown.members)),
+        "deviations": _problems((*rejections, *problems, *cluster.problems), len(shown.members)),
     }
     if cluster.checks is not None:
         value["checks"] = cluster.checks.text
@@ -213,7 +220,7 @@ def _fast_takeover(report: FastTakeover) -> dict[str, int | str]:
 
 def _taken_over(since_ms: Mapping[str, int]) -> dict[str, str]:
     units = sorted(since_ms, key=lambda unit: (-since_ms[unit], unit))
-    return {"services": ", ".join(units)[: limits.DEVIATION_TEXT], "since": timestamp(since_ms[units[0]])}
+    return {"services": ", ".join(units)[: limits.PROBLEM_TEXT], "since": timestamp(since_ms[units[0]])}
 
 
 def _quorum(votes: Votes) -> dict[str, int | str]:
@@ -223,45 +230,57 @@ def _quorum(votes: Votes) -> dict[str, int | str]:
     return value
 
 
-def _memberships(groups: Sequence[GroupReport]) -> list[dict[str, str | bool]]:
+def _memberships(groups: Sequence[GroupReport]) -> list[dict[str, Any]]:
     """Return the member's state in each group. If there are too many groups, Yielding groups are omitted first."""
     if len(groups) > limits.GROUPS:
         groups = sorted(groups, key=lambda group: group.state == State.YIELDING)
     return [_membership(group) for group in groups[: limits.GROUPS]]
 
 
-def _membership(group: GroupReport) -> dict[str, str | bool]:
-    value: dict[str, str | bool] = {"name": group.name[: limits.GROUP_NAME], "state": group.state[: limits.STATE_TEXT]}
+def _membership(group: GroupReport) -> dict[str, Any]:
+    value: dict[str, Any] = {"name": group.name[: limits.GROUP_NAME], "state": group.state[: limits.STATE_TEXT]}
     if group.owner is not None:
         value["owner"] = group.owner[: limits.NODE_NAME]
     if group.in_sync is not None:
         value["inSync"] = group.in_sync
     if group.favored:
         value["favored"] = True
+    if group.undecided:
+        value["undecided"] = [name[: limits.PROBLEM_TEXT] for name in group.undecided][: limits.UNDECIDED]
     return value
 
 
-def _deviations(deviations: Iterable[Deviation], members: int) -> list[dict[str, str]]:
-    """Return the first deviations, as many as fit into this member's share of the status."""
-    values = [_deviation(deviation) for deviation in itertools.islice(deviations, limits.DEVIATIONS)]
+def _problems(problems: Iterable[Problem], members: int) -> list[dict[str, str]]:
+    """Return the most important problems, as many as fit into this member's share of the status."""
+    # Liveness depends on the missed peers, and FailoverReady on the problems with an effect.
+    ordered = sorted(problems, key=lambda problem: problem.kind != ProblemKind.PEER and not problem.endangers_failover)
+    values = [_problem(problem) for problem in ordered[: limits.PROBLEMS]]
     sizes = itertools.accumulate(len(msgspec.json.encode(value)) for value in values)
-    share_bytes = limits.DEVIATION_BYTES // max(members, 1)
+    share_bytes = limits.PROBLEM_BYTES // max(members, 1)
     return [value for value, size in zip(values, sizes, strict=True) if size <= share_bytes]
 
 
-def _deviation(deviation: Deviation) -> dict[str, str]:
+def _problem(problem: Problem) -> dict[str, str]:
     value = {
-        "kind": deviation.kind[: limits.STATE_TEXT],
-        "group": deviation.group[: limits.GROUP_NAME],
-        "name": deviation.name[: limits.DEVIATION_TEXT],
-        "state": deviation.state[: limits.STATE_TEXT],
-        "message": deviation.message[: limits.DEVIATION_TEXT],
-        "cause": deviation.cause[: limits.DEVIATION_TEXT],
-        "since": timestamp(deviation.since_ms) if deviation.since_ms else "",
+        "kind": problem.kind[: limits.STATE_TEXT],
+        "group": problem.group[: limits.GROUP_NAME],
+        "name": problem.name[: limits.PROBLEM_TEXT],
+        "state": problem.state[: limits.STATE_TEXT],
+        "message": problem.message[: limits.PROBLEM_TEXT],
+        "cause": problem.cause[: limits.PROBLEM_TEXT],
+        "since": timestamp(problem.since_ms) if problem.since_ms else "",
+        "effect": problem.effect[: limits.STATE_TEXT],
+        "reason": problem.reason[: limits.STATE_TEXT],
+        "member": problem.member[: limits.NODE_NAME],
     }
     return {field: text for field, text in value.items() if text or field in ("kind", "state")}
 
 
-def _rejection(rejection: Refusal) -> Deviation:
-    message = f"generation {rejection.generation}: {rejection.message}"
-    return Deviation(DeviationKind.CONFIGURATION, "", "Refused", message=message)
+def _rejection(node: str, rejection: Refusal) -> Problem:
+    return Problem(
+        kind=ProblemKind.CONFIGURATION,
+        name="",
+        state=ProgrammedReason.REFUSED,
+        effect=FailoverEffect.IMPAIRS_SERVICE,
+        message=f"{node} rejects generation {rejection.generation}: {rejection.message}",
+    )

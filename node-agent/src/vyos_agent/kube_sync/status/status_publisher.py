@@ -114,23 +114,23 @@ class Publisher:
         current = self._shared.report
         if current is None or current.node != self._node:
             return self._review_ms
-        clusters = (*(c for c in current.clusters if c.uid != names.FILE_UID), *self._unserved(current))
+        clusters = (*(c for c in current.clusters if c.uid != names.FILE_UID), *self._not_running(current))
         self._forget({c.cluster for c in clusters})
         soonest_ms = self._review_ms
         for cluster in clusters:
             soonest_ms = min(soonest_ms, await self._publish(current, cluster))
         return max(soonest_ms, 0)
 
-    def _unserved(self, current: Report) -> list[ClusterReport]:
+    def _not_running(self, current: Report) -> list[ClusterReport]:
         """Return empty reports for the clusters that the daemon has rejected, or whose keys are still missing."""
         served = {(c.cluster, c.uid) for c in current.clusters}
-        unserved = {r.cluster for r in current.refused} | {
+        not_running = {r.cluster for r in current.refused} | {
             c for c, keys in self._shared.keys.items() if not isinstance(keys, Keys)
         }
         return [
-            ClusterReport.unserved(c, config.uid)
+            ClusterReport.not_running(c, config.uid)
             for c, config in (self._shared.configs or {}).items()
-            if c in unserved and isinstance(config, PartialNodeConfig) and (c, config.uid) not in served
+            if c in not_running and isinstance(config, PartialNodeConfig) and (c, config.uid) not in served
         ]
 
     async def _publish(self, current: Report, cluster: ClusterReport) -> int:

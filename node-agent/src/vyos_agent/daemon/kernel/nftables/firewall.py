@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import fnmatch
+import glob
 import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator
@@ -26,8 +27,14 @@ IGNORED = (
     *("KUBE-*", "kube-proxy", "kube-router*", "kube-network-policies", "IP-MASQ*", "KIND-*", "kindnet*"),
     *("CNI-*", "cni_*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*", "ANTREA-*"),
     *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER*", "docker-bridges", "NETAVARK*", "netavark"),
+    *("f2b-*", "sshguard", "crowdsec*", "CROWDSEC*", "miniupnpd*", "MINIUPNPD*", "wg-quick-*", "netbird", "NETBIRD-*"),
+    *("ts-input", "ts-forward", "ts-postrouting", "LIBVIRT_*", "libvirt_network", "lxc/*", "lxd/*", "incus/*"),
 )
-"""The tables and chains of this daemon, Kubernetes, its network plugins and container runtimes."""
+"""The tables and chains of programs that keep their own state on each host: this daemon, Kubernetes, its network
+plugins, container runtimes, ban lists, UPnP, VPN clients and hypervisors."""
+DIGEST_METHOD = 1
+"""Increase this with any change that gives the same ruleset another digest, such as a new entry in IGNORED. Members
+compare only digests of the same method."""
 _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
 """Matches the rules that network plugins and Docker add to the built-in chains of iptables."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
@@ -37,6 +44,15 @@ _ANONYMOUS, _DYNAMIC = 1, 0x30
 _INTERFACE_INDEX, _INTERFACE_NAME, _TYPE_BITS = 20, 41, 6
 """Key types from nft's datatype.h. The type of a concatenated key has `_TYPE_BITS` bits for each part."""
 _ACCEPT = (1).to_bytes(4)
+_TABLE_NAME, _TABLE_FLAGS = 1, 2
+_CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE = 1, 3, 4, 5, 7
+_RULE_EXPRESSIONS = 4
+_SET_NAME, _SET_FLAGS, _SET_KEY_TYPE, _SET_DATA_TYPE = 2, 3, 4, 6
+_LIST_ELEMENTS = 3
+_ELEMENT_KEY, _ELEMENT_DATA, _ELEMENT_FLAGS, _ELEMENT_OBJECT, _ELEMENT_KEY_END = 1, 2, 3, 9, 10
+_IN_TABLE, _IN_CHAIN_OR_SET = 1, 2
+"""The attributes that narrow a dump of rules, sets or elements."""
+_ATTRIBUTE_HEADER_BYTES = 4
 
 Attributes = dict[int, bytes]
 
@@ -48,6 +64,11 @@ class Firewall:
     digests: dict[str, bytes] = dataclasses.field(default_factory=dict)
     rules: dict[str, list[NftRule]] = dataclasses.field(default_factory=dict)
     """The rules that name an interface or do source NAT, for each IP chain."""
+
+    @property
+    def digest(self) -> bytes:
+        """The digest of the whole ruleset."""
+        return digest(sorted(self.digests.values()))
 
 
 def open_socket() -> NetlinkSocket:
@@ -65,16 +86,23 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
     tables: dict[tuple[int, bytes], _Table] = {}
     for reply in netlink.dump(message(nft.GET_TABLE, NLM_F_DUMP, family=0)):
         family, attributes = reply[HEADER.size], dict(unpack(reply))
-        if not pattern.match(text(attributes[1])) and not int.from_bytes(attributes[2]) & _DORMANT:
-            tables[family, attributes[1]] = _Table(netlink, family, text(attributes[1]), pattern.match)
+        name, is_dormant = attributes[_TABLE_NAME], int.from_bytes(attributes[_TABLE_FLAGS]) & _DORMANT
+        if not (is_dormant or pattern.match(text(name))):
+            tables[family, name] = _Table(netlink, family, text(name), pattern.match)
     for family in {family for family, _ in tables}:
         for reply in netlink.dump(message(nft.GET_CHAIN, NLM_F_DUMP, family=family)):
             chain = {} if b"\0KUBE-" in reply else dict(unpack(reply))  # there may be thousands
-            if table := tables.get((family, chain.get(1, b""))):
+            if table := tables.get((family, chain.get(_CHAIN_TABLE, b""))):
                 table.add_chain(chain, firewall)
     for table in tables.values():
         table.add_sets(firewall)
     return firewall
+
+
+def ignoring_entry(title: str) -> str:
+    """Return the entry of `spec.ignoredChains` that ignores only this key of `Firewall.digests`: TABLE/NAME."""
+    _, _, table, name = title.split(" ", 3)
+    return glob.escape(f"{table}/{name}")
 
 
 def digest(value: object) -> bytes:
@@ -90,25 +118,27 @@ class _Table:
         self._compared_sets: dict[str, str] = {}
         """The kind ("set" or "map") of each set that is compared between members, by name."""
         for attributes in self._dump(nft.GET_SET):
-            set_name, flags = text(attributes[2]), int.from_bytes(attributes.get(3, b""))
+            set_name, flags = text(attributes[_SET_NAME]), int.from_bytes(attributes.get(_SET_FLAGS, b""))
             if not flags & _DYNAMIC and not self._ignores(set_name):
-                self._sets[set_name] = self._elements(set_name, int.from_bytes(attributes[4]))
+                self._sets[set_name] = self._elements(set_name, int.from_bytes(attributes[_SET_KEY_TYPE]))
                 if not flags & _ANONYMOUS:
-                    self._compared_sets[set_name] = "map" if 6 in attributes else "set"
+                    self._compared_sets[set_name] = "map" if _SET_DATA_TYPE in attributes else "set"
 
     def add_chain(self, chain: Attributes, firewall: Firewall) -> None:
-        if self._ignores(text(chain[3])):
+        if self._ignores(text(chain[_CHAIN_NAME])):
             return
-        listed = self._dump(nft.GET_RULE, text(chain[3]))
-        encoded = (rule.get(4, b"") for rule in listed if not _FOREIGN_RULE.search(b"".join(rule.values())))
+        listed = self._dump(nft.GET_RULE, text(chain[_CHAIN_NAME]))
+        encoded = (
+            rule.get(_RULE_EXPRESSIONS, b"") for rule in listed if not _FOREIGN_RULE.search(b"".join(rule.values()))
+        )
         parsed = (nft_rule.parse(rule, lambda name: self._sets.get(name, Elements())) for rule in encoded)
         rules = [rule for rule in parsed if rule.expressions and not (rule.calls and self._ignores(rule.calls))]
         for name in (name for rule in rules for name in rule.updates):
             self._compared_sets.pop(name, None)
         # iptables creates its built-in chains when they are first used.
-        if rules or chain.get(5, _ACCEPT) != _ACCEPT:
-            title = f"chain {self._title} {nft_rule.chain_name(chain[3])}"
-            hook_policy_type = [chain.get(kind) for kind in (4, 5, 7)]
+        if rules or chain.get(_CHAIN_POLICY, _ACCEPT) != _ACCEPT:
+            title = f"chain {self._title} {nft_rule.chain_name(chain[_CHAIN_NAME])}"
+            hook_policy_type = [chain.get(kind) for kind in (_CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE)]
             # Newer kernels list more attributes, which are zero unless the rule uses them.
             content = [
                 [(name, sorted(item for item in fields.items() if any(item[1]))) for name, fields in rule.expressions]
@@ -127,20 +157,22 @@ class _Table:
         return bool(self._matches(name) or self._matches(f"{self._name}/{name}"))
 
     def _dump(self, kind: int, name: str = "") -> Iterator[Attributes]:
-        request = message(kind, NLM_F_DUMP, {1: self._name} | ({2: name} if name else {}), family=self._family)
+        wanted = {_IN_TABLE: self._name, _IN_CHAIN_OR_SET: name} if name else {_IN_TABLE: self._name}
+        request = message(kind, NLM_F_DUMP, wanted, family=self._family)
         return (dict(unpack(reply)) for reply in self._netlink.dump(request))
 
     def _elements(self, name: str, key_type: int) -> Elements:
         parts = [key_type >> shift & (1 << _TYPE_BITS) - 1 for shift in range(0, key_type.bit_length(), _TYPE_BITS)]
         total, interfaces = 0, set()  # a sum, because each kernel lists a hash table in another order
-        for item in (item for reply in self._dump(nft.GET_ELEMENTS, name) for _, item in nested(reply.get(3, b""))):
-            element = dict(nested(item))
-            key, key_end = element.get(1, b"")[4:], element.get(10)
+        lists = (reply.get(_LIST_ELEMENTS, b"") for reply in self._dump(nft.GET_ELEMENTS, name))
+        for element in (dict(nested(item)) for items in lists for _, item in nested(items)):
+            key, key_end = element.get(_ELEMENT_KEY, b"")[_ATTRIBUTE_HEADER_BYTES:], element.get(_ELEMENT_KEY_END)
             if _INTERFACE_INDEX in parts:
                 key, key_end = nft_rule.interface_name(key).encode() if len(parts) == 1 else b"", None
             if key_type in (_INTERFACE_INDEX, _INTERFACE_NAME):
                 interfaces.add(text(key))
-            if key_type == _INTERFACE_NAME and any(element.get(3, b"")) and (end := text(key)):
+            if key_type == _INTERFACE_NAME and any(element.get(_ELEMENT_FLAGS, b"")) and (end := text(key)):
                 interfaces.add(f"{end[:-1]}{chr(ord(end[-1]) - 1)}*")  # the interval for eth1* ends at eth2
-            total += int.from_bytes(digest((key, key_end, *map(element.get, (2, 3, 9)))))  # data, flags, object
+            values = map(element.get, (_ELEMENT_DATA, _ELEMENT_FLAGS, _ELEMENT_OBJECT))
+            total += int.from_bytes(digest((key, key_end, *values)))
         return Elements(digest(total), frozenset(interfaces))

@@ -24,6 +24,19 @@ _PORTS_SPECIFIED = 2
 _PORT_ATTRIBUTES = {"nat": (5, 6, 7), "masq": (2, 3, 1)}
 """The numbers of the attributes that hold the lowest port's register, the highest port's register, and the flags."""
 _SET_NAME = {"lookup": 1, "dynset": 1, "objref": 4}
+_DEVICE_REGISTER = {"fwd": 1, "dup": 2}
+"""The attribute with the name of the set, and that with the register of the interface index, by expression."""
+_EXPRESSION_NAME, _EXPRESSION_DATA = 1, 2
+_META_KEY, _FIB_RESULT, _CMP_DATA, _NAT_TYPE = 2, 2, 3, 1
+_IMMEDIATE_REGISTER, _IMMEDIATE_DATA = 1, 2
+_DATA_VALUE, _DATA_VERDICT = 1, 2
+_VERDICT_CODE, _VERDICT_CHAIN = 1, 2
+_QUOTA_FLAGS, _QUOTA_CONSUMED, _QUOTA_INVERTED = 2, 4, 1
+_EXTENSION_NAME, _EXTENSION_INFO = 1, 3
+"""The attributes of a match or a target of iptables (linux/netfilter/nf_tables_compat.h)."""
+_IPSET_INDEX_BYTES = 2
+_NAT_RANGE_BYTES, _NAT_RANGE_ADDRESSES, _IPV4_RANGE_ADDRESSES = 40, slice(4, 36), slice(8, 16)
+"""The size and the addresses of struct nf_nat_range, and the addresses of nf_nat_ipv4_multi_range_compat."""
 
 
 class Elements(NamedTuple):
@@ -56,21 +69,22 @@ def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
     rule, loaded = NftRule(), ""
     for _, item in nested(expressions):
         fields = dict(nested(item))
-        name, operands = text(fields[1]), dict(nested(fields.get(2, b"")))
-        if name in ("counter", "last") or (name == "match" and text(operands[1]) == "comment"):
+        name, operands = text(fields[_EXPRESSION_NAME]), dict(nested(fields.get(_EXPRESSION_DATA, b"")))
+        if name in ("counter", "last") or (name == "match" and text(operands[_EXTENSION_NAME]) == "comment"):
             continue
         if name == "cmp":
             _compare(rule, operands, loaded)
         elif name in _SET_NAME and _SET_NAME[name] in operands:
             set_name = text(operands[_SET_NAME[name]])
             rule.interfaces |= elements(set_name).interfaces
-            rule.updates |= {set_name} if name == "dynset" else set()
+            if name == "dynset":
+                rule.updates.add(set_name)
             if set_name.startswith("__"):
                 operands[_SET_NAME[name]] = elements(set_name).digest
         else:
             _statement(rule, name, operands)
-        loaded = _META_KEYS.get(int.from_bytes(operands[2]), "") if name == "meta" else ""
-        if name == "fib" and operands[2] == _FIB_OIF:
+        loaded = _META_KEYS.get(int.from_bytes(operands[_META_KEY]), "") if name == "meta" else ""
+        if name == "fib" and operands[_FIB_RESULT] == _FIB_OIF:
             loaded = "index"
         rule.expressions.append((name, operands))
     return rule
@@ -90,39 +104,45 @@ def chain_name(value: bytes) -> str:
 
 
 def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
-    value = dict(nested(operands[3]))[1]
+    value = dict(nested(operands[_CMP_DATA]))[_DATA_VALUE]
     if loaded == "index":
-        value = operands[3] = interface_name(value).encode() + b"\0"
-    if loaded:  # a name without its NUL is a prefix
-        rule.interfaces.add("*" if loaded == "group" else text(value) + "*" * (b"\0" not in value))
+        value = operands[_CMP_DATA] = interface_name(value).encode() + b"\0"
+    if loaded == "group":
+        rule.interfaces.add("*")
+    elif loaded:  # a name without its NUL is a prefix
+        rule.interfaces.add(text(value) if b"\0" in value else f"{text(value)}*")
     rule.constants.add(value)
 
 
 def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
     if name == "immediate":
-        data = dict(nested(operands[2]))
-        rule.constants.add(data.get(1, b""))
-        if 2 in (verdict := dict(nested(data.get(2, b"")))):
-            rule.calls = chain_name(verdict[2])
-            operands[2] = verdict[1] + rule.calls.encode()
-    elif name == "masq" or (name == "nat" and operands[1] == _SNAT):
+        data = dict(nested(operands[_IMMEDIATE_DATA]))
+        rule.constants.add(data.get(_DATA_VALUE, b""))
+        verdict = dict(nested(data.get(_DATA_VERDICT, b"")))
+        if _VERDICT_CHAIN in verdict:
+            rule.calls = chain_name(verdict[_VERDICT_CHAIN])
+            operands[_IMMEDIATE_DATA] = verdict[_VERDICT_CODE] + rule.calls.encode()
+    elif name == "masq" or (name == "nat" and operands[_NAT_TYPE] == _SNAT):
         rule.source_nat = True
         lowest, highest, flags = _PORT_ATTRIBUTES[name]
         _drop_assignments(rule, operands.pop(lowest, None), operands.pop(highest, None))
         operands[flags] = (int.from_bytes(operands.pop(flags, b"")) & ~_PORTS_SPECIFIED).to_bytes(4)
-    elif name in ("fwd", "dup"):  # omit the interface index
-        _drop_assignments(rule, operands.get(1 if name == "fwd" else 2))
+    elif name in _DEVICE_REGISTER:
+        _drop_assignments(rule, operands.get(_DEVICE_REGISTER[name]))
     elif name == "quota":  # omit the depleted flag and the bytes consumed
-        operands[2], operands[4] = bytes([operands[2][-1] & 1]), b""
-    elif name == "match" and text(operands[1]) == "set":  # omit the leading index of the ipset
-        operands[3] = operands[3][2:]
-    elif name == "target" and text(operands[1]) in ("SNAT", "MASQUERADE"):
-        # Keep only the addresses of struct nf_nat_range, or of the shorter nf_nat_ipv4_multi_range_compat.
-        addresses = operands[3] = operands[3][4:36] if len(operands[3]) >= 40 else operands[3][8:16]
-        rule.source_nat = True
-        rule.constants |= {addresses[:4], addresses[:16]}
+        operands[_QUOTA_FLAGS], operands[_QUOTA_CONSUMED] = bytes([operands[_QUOTA_FLAGS][-1] & _QUOTA_INVERTED]), b""
+    elif name == "match" and text(operands[_EXTENSION_NAME]) == "set":
+        operands[_EXTENSION_INFO] = operands[_EXTENSION_INFO][_IPSET_INDEX_BYTES:]
+    elif name == "target" and text(operands[_EXTENSION_NAME]) in ("SNAT", "MASQUERADE"):
+        info = operands[_EXTENSION_INFO]
+        addresses = info[_NAT_RANGE_ADDRESSES if len(info) >= _NAT_RANGE_BYTES else _IPV4_RANGE_ADDRESSES]
+        operands[_EXTENSION_INFO], rule.source_nat = addresses, True
+        rule.constants |= {addresses[:4], addresses[:16]}  # the lowest address, in either IP version
 
 
 def _drop_assignments(rule: NftRule, *registers: bytes | None) -> None:
-    while rule.expressions and rule.expressions[-1][0] == "immediate" and rule.expressions[-1][1][1] in registers:
+    while rule.expressions:
+        name, operands = rule.expressions[-1]
+        if name != "immediate" or operands[_IMMEDIATE_REGISTER] not in registers:
+            return
         rule.expressions.pop()

@@ -1,0 +1,62 @@
+"""Report the members that run another configuration. Without Kubernetes, each member reads its own file."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.states_and_reasons import AWAY, FailoverEffect, FailoverReason, ProblemKind
+
+GRACE_MS = 17_000
+"""How long members may differ after an edit. An administrator has 15 s to change all routers."""
+
+
+class ConfigurationComponent(Component):
+    """Compares this member's `Config.digest` with that in the frames of each peer ([SKEW-14])."""
+
+    def __init__(self, member: LocalMember) -> None:
+        self._member = member
+        self._digests: dict[str, int] = {}
+        """The latest digest of each member, including this one."""
+        self._timer: asyncio.TimerHandle | None = None
+        """Runs for GRACE_MS after a digest has changed."""
+
+    def observe(self, notice: Notice) -> None:
+        if notice is not Change.REPORT:
+            return
+        node, before = self._member.node, self._digests
+        stated = node.digests()
+        self._digests = {name: stated.get(name) or before.get(name, 0) for name in node.config.members}
+        if any(before.get(name) and before[name] != digest for name, digest in self._digests.items()):
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = asyncio.get_running_loop().call_later(GRACE_MS / 1000, self._end_grace)
+
+    def problems(self) -> Iterator[Problem]:
+        core = self._member.node.config
+        differing = {name for name, digest in self._digests.items() if digest not in (0, self._digests.get(core.me))}
+        if not differing or self._timer is not None:
+            return
+        living = differing - {peer.name for peer in self._member.node.report().peers if peer.state in AWAY}
+        for group in core.my_groups:
+            for peer in sorted(living.intersection(group.members)):
+                yield Problem(
+                    kind=ProblemKind.GATEWAY,
+                    name=peer,
+                    state=FailoverReason.CONFIGURATION_DIFFERS,
+                    group=group.name,
+                    member=peer if self._member.owns(group.name) else "",
+                    effect=FailoverEffect.IMPAIRS_SERVICE,
+                    message=f"{' and '.join(sorted((core.me, peer)))} run different members, services, routes, uplinks "
+                    "or checks: apply the same manifest, and see whether one of them defers an edit",
+                )
+
+    async def close(self, *, keep: bool) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _end_grace(self) -> None:
+        self._timer = None
+        self._member.problems_changed()

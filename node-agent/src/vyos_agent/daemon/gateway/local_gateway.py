@@ -1,0 +1,268 @@
+"""Examine one gateway on this node: inspect the node, compare it with the other members, and test the owner."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Collection, Iterator, Mapping
+
+import msgspec
+
+from vyos_agent.core.events import GatewayHealth
+from vyos_agent.core.model import MemberId, wire_id
+from vyos_agent.core.report import CoreGroupReport
+from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.gateway.forwarding_check import ForwardingChecks
+from vyos_agent.daemon.gateway.next_hop import FRESH_S
+from vyos_agent.daemon.gateway.profile import LocalProfile, Profile
+from vyos_agent.daemon.gateway.profile_reader import GatewayRole, ProfileReader
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import Address, ForwardingProbe, Group, NodeConfig
+from vyos_api.runtime.log_format import ClusterLogger
+from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, FailoverReason, ProblemKind
+
+logger = logging.getLogger(__name__)
+
+REST_S, ALERT_S = 5.0, 1.0
+"""The normal interval of inspections, and the interval that applies for ALERT_MS after any member's profile changes."""
+ALERT_MS = 20_000
+GRACE_MS: Mapping[str, int] = {
+    FailoverReason.STANDBY_UNHEALTHY: 5_000,
+    FailoverReason.NOT_FORWARDING: 5_000,
+    FailoverReason.VIRTUAL_MAC_UNMATCHED: 5_000,
+    FailoverReason.UPLINK_DOWN: 5_000,
+    FailoverReason.UPLINK_IN_USE: 12_000,  # the client of a previous owner may still be stopping
+    FailoverReason.NO_UPLINK_ADDRESS: 15_000,
+    FailoverReason.NEXT_HOP_UNREACHABLE: 12_000,  # each member probes twice meanwhile
+    # An administrator has 15 s to change all routers.
+    FailoverReason.NO_NAT: 17_000,
+    FailoverReason.MTU_DIFFERS: 17_000,
+    FailoverReason.RULESET_DIFFERS: 17_000,
+}
+"""How long a problem must last before it is reported, and before it lowers the rank of an owner. The default is 0."""
+_OWN_FAULTS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
+"""The problems that stay reported even while the peer to compare with is down."""
+
+
+class LocalGateway:
+    """Finds this member's problems as a gateway of one group. Call `update` with each new report of the core."""
+
+    def __init__(
+        self,
+        profile_reader: ProfileReader,
+        config: NodeConfig,
+        group: Group,
+        *,
+        served: Callable[[], Collection[Address]],
+        on_change: Callable[[], None],
+    ) -> None:
+        """`on_change` is called when `health` or `problems` may have changed, but not by `update`."""
+        self._profile_reader, self._config, self._group, self._on_change = profile_reader, config, group, on_change
+        self._served = served
+        self._invitations: dict[int, bytes] = {}
+        """The next hops that this owner invites its standbys to probe, as in `Profile.invitations`."""
+        self._accepted: set[int] = set()
+        """The invitations in the owner's latest profile."""
+        self._report: CoreGroupReport | None = None
+        self._results: Mapping[str, bool | None] = {}
+        self._mine: LocalProfile | None = None
+        self._peers: dict[str, Profile] = {}
+        """The latest profile of each peer. It is kept while the peer restarts."""
+        self._problems: dict[Problem, int] = {}
+        """When each current problem was first seen."""
+        self._differed: bool | None = None
+        """Whether this standby's settings differed from a peer's just after this member failed a forwarding check."""
+        self._repairs = 0
+        self._tests = ForwardingChecks(profile_reader.client, on_change)
+        self._alert_until_ms = 0
+        self._wake = asyncio.Event()
+        self._task = asyncio.get_running_loop().create_task(self._repeat(), name="inspection")
+
+    def configure(self, config: NodeConfig, group: Group) -> None:
+        """Apply a new configuration of the same group."""
+        self._config, self._group = config, group
+        self._peers = {name: peer for name, peer in self._peers.items() if name in group.members}
+        self.inspect_soon()
+
+    def inspect_soon(self) -> None:
+        """Inspect this node now, and then every ALERT_S for the next ALERT_MS."""
+        self._alert_until_ms = now() + ALERT_MS
+        self._wake.set()
+
+    def update(self, report: CoreGroupReport, results: Mapping[str, bool | None]) -> None:
+        """Apply the core's latest report, and this member's check results for the group."""
+        before, self._report, self._results = self._report, report, results
+        known, invitations = dict(self._peers), dict[int, bytes]()
+        for name in report.profiles.keys() & self._group.members:
+            if (decoded := profile.decode(report.profiles[name])) is not None:
+                if decoded.invitations:
+                    invitations |= decoded.invitations
+                    decoded = msgspec.structs.replace(decoded, invitations={})
+                self._peers[name] = decoded
+        if self._mine is not None:
+            for key in invitations.keys() - self._accepted:
+                self._profile_reader.accept_invitation(self._mine.next_hops.get(key, ""), invitations[key])
+        self._accepted = set(invitations)
+        if before is None or _relevant(before) != _relevant(report) or known != self._peers:
+            self._compare()
+            self.inspect_soon()
+        self._tests.update(self._group, report, self._peers, results)
+
+    def close(self) -> None:
+        """Stop inspecting and checking."""
+        for task in (self._task, *self._tests.running.values()):
+            task.cancel()
+        self._invitations.clear()
+
+    def health(self) -> GatewayHealth | None:
+        """Return the results for the core, or None before the first inspection."""
+        if self._mine is None:
+            return None
+        mine = msgspec.structs.replace(self._mine.profile, invitations=self._invitations)
+        owner = self._tests.owner
+        if any(map(mine.has_other_ruleset, self._peers.values())):
+            mine = msgspec.structs.replace(mine, sketch=profile.sketch(self._mine.firewall))
+        exempt = {check.name: True for check in self._group.forwarding_checks if owner and not check.runs_on(owner)}
+        # A standby's rank drops without a grace period, which is harmless and may prevent a bad failback.
+        counted = self._lasting() if self._owns else self._problems
+        return GatewayHealth(
+            profile=msgspec.msgpack.encode(mine),
+            unfit=any(problem.effect == FailoverEffect.RANKS_LOWER for problem in counted),
+            repairs=self._repairs,
+            owner=MemberId(wire_id(owner)),
+            epoch=self._tests.epoch,
+            results=exempt | {check.spec.name: check.passes for check in self._tests.running},
+            passed_late=any(check.passed_late for check in self._tests.running),
+        )
+
+    def problems(self) -> Iterator[Problem]:
+        """Yield the problems that have outlasted GRACE_MS, and the forwarding checks that fail or cannot run."""
+        lasting = {(problem.state, problem.name): problem for problem in self._lasting()}
+        for problem in (*lasting.values(), *self._of_forwarding_checks()):
+            yield msgspec.structs.replace(problem, group=self._group.name)
+
+    def _of_forwarding_checks(self) -> Iterator[Problem]:
+        me = self._config.node
+        for running_check in self._tests.running:
+            if running_check.why_undecided:
+                message = f"{me} cannot test {self._tests.owner}, because {running_check.why_undecided}"
+                name = running_check.spec.name
+                yield profile.problem(FailoverReason.FORWARDING_UNKNOWN, FailoverEffect.RISKS_OUTAGE, name, message)
+        for check in (check for check in self._group.checks if check.name in self._failed):
+            assert isinstance(check.probe, ForwardingProbe)
+            fails = self._results.get(check.name) is False
+            cause = f"no reply from {' or '.join(check.probe.addresses[:2])} through {me}"
+            hint = "check the provider, and the firewall, NAT and routes of this owner"
+            if not (self._owns and fails):
+                cause += " when it was last tested"
+                hint = "repair it unless the provider was down, and run vyos-cluster drill"
+            failure = Problem(
+                kind=ProblemKind.GATEWAY,
+                name=check.name,
+                state=FailoverReason.FORWARDING_FAILED,
+                effect=FailoverEffect.RISKS_OUTAGE if self._owns else FailoverEffect.RANKS_LOWER,
+                message=f"{cause}: {hint}",
+                cause=cause,
+            )
+            yield failure
+            if fails:  # Degraded lists it like any other health check
+                yield msgspec.structs.replace(
+                    failure,
+                    kind=ProblemKind.CHECK,
+                    state="Failed",
+                    reason=DegradedReason.CHECK_FAILED,
+                    effect=FailoverEffect.NONE,
+                )
+
+    @property
+    def _owns(self) -> bool:
+        return self._report is not None and self._report.state in OWNING
+
+    @property
+    def _failed(self) -> frozenset[str]:
+        configured = frozenset(check.name for check in self._group.forwarding_checks)
+        return configured.intersection(self._report.failed_forwarding if self._report else ())
+
+    def _lasting(self) -> Iterator[Problem]:
+        checks = self._group.forwarding_checks
+        forwards = self._owns and bool(checks) and all(self._results.get(check.name) for check in checks)
+        for problem, since_ms in self._problems.items():
+            needless = forwards and problem.state == FailoverReason.NO_NAT  # the standby's NAT rule is superfluous
+            if now() - since_ms >= GRACE_MS.get(problem.state, 0) and not needless:
+                yield problem
+
+    async def _repeat(self) -> None:
+        while True:
+            self._wake.clear()
+            try:
+                await self._inspect()
+            except Exception:  # an unforeseen rule of the firewall must not keep this member from being ready
+                log = ClusterLogger(logger, f"{self._config.cluster}/{self._group.name}")
+                log.exception("cannot examine the gateway")
+                message = f"{self._config.node} cannot examine itself: see its agent's log"
+                error = profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", message)
+                self._mine, self._problems = LocalProfile(Profile(), link_problems=(error,)), {error: now()}
+            self._on_change()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(ALERT_S if now() < self._alert_until_ms else REST_S):
+                    await self._wake.wait()
+
+    async def _inspect(self) -> None:
+        failed, before = bool(self._failed) and not self._owns, self._mine
+        mine = self._mine = await self._profile_reader.inspect(self._group, self._config, self._role())
+        if before is None or before.profile != mine.profile:
+            self._alert_until_ms = now() + ALERT_MS
+        self._compare()
+        if not failed or before is None:
+            self._differed = None
+        elif self._differed is None:  # changes up to this point are the fault, not a repair
+            self._differed = any(map(mine.profile.has_other_settings, self._peers.values()))
+        elif mine.profile.has_other_settings(before.profile):
+            # Settings that work on the owner were not the cause ([GATEWAY-5]).
+            owner_fails = any(check.passes is False for check in self._tests.running)
+            if self._differed or owner_fails:
+                self._repairs += 1
+
+    def _role(self) -> GatewayRole:
+        report, peers = self._report, []
+        if report is not None:
+            living = report.profiles.keys() & self._peers.keys()
+            peers = [self._peers[name] for name in living if self._owns or name == report.owner]
+        return GatewayRole(owns=self._owns, served=self._served, peers=peers, invite=self._invite)
+
+    def _invite(self, next_hop: int, mac: bytes) -> None:
+        """Invite a probe for a moment. If that frame is lost, a later one must not deliver a stale invitation."""
+
+        def withdraw() -> None:
+            if self._invitations.pop(next_hop, None):
+                self._on_change()
+
+        if len(self._invitations) < profile.INVITATIONS_MAX:
+            self._invitations[next_hop] = mac
+            asyncio.get_running_loop().call_later(FRESH_S, withdraw)
+            self._on_change()
+
+    def _compare(self) -> None:
+        """Compare this member's profile with the owner's, or with all peers' if no other member is the owner."""
+        if self._mine is None or self._report is None:
+            return
+        group, me, owner = self._group, self._config.node, self._report.owner
+        problems = list(profile.own_problems(group, me, self._mine, self._config.port))
+        for peer in [owner] if owner in self._peers else sorted(self._peers):
+            theirs = self._peers[peer]
+            compared = list(profile.compare(group, me, self._mine, peer, theirs))
+            compared += profile.compare_rulesets(me, self._mine, peer, theirs, owns=self._owns)
+            is_alive = peer in self._report.profiles
+            problems += (problem for problem in compared if is_alive or problem.state in _OWN_FAULTS)
+        since_ms = {_identity(problem): at_ms for problem, at_ms in self._problems.items()}
+        self._problems = {problem: since_ms.get(_identity(problem), now()) for problem in problems}
+
+
+def _identity(problem: Problem) -> tuple[str, str, str]:
+    return problem.state, problem.name, problem.effect
+
+
+def _relevant(report: CoreGroupReport) -> object:
+    return report.owner, report.state in OWNING, report.addresses, report.profiles.keys(), report.failed_forwarding

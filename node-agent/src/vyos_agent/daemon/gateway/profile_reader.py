@@ -1,0 +1,210 @@
+"""Read this node's profile from its kernel, and probe its next hops."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import ipaddress
+import socket
+import time
+from collections.abc import Callable, Collection, Iterator
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.gateway.client import Client
+from vyos_agent.daemon.gateway.next_hop import NextHopTest, Situation
+from vyos_agent.daemon.gateway.profile import Interface, LocalProfile, NextHop, Profile, RulesetDigest
+from vyos_agent.daemon.gateway.uplinks import Uplinks
+from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.nftables import firewall
+from vyos_agent.daemon.kernel.nftables.firewall import Firewall
+from vyos_agent.daemon.kernel.routing import neighbors
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link
+from vyos_agent.daemon.lan.listener import NeighborQuery, Sender, own_sender, shared_sender
+from vyos_agent.daemon.process import realtime
+from vyos_agent.netlink import nft_messages
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import Address, Group, NodeConfig, Route, subnets
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
+
+READ_PAUSE = 20
+"""The pause between two reads of the ruleset, as a multiple of the CPU time of the last read."""
+UNUSED_S = 60.0
+"""How long an unused next-hop probe or cached ruleset is kept."""
+
+T = TypeVar("T")
+
+
+class _Reading(NamedTuple):
+    firewall: Firewall | None = None
+    generation: bytes = b""
+    pause_until_s: float = 0.0
+    used_s: float = 0.0
+
+
+class GatewayRole(NamedTuple):
+    """This member's part in a group, for the tests of its next hops."""
+
+    owns: bool
+    served: Callable[[], Collection[Address]]
+    """Returns the shared addresses from which this member may ask at that moment."""
+    peers: Collection[Profile]
+    """The profile of the owner or, on the owner, those of the living standbys."""
+    invite: Callable[[int, bytes], None]
+    """Called with the key and the MAC address of a next hop that has just replied to this owner."""
+
+
+class ProfileReader:
+    """Inspects this node for all gateways. There is one per daemon, in the event loop's thread."""
+
+    def __init__(self, links: Links, addresses: NodeAddresses) -> None:
+        self._links, self._addresses = links, addresses
+        self._uplinks = Uplinks(links, addresses)
+        self._worker = concurrent.futures.ThreadPoolExecutor(1, "profile_reader", realtime.use_worker_priority)
+        self._query = NeighborQuery()
+        self._tests: dict[str, NextHopTest] = {}
+        """The test of each next hop, by its name in `LocalProfile.next_hops`."""
+        self._netlink: NetlinkSocket | None = None
+        self._readings: dict[tuple[str, ...], _Reading] = {}
+        """The cached ruleset for each list of ignored chains. Only the worker thread uses it."""
+
+    def client(self) -> Client:
+        """Return a client for one forwarding check."""
+        return Client(self._links, self._addresses)
+
+    async def inspect(self, group: Group, config: NodeConfig, role: GatewayRole) -> LocalProfile:
+        """Inspect this node as a member of a group. The result omits settings that cannot be read."""
+        for unused in [name for name, test in self._tests.items() if time.monotonic() > test.used_s + UNUSED_S]:
+            self._tests.pop(unused).close()
+        ruleset = await self._in_worker(lambda: self._read_firewall(config.ignored_chains))
+        via_next_hop = (obj for obj in group.objects if isinstance(obj, Route) and obj.via)
+        routes = {profile.key(route.via, route.interface): route for route in via_next_hop}
+        results = await asyncio.gather(*(self._next_hop(group, route, role) for route in routes.values()))
+        mine = Profile(
+            interfaces={
+                key: state for key, use in profile.interfaces(group).items() if (state := self._interface(use))
+            },
+            next_hops={key: state for key, (state, _) in zip(routes, results, strict=True)},
+            configuration=profile.configuration(group),
+            nat=None if ruleset is None else profile.has_nat(ruleset, group),
+            ruleset=None if ruleset is None else RulesetDigest(firewall.DIGEST_METHOD, ruleset.digest),
+            uplinks={key: state for key, use in profile.uplinks(group).items() if (state := self._interface(use))},
+            uplink_addresses=self._uplinks.addresses(group) if role.owns else {},
+        )
+        next_hops = {key: text for key, (_, text) in zip(routes, results, strict=True)}
+        problems = list(self._uplinks.problems(group, config.node, owns=role.owns))
+        if not role.owns:  # an owner reports the routes that its kernel rejects
+            problems += self._missing_route_interfaces(group, config.node)
+        return LocalProfile(mine, ruleset or Firewall(), next_hops, tuple(problems))
+
+    def accept_invitation(self, next_hop: str, mac: bytes) -> None:
+        """Probe a next hop of `LocalProfile.next_hops` now, because it has just replied to the owner."""
+        if next_hop in self._tests:
+            self._tests[next_hop].accept_invitation(mac)
+
+    def close(self) -> None:
+        """Close the sockets, and end the thread."""
+        for test in self._tests.values():
+            test.close()
+        self._query.close()
+        self._worker.shutdown()
+        if self._netlink is not None:
+            self._netlink.close()
+
+    def _missing_route_interfaces(self, group: Group, me: str) -> Iterator[Problem]:
+        """Yield the interfaces without a carrier that only routes name, unless a host service may create them."""
+        if group.units or group.uplinks:
+            return
+        routed = {route.interface for route in group.objects if isinstance(route, Route)}
+        for name in sorted(filter(None, routed - {address.interface for address in group.addresses})):
+            if (link := self._links.get(name)) is None or not link.up:
+                message = f"a route needs {name}, which is missing or down on {me}: create it, and set it up"
+                yield profile.problem(FailoverReason.STANDBY_UNHEALTHY, FailoverEffect.IMPAIRS_SERVICE, name, message)
+
+    async def _in_worker(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._worker, work)
+
+    def _read_firewall(self, ignored: tuple[str, ...]) -> Firewall | None:
+        """Return the latest ruleset that could be read."""
+        now_s, reading = time.monotonic(), self._readings.get(ignored, _Reading())
+        with contextlib.suppress(OSError):
+            self._netlink = self._netlink or firewall.open_socket()
+            generation, began_s = nft_messages.generation(self._netlink), time.thread_time()
+            if generation != reading.generation and now_s >= reading.pause_until_s:
+                ruleset = firewall.read(self._netlink, ignored)
+                reading = _Reading(ruleset, generation, now_s + READ_PAUSE * (time.thread_time() - began_s))
+        self._readings = {key: other for key, other in self._readings.items() if now_s < other.used_s + UNUSED_S}
+        self._readings[ignored] = reading._replace(used_s=now_s)
+        return reading.firewall
+
+    def _interface(self, use: profile.InterfaceUse) -> Interface | None:
+        if (parent := self._links.get(use.interface)) is None:
+            return None
+        device = self._links.get(use.device) or parent
+        directory = f"ipv4/conf/{device.name}" if use.version == 4 else "ipv6/conf/all"
+        try:  # reading takes no lock in the kernel
+            forwards = Path(f"/proc/sys/net/{directory}/forwarding").read_bytes() != b"0\n"
+        except OSError:
+            return None
+        return Interface(forwards, parent.details.mtu, device.mac[:6])
+
+    async def _next_hop(self, group: Group, route: Route, role: GatewayRole) -> tuple[NextHop, str]:
+        """Return the state of a route's next hop, and its name for messages."""
+        address = ipaddress.ip_address(route.via or "")
+        with contextlib.suppress(OSError):
+            link = await self._link_to(address, route, group)
+            if link is None or self._addresses.has(str(address)):
+                return NextHop.UNKNOWN, ""
+            name = f"{address} on {link.name}"
+            if name in self._tests and not (link.on_ethernet and self._tests[name].fits(link)):
+                self._tests.pop(name).close()  # the cable may lead elsewhere when it returns
+            if not link.on_ethernet:
+                return NextHop.UNKNOWN, ""
+            if name not in self._tests:
+                self._tests[name] = NextHopTest(self._query, link, address)
+            test = self._tests[name]
+            state = await test.run(self._situation(address, link, route, role))
+            if role.owns and state in (NextHop.SILENT, NextHop.UNKNOWN):
+                index = link.index if route.interface and not route.mac else None
+                # The neighbor entry may be static, so an owner is at fault only if its kernel fails, too.
+                unresolved = await self._in_worker(
+                    lambda: neighbors.is_unresolved(address, index, in_doubt=test.has_replied)
+                )
+                state = NextHop.UNRESOLVED if unresolved else NextHop.UNKNOWN
+            return state, name
+        return NextHop.UNKNOWN, ""
+
+    def _situation(self, address: IpAddress, link: Link, route: Route, role: GatewayRole) -> Situation:
+        def sender() -> Sender | None:
+            shared = shared_sender(address, link, role.served(), self._links.get)
+            own = own_sender(address, link, self._addresses.entries, any_subnet=role.owns and shared is None)
+            return own or shared
+
+        key = profile.key(route.via, route.interface)
+        return Situation(
+            owns=role.owns,
+            sender=sender,
+            of_peers=[peer.next_hops.get(key, NextHop.UNKNOWN) for peer in role.peers],
+            owner_invites=all(peer.invitations is not None for peer in role.peers),
+            invite=lambda mac: role.invite(key, mac),
+        )
+
+    async def _link_to(self, address: IpAddress, route: Route, group: Group) -> Link | None:
+        """Return the interface on which to probe a next hop, or None if it is unknown or must not be probed."""
+        networks = [(text, shared.interface) for shared in group.addresses for text in subnets([shared])]
+        networks += [(obj.to, obj.interface) for obj in group.objects if isinstance(obj, Route) and not obj.via]
+        of_group = (device for text, device in networks if device and address in ipaddress.ip_network(text))
+        of_node = (socket.if_indextoname(entry.index) for entry in self._addresses.entries if address in entry.network)
+        name = route.interface or next(of_group, None) or next(of_node, None)
+        if any(uplink.mac and name in uplink.names for uplink in group.uplinks):
+            return None  # [UPLINK-1]
+        return None if name is None else self._links.get(name) or await self._in_worker(lambda: _read_link(name))
+
+
+def _read_link(name: str) -> Link | None:
+    with contextlib.closing(Kernel()) as kernel:
+        return kernel.link(name)

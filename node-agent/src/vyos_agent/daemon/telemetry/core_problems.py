@@ -1,0 +1,176 @@
+"""The problems in the core's report, each with its groups, its effect on a failover and its message. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+import msgspec
+
+from vyos_agent.core.model import UNICAST, Config
+from vyos_agent.core.report import NodeReport
+from vyos_agent.daemon.transport.link_check import interface_down
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import Group
+from vyos_api.states_and_reasons import (
+    OWNING,
+    WITNESS_TEXTS,
+    DegradedReason,
+    FailoverEffect,
+    FailoverReason,
+    LinkProblem,
+    Liveness,
+    ProblemKind,
+    Serving,
+    State,
+)
+
+_LINK_PROBLEMS = {
+    LinkProblem.SILENT: "{me} misses all heartbeats of {peers}",
+    LinkProblem.LOSSY: "{me} misses many heartbeats of {peers}",
+    LinkProblem.ONE_WAY: "{me} hears {peers}, but no frame reaches {peers}",
+    LinkProblem.UNREACHABLE: "{me} gets few or no ARP or NDP replies from {peers}",
+}
+
+
+def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witness: str | None) -> Iterator[Problem]:
+    """Yield the problems, except for missed peers.
+
+    `exists(name)` returns whether an interface exists. `witness` is the WitnessState that the report shows.
+    """
+    yield from _of_multicast(core.me, report)
+    for name, up in report.interfaces.items():
+        if not up:
+            yield from _for_users(interface_down(core.me, name, exists=exists(name)), core, FailoverEffect.RANKS_LOWER)
+    yield from of_ports(core, report)
+    if all(group.state is not State.LISTENING for group in report.groups):  # a listening member gets no votes
+        yield from _of_quorum(core.me, report, witness)
+    yield from _of_monitors(core, report)
+    yield from _of_host_services(core.me, report)
+
+
+def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
+    """Yield the heartbeat links that lose frames, and the ports that the neighbors show to be at fault."""
+    me, without_multicast = core.me, _heard_by_unicast_only(report)
+    senders: dict[tuple[str, LinkProblem], list[str]] = {}
+    for (interface, peer), state in sorted(report.link_problems.items()):
+        if state is not LinkProblem.SILENT or peer not in without_multicast:  # that is a problem of its own
+            senders.setdefault((interface, state), []).append(peer)
+    for (interface, state), peers in senders.items():
+        names, hint = ", ".join(peers), "check the cables, switch ports, VLANs and firewalls at both ends"
+        lossy_link = Problem(
+            kind=ProblemKind.LINK,
+            name=interface,
+            state=state,
+            reason=DegradedReason.HEARTBEATS_LOST,
+            effect=FailoverEffect.NONE,
+            message=f"{_LINK_PROBLEMS[state].format(me=me, peers=names)} on {interface}: {hint}",
+            cause=names,
+        )
+        yield from _for_users(lossy_link, core, FailoverEffect.IMPAIRS_SERVICE)
+    for group, damaged in report.damaged_ports.items():
+        for interface in damaged:
+            hint = f"check the cable, the switch port and the VLAN of {me}"
+            yield Problem(
+                kind=ProblemKind.GATEWAY,
+                name=interface,
+                state=FailoverReason.PORT_FAILED,
+                group=group,
+                effect=FailoverEffect.RANKS_LOWER,
+                message=f"{me} rarely or never reaches its neighbors on {interface}: {hint}",
+            )
+
+
+def _for_users(problem: Problem, core: Config, effect: FailoverEffect) -> list[Problem]:
+    """Return an interface's problem with this effect for each group that needs it; unchanged if none does."""
+    users = [group.name for group in core.my_groups if _needs(group, problem.name)]
+    return [msgspec.structs.replace(problem, group=name, effect=effect) for name in users] or [problem]
+
+
+def _needs(group: Group, interface: str) -> bool:
+    return any(user.interface == interface for user in (*group.addresses, *group.objects))
+
+
+def _of_multicast(me: str, report: NodeReport) -> Iterator[Problem]:
+    for peer in _heard_by_unicast_only(report):
+        yield Problem(
+            kind=ProblemKind.MULTICAST,
+            name=peer,
+            state="Lost",
+            reason=DegradedReason.MULTICAST_LOST,
+            effect=FailoverEffect.NONE,
+            message=f"Multicast heartbeats from {peer} do not reach {me}, only unicast does: check IGMP snooping on "
+            "the switches, which needs a querier",
+        )
+
+
+def _of_quorum(me: str, report: NodeReport, witness: str | None) -> Iterator[Problem]:
+    quorum = report.quorum
+    if quorum is None:
+        return
+    if not quorum.reached:
+        votes = f"{quorum.votes} of {quorum.needed} votes"
+        if witness in WITNESS_TEXTS:
+            votes += f" ({WITNESS_TEXTS[witness]})"
+        yield Problem(
+            kind=ProblemKind.QUORUM,
+            name="",
+            state="Missing",
+            reason=DegradedReason.NO_QUORUM,
+            effect=FailoverEffect.BLOCKS_TAKEOVER,
+            message=f"{me} cannot own a group with only {votes}: restore the network between the members, or start "
+            "those that are down",
+            cause=votes,
+        )
+    elif quorum.spare < 1:
+        missed = ", ".join(peer.name for peer in report.peers if peer.state is not Liveness.ALIVE)
+        cause, hint = f" without {missed}", "start it, or restore the network to it"
+        if not missed:
+            cause, hint = "", "add a member, or change spec.quorum"
+        yield Problem(
+            kind=ProblemKind.VOTES,
+            name="",
+            state=FailoverReason.NO_SPARE_VOTE,
+            effect=FailoverEffect.RISKS_OUTAGE,
+            message=f"No vote is spare{cause}, so if the owner dies, no member has the {quorum.needed} votes to take "
+            f"over: {hint}",
+            cause=missed,
+        )
+
+
+def _of_monitors(core: Config, report: NodeReport) -> Iterator[Problem]:
+    for group in core.my_groups:
+        for monitor in group.monitors:
+            if report.monitors.get(monitor) is False:
+                yield Problem(
+                    kind=ProblemKind.MONITOR,
+                    name=monitor,
+                    state="Unreachable",
+                    group=group.name,
+                    reason=DegradedReason.MONITOR_UNREACHABLE,
+                    effect=FailoverEffect.RANKS_LOWER,
+                    message=f"monitor {monitor} is unreachable from {core.me}: check it and its route, or correct it",
+                )
+
+
+def _of_host_services(me: str, report: NodeReport) -> Iterator[Problem]:
+    for group in report.groups:
+        if group.services is Serving.ABSENT:
+            effect = FailoverEffect.BLOCKS_TAKEOVER
+        elif group.services is Serving.FAILED:  # only an owner starts them, so they may fail on a standby, too
+            effect = FailoverEffect.RISKS_OUTAGE if group.state in OWNING else FailoverEffect.RANKS_LOWER
+        else:
+            continue
+        yield Problem(
+            kind=ProblemKind.SERVICE,
+            name="",
+            state=str(group.services),
+            group=group.name,
+            reason=DegradedReason.SERVICE_FAILED,
+            effect=effect,
+            message=f"a host service failed on {me} ({group.message}): check it there with systemctl status",
+            cause=group.message,
+        )
+
+
+def _heard_by_unicast_only(report: NodeReport) -> list[str]:
+    return [peer.name for peer in report.peers if peer.state is Liveness.ALIVE and peer.links == (UNICAST,)]

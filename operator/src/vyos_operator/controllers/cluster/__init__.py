@@ -1,0 +1,1 @@
+"""The controller of VyosClusters: their keys, ConfigMaps, Leases, status and Events."""

@@ -1,0 +1,38 @@
+"""Encrypts the heartbeat keys of a cluster for each member, and adds them to the member's ConfigMap.
+
+The source is the observed key Secret, which only the operator can read. A ConfigMap gets new keys as soon as the watch
+shows the changed Secret. Pure, except that the same keys are encrypted differently each time.
+"""
+
+from __future__ import annotations
+
+from vyos_api import names
+from vyos_api.keys import sealed_keys
+from vyos_api.keys.sealed_keys import SealedKeysError
+from vyos_api.models.status import Status
+from vyos_operator.controllers.cluster import key_rotation, manifests
+from vyos_operator.controllers.cluster.observed import World
+from vyos_operator.kube.resources import Body
+
+
+class Sealing:
+    """The keys for the members of one cluster."""
+
+    def __init__(self, world: World, status: Status) -> None:
+        self._keys = key_rotation.running(world, world.cluster["metadata"].get("uid", ""))
+        self._version: str = (world.key_secret or {}).get("metadata", {}).get("resourceVersion", "")
+        self._public_keys = {entry.name: entry.public_key for entry in status.nodes if entry.public_key}
+        self.unusable: list[str] = []
+        """Members whose public key cannot be used. They keep the heartbeat keys that they have."""
+
+    def add(self, config_map: Body, existing: Body | None) -> Body:
+        """Return a ConfigMap with its member's keys, encrypted again only if necessary."""
+        text = ((existing or {}).get("data") or {}).get(names.SEALED_KEYS_KEY)
+        node = (config_map["metadata"].get("annotations") or {}).get(names.ANNOTATION_NODE, "")
+        public_key = self._public_keys.get(node)
+        if self._keys is not None and public_key and not sealed_keys.is_current(text, public_key, self._version):
+            try:
+                text = sealed_keys.seal(self._keys, node, public_key, self._version)
+            except SealedKeysError:
+                self.unusable.append(node)
+        return config_map if text is None else manifests.with_sealed_keys(config_map, text)

@@ -1,0 +1,128 @@
+"""What the clusters need to know of the Nodes and of the agents' pods."""
+
+from __future__ import annotations
+
+import dataclasses
+import ipaddress
+import re
+from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from vyos_operator.controllers.cluster.observed import Absence
+from vyos_operator.controllers.cluster.spec import node_addresses
+from vyos_operator.controllers.cluster.spec.node_addresses import NodeAddress, PluginUse, UsedAddresses
+from vyos_operator.controllers.cluster.status import agent_pods
+from vyos_operator.kube.resources import Body
+
+_POD_NAME = re.compile(r'.*?pods "[^"]*" ')
+"""The beginning of the DaemonSet controller's message. It has a random name, and would change the status each time."""
+
+
+class Node(NamedTuple):
+    """The fields of a Node that clusters depend on."""
+
+    name: str
+    uid: str
+    ready: str | None
+    """The status of the condition Ready. It is Unknown if the kubelet has stopped reporting."""
+    cordoned: bool
+    addresses: tuple[NodeAddress, ...]
+    pod_networks: tuple[str, ...]
+
+    @classmethod
+    def parse(cls, body: Body) -> Node:
+        """Read a Node."""
+        conditions = (body.get("status") or {}).get("conditions") or ()
+        return cls(
+            name=body["metadata"]["name"],
+            uid=body["metadata"].get("uid", ""),
+            ready=next((condition.get("status") for condition in conditions if condition.get("type") == "Ready"), None),
+            cordoned=bool((body.get("spec") or {}).get("unschedulable")),
+            addresses=node_addresses.of_node(body),
+            pod_networks=node_addresses.pod_networks(body),
+        )
+
+    @property
+    def internal_ips(self) -> tuple[str, ...]:
+        """The InternalIPs, except link-local ones, which are valid only with the name of an interface."""
+        internal = (entry.address for entry in self.addresses if entry.type == node_addresses.INTERNAL)
+        return tuple(address for address in internal if not ipaddress.ip_address(address).is_link_local)
+
+
+class AgentPod(NamedTuple):
+    """Whether the agent in a pod runs."""
+
+    node: str
+    created: str
+    half: str | None
+    absence: Absence | None
+
+    @classmethod
+    def parse(cls, body: Body) -> AgentPod | None:
+        """Read a pod; None if it has no Node yet."""
+        node, created = (body.get("spec") or {}).get("nodeName"), body["metadata"].get("creationTimestamp", "")
+        return cls(node, created, agent_pods.half(body), agent_pods.of_pod(body)) if node else None
+
+
+class PodRejection(NamedTuple):
+    """An Event that says why the API server has rejected a pod of the agents' DaemonSet."""
+
+    at: str
+    """The time in RFC 3339, whose fixed format makes it sortable as text."""
+    message: str
+
+    @classmethod
+    def parse(cls, body: Body, daemon_set: str) -> PodRejection | None:
+        """Read an Event; None if it is about another DaemonSet."""
+        if (body.get("involvedObject") or {}).get("name") != daemon_set:
+            return None
+        return cls(body.get("lastTimestamp") or "", _POD_NAME.sub("it ", body.get("message") or "", count=1))
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """The state of all Nodes, as `World` describes it."""
+
+    addresses: Mapping[str, tuple[str, ...]]
+    nodes: frozenset[str]
+    node_uids: Mapping[str, str]
+    lost: frozenset[str]
+    ready: frozenset[str]
+    cordoned: frozenset[str]
+    used_addresses: UsedAddresses
+
+
+def facts(nodes: Collection[Node], api_address: str) -> NodeFacts:
+    """Summarize the Nodes. `api_address` is the ClusterIP of the API server."""
+    return NodeFacts(
+        addresses={node.name: node.internal_ips for node in nodes},
+        nodes=frozenset(node.name for node in nodes),
+        node_uids={node.name: node.uid for node in nodes},
+        lost=frozenset(node.name for node in nodes if node.ready == "Unknown"),
+        ready=frozenset(node.name for node in nodes if node.ready == "True"),
+        cordoned=frozenset(node.name for node in nodes if node.cordoned),
+        used_addresses=used_addresses(nodes, api_address),
+    )
+
+
+def used_addresses(nodes: Iterable[Node], api_address: str = "") -> UsedAddresses:
+    """Return the addresses of these Nodes, their pods and the API server."""
+    addresses = {api_address: "the address of the API server"} if api_address else {}
+    networks: dict[ipaddress.IPv4Network | ipaddress.IPv6Network, str] = {}
+    plugins: dict[str, list[PluginUse]] = {}
+    for node in sorted(nodes):
+        for kind, address in node.addresses:
+            if fix := node_addresses.PLUGIN_FIXES.get(kind):
+                plugins.setdefault(address, []).append(PluginUse(f"the {kind} of {node.name}", fix))
+            else:
+                addresses.setdefault(address, f"the {kind} of {node.name}")
+        networks |= {ipaddress.ip_network(text): node.name for text in node.pod_networks}
+    return UsedAddresses(addresses, networks, plugins)
+
+
+def latest_rejection(rejections: Collection[PodRejection], pods: Iterable[AgentPod]) -> str:
+    """Return why the API server rejects the agents' pods; "" if it has rejected none since it last admitted one."""
+    if not rejections:
+        return ""
+    latest = max(rejections)
+    return latest.message if all(pod.created <= latest.at for pod in pods if pod.half is None) else ""

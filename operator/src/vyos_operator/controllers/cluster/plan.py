@@ -1,0 +1,283 @@
+"""Plans the changes that a cluster needs, from the observed state. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection, Iterable, Iterator, Sequence
+
+from pydantic import ValidationError
+
+from vyos_api import names
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import NodeConfig
+from vyos_api.member_liveness import milliseconds
+from vyos_api.models.status import Status
+from vyos_api.states_and_reasons import (
+    AcceptedReason,
+    AvailableReason,
+    ConditionType,
+    FailoverEffect,
+    FailoverReason,
+    Liveness,
+)
+from vyos_operator.controllers.cluster import events, key_rotation, manifests
+from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
+from vyos_operator.controllers.cluster.key_sealing import Sealing
+from vyos_operator.controllers.cluster.observed import Plan, World
+from vyos_operator.controllers.cluster.spec import last_known, spec_fields, validation
+from vyos_operator.controllers.cluster.spec.validation import ValidationResult
+from vyos_operator.controllers.cluster.status import agent_pods, conditions, health, problems
+from vyos_operator.controllers.cluster.status.agent_leases import LeaseState
+from vyos_operator.controllers.cluster.status.health import Health
+from vyos_operator.kube import resources
+from vyos_operator.kube.resources import Body, Ref
+
+REPORTED_S = 10
+"""The time after a move in which all members report the new owner. This usually takes less than a second."""
+CONTRADICTION_S = 5
+"""For how long reports may contradict each other before Available changes. In a move, they arrive one by one."""
+CONTRADICTIONS = (AvailableReason.NO_OWNER, AvailableReason.SPLIT_BRAIN, AvailableReason.DISAGREEMENT)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Assessment:
+    """The state of a cluster, from which this controller and the others plan."""
+
+    world: World
+    verdict: ValidationResult
+    status: Status | None
+    """None if the status is unreadable."""
+    labeled: Collection[str] = ()
+    """The groups with labelOwner, in the last spec that was applied."""
+    running: NodeConfig | None = None
+    """The configuration that the agents run. None if there is none, or if the cluster is being deleted."""
+    health: Health | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of the cluster."""
+        return str(self.world.cluster["metadata"]["name"])
+
+
+def assess(world: World) -> Assessment:
+    """Validate a cluster's spec, and compare its members' reports."""
+    if "deletionTimestamp" in world.cluster["metadata"]:
+        return Assessment(world, ValidationResult(rejection=None), Status())
+    status = _status(world.cluster.get("status") or {})
+    verdict = validation.validate(world, status or Status())
+    spec = verdict.rendering.spec if verdict.rendering is not None else None
+    labeled = sorted(g.name for g in spec.groups if g.label_owner) if spec else last_known.labeled_groups(world)
+    running = verdict.configs[0] if verdict.configs else _running(world)
+    if status is None or running is None:
+        return Assessment(world, verdict, status, labeled)
+    return Assessment(world, verdict, status, labeled, running=running, health=_health(world, running, status))
+
+
+def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: Sequence[str] = ()) -> Plan:
+    """Return the necessary changes for a cluster. A deleted cluster's objects are left to the garbage collector.
+
+    `observed` are the problems of the other controllers. `denials` are the errors of writing this plan's objects.
+    """
+    world, verdict, status = assessment.world, assessment.verdict, assessment.status
+    meta = world.cluster["metadata"]
+    if "deletionTimestamp" in meta:
+        return Plan()
+    holds = verdict.rendering.requested if verdict.rendering is not None else None
+    sealing = Sealing(world, status or Status())
+    if status is None:
+        # Apply only configurations: an empty status would mean that no member has a key, and that every owner is new
+        return Plan(apply=_to_apply(_children(assessment, None, sealing)), holds=holds, unreadable_status=True)
+    rotation = _rotation(world, verdict, status, assessment.health)
+    children = _children(assessment, rotation, sealing)
+    fields = conditions.fields(
+        generation=meta.get("generation", 0),
+        verdict=verdict,
+        rotation=rotation,
+        unusable_keys=sealing.unusable,
+        running=assessment.running,
+        health=assessment.health,
+        status=status,
+        spec=world.rendered().spec,
+        observed=[*observed, *_of_nodes(verdict)],
+        denials=denials,
+        now=conditions.timestamp(world.now),
+    )
+    child_missing = bool(status.observed_generation) and any(existing is None for _, existing in children)
+    contradicted = _is_contradicted(status, fields)
+    wait_s = max(0.0, CONTRADICTION_S - world.contradicted_s) if contradicted else 0.0
+    is_changing = _just_moved(world, status) or _just_left(world, status)
+    return Plan(
+        verify_uid=meta.get("uid") if child_missing else None,
+        apply=(*_to_apply(children), *_missing_leases(world, status)),
+        delete=_to_delete(world, verdict),
+        prune=_to_prune(status, verdict),
+        events=events.of_cluster(world, verdict, fields, assessment.running, status),
+        status=None if wait_s or conditions.same(fields, world.cluster.get("status") or {}) else fields,
+        holds=holds,
+        contradicted=contradicted,
+        requeue_s=wait_s or (REPORTED_S if is_changing else None),
+    )
+
+
+def _of_nodes(verdict: ValidationResult) -> Iterator[Problem]:
+    """Yield the problem that a move would take an address away from a Node or its pods."""
+    if verdict.note is not None and verdict.note.reason is AcceptedReason.NODE_HAS_ADDRESS:
+        yield problems.observed(FailoverReason.NODE_HAS_ADDRESS, verdict.note.message, FailoverEffect.RISKS_OUTAGE)
+
+
+def _is_contradicted(status: Status, fields: Body) -> bool:
+    """Return whether Available would turn False because members disagree on an owner, with the spec unchanged."""
+    return (
+        status.observed_generation == fields["observedGeneration"]
+        and any((c.type, c.status) == (ConditionType.AVAILABLE, "True") for c in status.conditions)
+        and any(c["type"] == ConditionType.AVAILABLE and c["reason"] in CONTRADICTIONS for c in fields["conditions"])
+    )
+
+
+def _missing_leases(world: World, status: Status) -> list[Body]:
+    return [
+        manifests.agent_lease(entry.name, world.node_uids[entry.name], world.agent_namespace)
+        for entry in status.nodes
+        if entry.renews_lease and entry.name not in world.leases and entry.name in world.node_uids
+    ]
+
+
+def _expired(world: World, status: Status) -> set[str]:
+    """Return the members that have stopped renewing their Lease."""
+    states = {entry.name: world.leases.get(entry.name) for entry in status.nodes if entry.renews_lease}
+    return {
+        member
+        for member, state in states.items()
+        if state is LeaseState.EXPIRED or (state is LeaseState.UNDECIDED and member in (status.unknown_members or ()))
+    }
+
+
+def _is_recent(world: World, since: str | None) -> bool:
+    now_ms = world.now.timestamp() * 1000  # may be earlier than the member's clock
+    return abs(now_ms - milliseconds(since)) < REPORTED_S * 1000
+
+
+def _just_moved(world: World, status: Status) -> set[str]:
+    """Return the groups whose owner has changed within REPORTED_S."""
+    return {group.name for group in status.groups if _is_recent(world, group.since)}
+
+
+def _just_left(world: World, status: Status) -> set[str]:
+    """Return the members that have left within REPORTED_S. The DaemonSet controller may be replacing their pods."""
+    reported = (problem for entry in status.nodes for problem in entry.problems or ())
+    return {problem.name for problem in reported if problem.state == Liveness.LEFT and _is_recent(world, problem.since)}
+
+
+def _health(world: World, running: NodeConfig, status: Status) -> Health:
+    absent, left = agent_pods.absences(running.members, world), _just_left(world, status)
+    # Take the field paths from the spec, because `running` may list the members in a different order.
+    groups = [group.members for group in (world.rendered().spec or running).groups]
+    for member, absence in absent.items():
+        if absence == agent_pods.NO_POD and member in left:
+            absent[member] = agent_pods.RESTARTING
+        elif absence in (agent_pods.NO_NODE, agent_pods.NO_POD):
+            absent[member] = dataclasses.replace(absence, why=f"{absence.why} ({spec_fields.member(groups, member)})")
+    return health.assess(running, status, absent, moved=_just_moved(world, status), expired=_expired(world, status))
+
+
+def _rotation(world: World, verdict: ValidationResult, status: Status, state: Health | None) -> Rotation | None:
+    """Return the keys that the members should use now; None while the spec is not applied."""
+    if not verdict.applied or state is None:
+        return None
+    name, uid = world.cluster["metadata"]["name"], world.cluster["metadata"]["uid"]
+    entries = {entry.name: entry for entry in status.nodes}
+    # Wait also for a member that only Kubernetes reports as missing: its peers may still receive its heartbeats
+    members = {member: entries.get(member) for member in state.members if member not in state.unheard}
+    return rotate(verdict.secret, key_rotation.running(world, uid), name, uid, members)
+
+
+def _children(
+    assessment: Assessment, rotation: Rotation | None, sealing: Sealing
+) -> tuple[tuple[Body, Body | None], ...]:
+    """Return pairs of desired and existing object, in the order in which the objects must be written.
+
+    The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it. If the spec
+    is not applied, the existing ConfigMaps are kept, except for `maintenance`, and for the keys of a restarted agent.
+    """
+    world, verdict, labeled = assessment.world, assessment.verdict, assessment.labeled
+    wanted: list[tuple[Body, Body | None]] = []
+    if verdict.configs and verdict.configs[0].quorum == "Witness":
+        wanted.append((manifests.witness_lease(verdict.configs[0], world.agent_namespace), world.witness))
+    if rotation is not None:
+        name = world.cluster["metadata"]["name"]
+        wanted.append((manifests.key_secret(name, rotation.keys, world.agent_namespace), world.key_secret))
+    existing_maps = {body["metadata"]["name"]: body for body in world.config_maps}
+    if verdict.rendering is not None:
+        built = verdict.rendering.config_maps
+        for config in verdict.configs:
+            body = built[config.node] = built.get(config.node) or manifests.config_map(config, world.agent_namespace)
+            existing = existing_maps.get(body["metadata"]["name"])
+            wanted.append((sealing.add(manifests.with_labeled_groups(body, labeled), existing), existing))
+        wanted = [(manifests.inherit(body, world.cluster), existing) for body, existing in wanted]
+    else:
+        edited = (manifests.config_map(config, world.agent_namespace) for config in last_known.with_maintenance(world))
+        kept = existing_maps | {
+            body["metadata"]["name"]: manifests.inherit(manifests.with_labeled_groups(body, labeled), world.cluster)
+            for body in edited
+        }
+        wanted += [
+            (sealing.add(kept[name], existing), existing)
+            for name, existing in existing_maps.items()
+            if _is_managed(existing)
+        ]
+    return tuple(wanted)
+
+
+def _to_apply(children: Iterable[tuple[Body, Body | None]]) -> tuple[Body, ...]:
+    """Return the wanted objects that are missing or differ from the existing ones."""
+    return tuple(
+        manifests.with_resource_version(body, existing)
+        for body, existing in children
+        if existing is None or not manifests.has_fields(body, existing)
+    )
+
+
+def _to_delete(world: World, verdict: ValidationResult) -> tuple[Ref, ...]:
+    """Return the ConfigMaps of removed members. They are known only if the spec is applied."""
+    if not verdict.applied:
+        return ()
+    wanted = {names.config_map(config.cluster, config.node) for config in verdict.configs}
+    return tuple(
+        Ref(resources.CONFIG_MAPS, world.agent_namespace, body["metadata"]["name"], body["metadata"]["uid"])
+        for body in world.config_maps
+        if body["metadata"]["name"] not in wanted and _is_managed(body)
+    )
+
+
+def _to_prune(status: Status, verdict: ValidationResult) -> tuple[str, ...]:
+    """Return the field managers that wrote status entries of removed members and groups."""
+    if not verdict.applied:
+        return ()
+    groups = {group.name for group in verdict.configs[0].groups}
+    configured = {config.node for config in verdict.configs}
+    return (
+        *(names.node_manager(entry.name) for entry in status.nodes if entry.name not in configured),
+        *(names.group_manager(group.name) for group in status.groups if group.name not in groups),
+    )
+
+
+def _status(raw: Body) -> Status | None:
+    """Parse the status; None if it is invalid, for example because a newer release wrote it."""
+    try:
+        return Status.model_validate(raw)
+    except ValidationError:
+        return None
+
+
+def _running(world: World) -> NodeConfig | None:
+    """Return the newest configuration in the ConfigMaps of this cluster."""
+    return max(last_known.configs(world), key=lambda config: (config.generation, config.node), default=None)
+
+
+def _is_managed(config_map: Body) -> bool:
+    """Return whether a ConfigMap belongs to a VyosCluster or was orphaned by one, instead of only having its label."""
+    meta = config_map["metadata"]
+    if any(owner.get("kind") == names.KIND for owner in meta.get("ownerReferences") or ()):
+        return True
+    config = manifests.config_of(config_map)
+    return config is not None and meta["name"] == names.config_map(config.cluster, config.node)

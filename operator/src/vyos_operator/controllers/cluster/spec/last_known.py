@@ -1,0 +1,86 @@
+"""Last known values from the ConfigMaps, for a rejected spec or a member whose Node was deleted. Pure.
+
+A router without a Node keeps running, and may own groups. Without its node address, the members would not hear each
+other on a LAN that drops multicast. Without its cordon, groups would return to it.
+
+A kubelet without --node-ip may report a shared address as its InternalIP. Heartbeats to that address would reach
+whichever member holds it, so the last known address stays in use then, too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from vyos_api.agent.node_config import NodeConfig
+from vyos_operator.controllers.cluster import manifests
+from vyos_operator.controllers.cluster.observed import World
+
+PREVIOUS_MAX = 2
+"""How many previous addresses a member with an uplink keeps: enough for both IP versions."""
+
+
+def configs(world: World) -> Iterator[NodeConfig]:
+    """Yield the readable configurations in the ConfigMaps of this cluster."""
+    for config in map(manifests.config_of, world.config_maps):
+        if config is not None and config.uid == world.cluster["metadata"].get("uid"):
+            yield config
+
+
+def addresses(world: World, members: Collection[str]) -> tuple[Mapping[str, tuple[str, ...]], tuple[str, ...]]:
+    """Return the heartbeat targets of each member, and the `NodeConfig.shared_node_addresses`.
+
+    A member keeps its last known addresses while its Node reports no address, or a current or former shared address
+    (kubelets lag behind the spec). A new cluster copies them from the cluster that has the shared address. A member
+    with an uplink always keeps previous addresses, as its kubelet may report a leased address before its agent does.
+    """
+    own = list(configs(world))
+    all_configs = [*own, *filter(None, map(manifests.config_of, world.holders_config_maps))]
+    were_shared = {ip for config in own for ip in config.shared_node_addresses or ()}
+    with_uplink = {member for config in own for group in config.groups if group.uplinks for member in group.members}
+    targets: dict[str, tuple[str, ...]] = {}
+    shared_ips: set[str] = set()
+    for member in members:
+        reported = world.addresses.get(member, ())
+        shared_ips.update(ip for ip in reported if ip in world.holders or ip in were_shared)
+        candidates = ([ip for ip in config.nodes.get(member, ()) if ip not in world.holders] for config in all_configs)
+        previous = next((ips for ips in candidates if ips), [])
+        if not reported or shared_ips.intersection(reported):
+            reported = (*reported, *(ip for ip in previous if ip not in were_shared or not reported))
+        elif member in with_uplink:
+            reported = (*reported, *[ip for ip in previous if ip not in (*reported, *were_shared)][:PREVIOUS_MAX])
+        targets[member] = tuple(ip for ip in dict.fromkeys(reported) if ip not in world.holders)
+    return targets, tuple(sorted(shared_ips))
+
+
+def cordoned(world: World, members: Collection[str]) -> frozenset[str]:
+    """Return the cordoned Nodes, and the members that were cordoned when their Node was deleted."""
+    deleted = set(members) - world.nodes
+    if not deleted:
+        return world.cordoned
+    return world.cordoned.union(c.node for c in configs(world) if c.standby and c.node in deleted)
+
+
+def labeled_groups(world: World) -> list[str]:
+    """Return the groups that had labelOwner in the last spec that was applied."""
+    recorded = ((body["metadata"].get("annotations") or {}).get(manifests.LABELED_GROUPS) for body in world.config_maps)
+    return sorted({name for text in recorded if text for name in text.split(",")})
+
+
+def with_maintenance(world: World) -> Iterator[NodeConfig]:
+    """Apply only the `maintenance` field of a rejected spec, and yield the configurations that this changes.
+
+    An administrator must be able to take a router out of service, whatever else is wrong.
+    """
+    spec = world.cluster.get("spec") or {}
+    if spec.get("paused"):
+        return
+    wanted = {group["name"]: group.get("maintenance") or () for group in spec.get("groups") or ()}
+    for config in configs(world):
+        groups = tuple(
+            replace(g, maintenance=tuple(member for member in wanted.get(g.name, g.maintenance) if member in g.members))
+            for g in config.groups
+        )
+        if groups != config.groups:
+            yield replace(config, groups=groups)

@@ -1,0 +1,96 @@
+"""Caches the configurations that follow from each generation of a spec. No API access.
+
+The status of a VyosCluster changes far more often than its spec. Without this cache, an operator with 1,000
+clusters spends most of its time parsing specs and rendering the same configurations again.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Collection, Mapping, Sequence
+from types import MappingProxyType
+from typing import Any
+
+import msgspec
+
+from vyos_api import placement
+from vyos_api.agent.node_config import NodeConfig
+from vyos_api.agent.node_config_render import render
+from vyos_api.models.v1alpha1 import Spec, VyosCluster, parse
+from vyos_api.schema.validation_errors import InvalidObject
+from vyos_operator.controllers.cluster.spec import address_conflicts, service_checks
+from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode
+from vyos_operator.controllers.cluster.spec.service_checks import LocalServices
+
+
+class Rendering:
+    """The configurations of one generation. For an invalid spec, `cluster` is None and `problem` gives the reason."""
+
+    def __init__(self, body: Mapping[str, Any]) -> None:
+        self.cluster: VyosCluster | None = None
+        self.problem = ""
+        try:
+            self.cluster = parse({key: value for key, value in body.items() if key != "status"})
+        except InvalidObject as error:
+            self.problem = str(error)
+        self._key: object = None
+        self._configs: tuple[NodeConfig, ...] = ()
+        self.config_maps: dict[str, Mapping[str, Any]] = {}
+        """The ConfigMap built for each member of `configs`."""
+
+    @property
+    def spec(self) -> Spec | None:
+        """The spec; None if it is invalid."""
+        return self.cluster.spec if self.cluster is not None else None
+
+    @functools.cached_property
+    def members(self) -> tuple[str, ...]:
+        """The members in the spec; none if it is invalid."""
+        return self.cluster.spec.members if self.cluster is not None else ()
+
+    @functools.cached_property
+    def _ordered(self) -> VyosCluster | None:
+        return placement.ordered(self.cluster) if self.cluster is not None else None
+
+    @functools.cached_property
+    def requested(self) -> frozenset[AddressOnNode]:
+        """The addresses in the spec, on each member that may hold them."""
+        cluster = self._ordered
+        return address_conflicts.places(render(cluster, self.members[0])) if cluster is not None else frozenset()
+
+    def configs(
+        self,
+        addresses: Mapping[str, Sequence[str]],
+        cordoned: Collection[str],
+        departing: Sequence[str] = (),
+        local_services: LocalServices = MappingProxyType({}),
+        shared_node_addresses: tuple[str, ...] = (),
+        favored: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
+    ) -> tuple[NodeConfig, ...]:
+        """Return the configurations of the members and then of departing nodes. They are cached until inputs change."""
+        cluster = self._ordered
+        if cluster is None:
+            return ()
+        nodes = (*self.members, *departing)
+        key = (
+            tuple(tuple(addresses.get(m, ())) for m in nodes) if cluster.spec.unicast or local_services else (),
+            frozenset(member for member in self.members if member in cordoned),
+            tuple(departing),
+            local_services,
+            shared_node_addresses,
+            favored,
+        )
+        if key != self._key:
+            rendered = [render(cluster, member, addresses, cordoned, departing) for member in nodes]
+            # The groups and nodes of a spec are the same for all members, so the configurations share one copy
+            groups = tuple(msgspec.structs.replace(g, favored=favored.get(g.name, ())) for g in rendered[0].groups)
+            shared_ips = shared_node_addresses or msgspec.UNSET
+            common = {"groups": groups, "nodes": rendered[0].nodes, "shared_node_addresses": shared_ips}
+            shared = (msgspec.structs.replace(config, **common) for config in rendered)
+            self._configs = tuple(
+                service_checks.add(config, local_services, addresses.get(config.node, ())) if local_services else config
+                for config in shared
+            )
+            self._key = key
+            self.config_maps.clear()
+        return self._configs

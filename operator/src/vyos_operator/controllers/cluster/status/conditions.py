@@ -1,0 +1,399 @@
+"""The operator's part of a cluster's status: the conditions, and summaries of the owners and members. Pure.
+
+Agents write the rest (status.groups and status.nodes). A message names the cause first, then the fix. The reasons are
+defined in vyos_api/states_and_reasons.py.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import itertools
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from vyos_api import limits
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import Group, NodeConfig
+from vyos_api.models.status import Condition, Status
+from vyos_api.models.v1alpha1 import Spec
+from vyos_api.states_and_reasons import (
+    OWNING,
+    AcceptedReason,
+    AddressProblem,
+    AvailableReason,
+    ConditionReason,
+    ConditionType,
+    DegradedReason,
+    FailoverReason,
+    ProblemKind,
+    ProgrammedReason,
+    VerifiedReason,
+)
+from vyos_operator.controllers.cluster.key_rotation import Rotation
+from vyos_operator.controllers.cluster.spec.validation import ValidationResult
+from vyos_operator.controllers.cluster.status import failover, fast_takeover, problems, wording
+from vyos_operator.controllers.cluster.status.health import Health
+
+UNKNOWN_OWNER, NO_OWNER = "<unknown>", "<none>"
+NOTHING_RUNS = "No member runs this cluster yet: see the Programmed condition."
+OVERRIDE = "If this lasts, fix the cause, run helm rollback, or set the chart value agents.protectLastMember=false."
+SEE_PROGRAMMED = "if this lasts, see the Programmed condition."
+IF_IT_LASTS = "If this lasts, run `vyos-cluster explain` to see what the members are waiting for."
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Result:
+    """A condition without its timestamps."""
+
+    type: ConditionType
+    status: str
+    reason: ConditionReason
+    message: str
+
+
+def fields(
+    *,
+    generation: int,
+    verdict: ValidationResult,
+    rotation: Rotation | None,
+    unusable_keys: Sequence[str],
+    running: NodeConfig | None,
+    health: Health | None,
+    status: Status,
+    spec: Spec | None,
+    observed: Sequence[Problem],
+    denials: Sequence[str],
+    now: str,
+) -> dict[str, Any]:
+    """Return the operator's whole part of the status.
+
+    `running` is the configuration that the agents run. `health` is its state. `spec` is the newest spec; None if it is
+    invalid. `unusable_keys` are the members whose public key is invalid. `observed` are the problems that the
+    operator has found. `denials` are the API server's errors for the cluster's objects.
+    """
+    results = [
+        accepted(generation, verdict),
+        programmed(
+            generation,
+            verdict,
+            rotation=rotation,
+            unusable_keys=unusable_keys,
+            denials=denials,
+            running=running,
+            health=health,
+            status=status,
+        ),
+        available(running, health, spec),
+        verified(running, health, spec),
+        degraded(health, spec, observed),
+        failover_ready(running, health, status, spec=spec, observed=observed),
+    ]
+    if running is not None and health is not None and running.fast_takeover_ms:
+        results.append(Result(ConditionType.FAST_TAKEOVER_ARMED, *fast_takeover.arming(running, health, status)))
+    results += progress(*results[:3])
+    before = {condition.type: condition for condition in status.conditions}
+    status_fields: dict[str, Any] = {
+        "observedGeneration": generation,
+        "conditions": [_condition(result, before.get(result.type), generation, now) for result in results],
+    }
+    if running is not None and health is not None:
+        status_fields["members"] = f"{len(health.ready)}/{len(health.members)}"
+        if health.unknown:
+            status_fields["unknownMembers"] = list(health.unknown)
+        owned = owners(running, health, status)
+        if owned:
+            status_fields["owners"] = owned
+    return status_fields
+
+
+def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
+    """Return whether the status on the API server (`raw`) already has these fields."""
+    conditions = {c.get("type"): c for c in raw.get("conditions") or () if c.get("type") in list(ConditionType)}
+    keys = ("observedGeneration", "members", "unknownMembers", "owners")
+    return all(raw.get(key) == fields_.get(key) for key in keys) and (
+        conditions == {condition["type"]: condition for condition in fields_["conditions"]}
+    )
+
+
+def owners(running: NodeConfig, health: Health, status: Status) -> str:
+    """Return group=owner pairs for `kubectl get`."""
+    text = ",".join(f"{group}={owner}" for group, owner in owner_by_group(running, health, status).items())
+    return text if len(text) <= limits.OWNERS_TEXT else text[: limits.OWNERS_TEXT - 3] + "..."
+
+
+def owner_by_group(running: NodeConfig, health: Health, status: Status) -> dict[str, str]:
+    """Return a member, UNKNOWN_OWNER or NO_OWNER for each running group that is in status.groups."""
+    records = {group.name: group.owner for group in status.groups}
+
+    def owner(group: Group) -> str:
+        if health.no_agents or health.possible_owners(group):
+            return UNKNOWN_OWNER
+        if group.name not in health.ownerless or records[group.name] in health.never_reported:
+            return records[group.name]
+        return next(
+            (n.name for n in status.nodes if n.name in health.living and n.state(group.name) in OWNING), NO_OWNER
+        )
+
+    return {group.name: owner(group) for group in running.groups if group.name in records}
+
+
+def accepted(generation: int, verdict: ValidationResult) -> Result:
+    """Return the condition Accepted: whether the spec can be applied as written."""
+    objection = verdict.rejection or verdict.note
+    if objection is None:
+        return Result(ConditionType.ACCEPTED, "True", AcceptedReason.ACCEPTED, f"Generation {generation} is accepted.")
+    return Result(ConditionType.ACCEPTED, "False" if verdict.rejection else "True", objection.reason, objection.message)
+
+
+def programmed(
+    generation: int,
+    verdict: ValidationResult,
+    *,
+    rotation: Rotation | None,
+    unusable_keys: Sequence[str],
+    denials: Sequence[str],
+    running: NodeConfig | None,
+    health: Health | None,
+    status: Status,
+) -> Result:
+    """Return the condition Programmed: whether all members run the newest generation."""
+    kind, reasons = ConditionType.PROGRAMMED, ProgrammedReason
+    kept = f"The members keep generation {running.generation}." if running else "No member runs this cluster yet."
+    if verdict.paused:
+        message = f"Generation {generation} is not applied, because spec.paused is true. {kept}"
+        return Result(kind, "False", reasons.PAUSED, message)
+    if verdict.rejection is not None:
+        message = (
+            f"Generation {generation} is not accepted ({verdict.rejection.reason}): see the Accepted condition. {kept}"
+        )
+        return Result(kind, "False", reasons.NOT_ACCEPTED, message)
+    assert running is not None, "an accepted spec has configurations"
+    assert health is not None, "the health of running configurations is assessed"
+    if denials:
+        return Result(
+            kind, "False", reasons.WRITE_DENIED, wording.sentences(f"The API server denies the {d}." for d in denials)
+        )
+    reported = [problem for problem in health.problems if problem.kind == ProblemKind.CONFIGURATION]
+    if rejections := [problem for problem in reported if problem.state != reasons.DEFERRED]:
+        return Result(kind, "False", reasons.REFUSED, _explain(rejections, None))
+    if unusable_keys:
+        message = (
+            f"The publicKey of {wording.names(unusable_keys)} in status.nodes is invalid, so the operator cannot send "
+            "heartbeat keys there: restart the agent pod, which publishes a new one."
+        )
+        return Result(kind, "False", reasons.PENDING, message)
+    runs = {n.name: n.config_generation for n in status.nodes}
+    if deferred := [problem for problem in reported if runs.get(problem.member) == generation]:
+        spec = verdict.rendering.spec if verdict.rendering else None
+        return Result(kind, "False", reasons.DEFERRED, _explain(deferred, spec))
+    missing = [
+        f"{m} ({'has not reported' if m in health.never_reported else f'runs generation {runs[m] or 0}'})"
+        for m in running.members
+        if runs.get(m) != generation
+    ]
+    if missing:
+        message = (
+            f"Waiting for generation {generation} on {wording.names(missing)}. If this lasts, check the agent pods."
+        )
+        return Result(kind, "False", reasons.PENDING, message)
+    if rotation is not None and rotation.stage:
+        awaited = f" Waiting for {wording.names(rotation.awaited)}." if rotation.awaited else ""
+        message = f"The heartbeat key is being changed, {rotation.stage}.{awaited}"
+        return Result(kind, "False", reasons.ROTATING_KEY, message)
+    return Result(kind, "True", reasons.PROGRAMMED, f"All members run generation {generation}.")
+
+
+def available(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
+    """Return the condition Available: whether every group has exactly one owner, seen by every live member."""
+    kind, reasons = ConditionType.AVAILABLE, AvailableReason
+    if running is None or health is None:
+        return Result(kind, "False", reasons.PENDING, NOTHING_RUNS)
+    if health.no_agents:
+        message = f"{wording.sentences(health.ignored.values())} No agent is left to report who owns the groups."
+        return Result(kind, "Unknown", reasons.NO_AGENTS, message)
+    if len(health.never_reported) == len(health.members):
+        return Result(kind, "False", reasons.PENDING, f"No member has reported yet: {SEE_PROGRAMMED}")
+    if health.split:
+        return Result(kind, "False", reasons.SPLIT_BRAIN, _split(health))
+    if unreported := [health.ignored[member] for group in running.groups for member in health.possible_owners(group)]:
+        message = f"{wording.sentences(unreported)} Until then, the owner is unknown."
+        return Result(kind, "Unknown", reasons.NOT_REPORTING, message)
+    ownerless = [group for group in running.groups if group.name in health.ownerless]
+    occupied = _of_addresses(AddressProblem.OCCUPIED, health)
+    for reason, blocked in (
+        (reasons.NO_HEARTBEAT_LINK, {g.name: _reported_by_all(ProblemKind.HEARTBEAT, g, health) for g in ownerless}),
+        (reasons.NO_QUORUM, {g.name: _reported_by_all(ProblemKind.QUORUM, g, health) for g in ownerless}),
+        (reasons.ADDRESS_OCCUPIED, {g.name: [p for p in occupied if p.concerns(g.name)] for g in ownerless}),
+    ):
+        causes = [problem for blockers in blocked.values() for problem in blockers]
+        if causes:
+            groups = wording.names(name for name, blockers in blocked.items() if blockers)
+            message = f"{_explain(causes, spec)} Until then, no member claims group {groups}."
+            return Result(kind, "False", reason, message)
+    if in_maintenance := [text for group in ownerless if (text := _all_in_maintenance(group, health))]:
+        return Result(kind, "False", reasons.NO_OWNER, wording.sentences(in_maintenance))
+    if health.ownerless:
+        return Result(kind, "False", reasons.NO_OWNER, f"{wording.sentences(health.ownerless.values())} {IF_IT_LASTS}")
+    if in_use := _of_addresses(AddressProblem.IN_USE, health):
+        return Result(kind, "False", reasons.ADDRESS_OCCUPIED, _explain(in_use, spec))
+    if health.disagreements:
+        parts = (
+            f"{d.member} sees {d.sees or 'no member'} as the owner of group {d.group}, but status.groups names "
+            f"{d.owner}: if this lasts, check the network between {d.member} and {d.owner}."
+            for d in health.disagreements
+        )
+        return Result(kind, "False", reasons.DISAGREEMENT, wording.sentences(parts))
+    return Result(kind, "True", reasons.AVAILABLE, "Every group has one owner, and all live members agree on it.")
+
+
+def verified(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
+    """Return the condition Verified: whether the owner, and no other host, replies for each address.
+
+    Agents check this every 30 seconds.
+    """
+    kind, reasons = ConditionType.VERIFIED, VerifiedReason
+    if running is None or health is None:
+        return Result(kind, "Unknown", reasons.NOT_CHECKED, NOTHING_RUNS)
+    failures = [problem for problem in health.problems if problem.kind == ProblemKind.ANSWER]
+    if failures:
+        by_severity = (reasons.TWO_MACS, reasons.WRONG_MAC, reasons.VIRTUAL_MAC_DROPPED, reasons.NO_ANSWER)
+        reason = next((r for r in by_severity if r in {problem.state for problem in failures}), reasons.OTHER)
+        return Result(kind, "False", reason, _explain(failures, spec))
+    alone = [g.name for g in running.groups if g.addresses and len(health.living.intersection(g.members)) < 2]
+    unowned = [group.name for group in running.groups if group.addresses and group.name in health.ownerless]
+    if unowned or alone:
+        why = "has no owner" if unowned else "has no other live member"
+        message = f"Group {wording.names(unowned or alone)} {why}, so its addresses cannot be checked."
+        return Result(kind, "Unknown", reasons.NOT_CHECKED, message)
+    return Result(kind, "True", reasons.VERIFIED, "Only the owner replies for each address.")
+
+
+def failover_ready(
+    running: NodeConfig | None,
+    health: Health | None,
+    status: Status,
+    *,
+    spec: Spec | None = None,
+    observed: Sequence[Problem] = (),
+) -> Result:
+    """Return the condition FailoverReady: whether each owner forwards, and each standby could replace it."""
+    kind = ConditionType.FAILOVER_READY
+    if running is None or health is None:
+        return Result(kind, "Unknown", FailoverReason.CHECKING, NOTHING_RUNS)
+    if health.not_reporting or health.no_agents:
+        return Result(kind, "Unknown", FailoverReason.NOT_REPORTING, wording.sentences(health.ignored.values()))
+    if dangers := failover.dangers(running, health, status, observed):
+        return Result(kind, "False", FailoverReason(dangers[0].reason), _explain(dangers, spec))
+    if unknowns := list(failover.unknowns(running, health, status)):
+        return Result(kind, "Unknown", FailoverReason.CHECKING, wording.sentences(unknowns))
+    message = "Every group has a standby that could take over."
+    if unchecked := [group.name for group in running.groups if group.is_gateway and not group.forwarding_checks]:
+        message += f" No traffic is tested in group {wording.names(unchecked)}: add a forwarding check."
+    if unprobed := [group.name for group in running.groups if group.uplinks]:
+        message += (
+            f" Not checked: whether a standby of group {wording.names(unprobed)} reaches the provider and gets the same"
+            " address, because it sends nothing on an uplink. Run vyos-cluster drill."
+        )
+    return Result(kind, "True", FailoverReason.READY, message)
+
+
+def degraded(health: Health | None, spec: Spec | None, observed: Sequence[Problem]) -> Result:
+    """Return the condition Degraded: whether there is a problem, even if the addresses are served."""
+    kind = ConditionType.DEGRADED
+    if health is None:
+        return Result(kind, "Unknown", DegradedReason.NOT_RUNNING, NOTHING_RUNS)
+    by_reason: dict[DegradedReason, list[Problem]] = {}
+    for problem in (*_of_members(health), *health.problems, *observed):
+        if reason := problems.degraded_reason(problem):
+            by_reason.setdefault(reason, []).append(problem)
+    waiting = problems.explain(by_reason.pop(DegradedReason.ROLLOUT_WAITING, ()), spec)
+    sentences = problems.explain(itertools.chain(*by_reason.values()), spec)
+    if waiting and not health.split:
+        others = wording.sentences(sentence for sentence in sentences if sentence not in waiting)
+        message = f"{wording.sentences(waiting)} {OVERRIDE} {others}".rstrip()
+        return Result(kind, "True", DegradedReason.ROLLOUT_WAITING, message)
+    if not by_reason:
+        return Result(kind, "False", DegradedReason.HEALTHY, "No member reports a problem.")
+    first = next(iter(by_reason)) if health.split or len(by_reason) == 1 else DegradedReason.SEVERAL
+    return Result(kind, "True", first, wording.sentences(sentences))
+
+
+def progress(accepted: Result, programmed: Result, available: Result) -> list[Result]:
+    """Return the condition Reconciling or Stalled if it is True. kstatus defines them for tools such as Flux and Helm.
+
+    A paused cluster has neither condition, because waiting for a user to change the spec is not an error.
+    """
+    if accepted.status == "False":
+        return [dataclasses.replace(accepted, type=ConditionType.STALLED, status="True")]
+    if programmed.reason == ProgrammedReason.PAUSED:
+        return []
+    waiting = [result for result in (programmed, available) if result.status != "True"]
+    return [dataclasses.replace(result, type=ConditionType.RECONCILING, status="True") for result in waiting[:1]]
+
+
+def timestamp(now: datetime.datetime) -> str:
+    """Format a time as metav1.Time."""
+    return now.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _all_in_maintenance(group: Group, health: Health) -> str:
+    """Return the sentence for a group whose live members are all in maintenance; otherwise ""."""
+    living = [member for member in group.members if member in health.living]
+    if not living or not set(living) <= set(group.maintenance):
+        return ""
+    return (
+        f"Group {group.name} has no owner, because each live member ({wording.names(living)}) is in maintenance: "
+        "remove one from the group's maintenance."
+    )
+
+
+def _explain(listed: Iterable[Problem], spec: Spec | None) -> str:
+    return wording.sentences(problems.explain(listed, spec))
+
+
+def _reported_by_all(kind: ProblemKind, group: Group, health: Health) -> list[Problem]:
+    """Return the problems of a kind if all live members of a group report one; nothing otherwise."""
+    reported = [problem for problem in health.problems if problem.kind == kind and problem.member in group.members]
+    return reported if health.living.intersection(group.members) <= {problem.member for problem in reported} else []
+
+
+def _of_addresses(state: AddressProblem, health: Health) -> list[Problem]:
+    return [problem for problem in health.problems if (problem.kind, problem.state) == (ProblemKind.ADDRESS, state)]
+
+
+def _of_members(health: Health) -> list[Problem]:
+    """Return a split brain, the members that are down or may be unable to report, and their outdated entries."""
+    sentences = [health.why_down(member) for member in health.dead if member not in health.ignored]
+    sentences += health.ignored.values()
+    silent = [member for member in health.never_reported if member not in health.ignored]
+    if silent:
+        verb = "has" if len(silent) == 1 else "have"
+        sentences.append(f"{wording.names(silent)} {verb} not reported yet: {SEE_PROGRAMMED}")
+    sentences += health.stale.values()
+    if health.dead:
+        sentences.append(f"status.nodes is out of date for {wording.names(health.dead)}.")
+    if health.stale:
+        sentences.append(f"status.nodes may be out of date for {wording.names(health.stale)}.")
+    down = [problems.observed(DegradedReason.MEMBER_DOWN, sentence) for sentence in sentences]
+    return [problems.observed(DegradedReason.SPLIT_BRAIN, _split(health)), *down] if health.split else down
+
+
+def _split(health: Health) -> str:
+    return wording.sentences(
+        f"{wording.names(owners)} do not receive each other's heartbeats, so each of them owns group {group}: restore "
+        "the network between them."
+        for group, owners in health.split.items()
+    )
+
+
+def _condition(result: Result, before: Condition | None, generation: int, now: str) -> dict[str, Any]:
+    since = before.last_transition_time if before is not None and before.status == result.status else now
+    return {
+        "type": str(result.type),
+        "status": result.status,
+        "observedGeneration": generation,
+        "lastTransitionTime": since,
+        "reason": str(result.reason),
+        "message": result.message[: limits.CONDITION_MESSAGE],
+    }

@@ -1,0 +1,192 @@
+"""The health of a cluster, derived from its agents' reports. Pure; `conditions` turns it into messages.
+
+The reports are compared with the configuration that the agents run. After a rejected edit, that is not the spec.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+from collections.abc import Collection, Iterator, Mapping
+
+import msgspec
+
+from vyos_api import problems
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import Group, NodeConfig
+from vyos_api.member_liveness import deaths, is_away, living, misses
+from vyos_api.models.status import GroupRecord, NodeStatus, Status
+from vyos_api.states_and_reasons import OWNING, DegradedReason, Liveness, ProblemKind, State
+from vyos_operator.controllers.cluster.observed import Absence
+from vyos_operator.controllers.cluster.status import agent_pods, wording
+
+READY = OWNING | {State.STANDBY}
+"""States of a member that has the group or could take it."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Disagreement:
+    """A live member that disagrees with status.groups about the owner of a group."""
+
+    group: str
+    member: str
+    sees: str | None
+    owner: str
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Health:
+    """Facts about the members and groups of a cluster."""
+
+    members: tuple[str, ...]
+    ignored: Mapping[str, str]
+    """Members whose last report is ignored, each with the reason (see `agent_pods.ignored`)."""
+    unknown: tuple[str, ...]
+    """Members whose status entry is ignored, because their agent does not run or its Lease has expired."""
+    not_reporting: tuple[str, ...]
+    """Members that cannot report. They may still own groups, because no peer has lost their heartbeats."""
+    living: frozenset[str]
+    """Members that have reported, are not `ignored`, and that no live member reports as dead."""
+    stale: Mapping[str, str]
+    """Live members whose status entry may be out of date, each with the reason."""
+    dead: dict[str, tuple[str, ...]]
+    """Dead members that have a status entry, with the live members that report their death."""
+    left: frozenset[str]
+    """Members that have announced their departure, as an agent does before it restarts."""
+    never_reported: tuple[str, ...]
+    """Members that have never reported."""
+    unheard: frozenset[str]
+    """Members whose heartbeats a live member does not receive. Reports of `stale` members are ignored here."""
+    ready: frozenset[str]
+    """Members that own, or could take over, each of their groups."""
+    split: dict[str, tuple[str, ...]]
+    """Groups with several live owners, some of which do not hear each other."""
+    ownerless: dict[str, str]
+    """Groups without an owner, with a sentence that gives the reason."""
+    disagreements: tuple[Disagreement, ...]
+    problems: tuple[Problem, ...]
+    """Problems that live members report, except the deaths in `dead`."""
+
+    @property
+    def no_agents(self) -> bool:
+        """Whether no member has an agent that can report."""
+        return len(self.ignored) == len(self.members)
+
+    def why_down(self, member: str) -> str:
+        """Return a sentence that says why a member is not in `living`."""
+        if member in self.ignored:
+            return self.ignored[member]
+        if member in self.left:
+            return f"The agent on {member} is restarting, or was stopped: if this lasts, check its pod."
+        if member in self.never_reported:
+            return f"{member} has not reported yet: if this lasts, see the Programmed condition."
+        reporters = self.dead[member]
+        why = f"{wording.names(reporters)} received no heartbeats from it" if reporters else "as last reported"
+        return f"{member} is down ({why}): check the node and its agent pod."
+
+    def possible_owners(self, group: Group) -> list[str]:
+        """If a group has no known owner, return its members that cannot report and may own it."""
+        return [member for member in group.members if member in self.not_reporting and group.name in self.ownerless]
+
+
+def assess(
+    config: NodeConfig,
+    status: Status,
+    absent: Mapping[str, Absence],
+    moved: Collection[str] = (),
+    expired: Collection[str] = (),
+) -> Health:
+    """Assess the members and groups of `config`; status entries of others are ignored.
+
+    `absent` are members whose agent does not run, or cannot report, according to Kubernetes.
+
+    `moved` are groups that have just moved, so that the entries of the members may be older than the owner's claim.
+
+    `expired` are members whose agent has stopped renewing its Lease.
+    """
+    entries = {entry.name: entry for entry in status.nodes if entry.name in config.members and entry.groups is not None}
+    absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}
+    ignored = agent_pods.ignored(config.members, absent)
+    reporters = {name: entry for name, entry in entries.items() if name not in ignored and name not in expired}
+    alive = living(reporters, deaths(reporters, absent), config.dead_ms)
+    unknown = tuple(sorted(entries.keys() - reporters.keys()))
+    not_reporting = tuple(m for m in unknown if not absent[m].dead and not any(misses(entries[r], m) for r in alive))
+    ignored |= {member: absent[member].sentence(member) for member in not_reporting}
+    dead = frozenset(entries) - alive
+    records = {group.name: group for group in status.groups}
+    split: dict[str, tuple[str, ...]] = {}
+    ownerless: dict[str, str] = {}
+    disagreements: list[Disagreement] = []
+    for group in config.groups:
+        owning = tuple(sorted(m for m in group.members if m in alive and entries[m].state(group.name) in OWNING))
+        record = records.get(group.name)
+        if len(owning) > 1:
+            if any(misses(entries[a], b) for a, b in itertools.permutations(owning, 2)):
+                split[group.name] = owning
+                continue
+            # Owners that hear each other resolve this immediately, so one of the entries is from before a handover
+            owning = tuple(member for member in owning if record is not None and member == record.owner) or owning[:1]
+        if group.name in moved and record is not None and record.owner in alive:
+            continue
+        why = _ownerless(group.name, record, owning, alive, dead)
+        if why:
+            ownerless[group.name] = why
+        elif record is not None:
+            settled = (m for m in group.members if m in alive and entries[m].state(group.name) != State.LISTENING)
+            seen = {member: entries[member].owner(group.name) for member in settled}
+            disagreements += [
+                Disagreement(group.name, member, s, record.owner) for member, s in seen.items() if s != record.owner
+            ]
+    return Health(
+        members=config.members,
+        ignored=ignored,
+        unknown=unknown,
+        not_reporting=not_reporting,
+        living=alive,
+        stale={member: absence.sentence(member) for member, absence in absent.items() if member in alive},
+        dead={member: tuple(sorted(r for r in alive if misses(entries[r], member))) for member in sorted(dead)},
+        never_reported=tuple(member for member in config.members if member not in entries),
+        unheard=frozenset(d.name for m in alive - absent.keys() for d in entries[m].problems or () if is_away(d)),
+        ready=frozenset(member for member in alive if _ready(entries[member])),
+        split=split,
+        ownerless=ownerless,
+        disagreements=tuple(disagreements),
+        left=frozenset(p.name for m in alive for p in entries[m].problems or () if p.state == Liveness.LEFT),
+        problems=tuple(problem for member in sorted(alive) for problem in _reported(entries[member], alive)),
+    )
+
+
+def _reported(entry: NodeStatus, alive: Collection[str]) -> Iterator[Problem]:
+    """Yield a member's problems. Only the operator can tell that a peer that it misses is alive."""
+    for problem in problems.of_entry(entry):
+        if problem.kind != ProblemKind.PEER:
+            yield problem
+        elif problem.name in alive:
+            hint = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
+            message = f"Heartbeats from {problem.name} do not reach {entry.name}: {hint}"
+            yield msgspec.structs.replace(problem, reason=DegradedReason.PEER_UNHEARD, message=message)
+
+
+def _ownerless(
+    group: str, record: GroupRecord | None, owning: tuple[str, ...], alive: frozenset[str], dead: frozenset[str]
+) -> str | None:
+    """Return a sentence that says why a group has no owner; None if it has one."""
+    if record is None:
+        return (
+            f"{owning[0]} owns group {group}, but has not recorded this in status.groups yet."
+            if owning
+            else f"No member has claimed group {group} yet."
+        )
+    if not owning:
+        if record.owner in dead:
+            return f"{record.owner}, the last owner of group {group}, is down, and no member has reported a takeover."
+        if record.owner in alive:
+            return f"{record.owner} released group {group}, and no member has reported a takeover."
+        return f"{record.owner}, the last owner of group {group}, does not report."
+    if owning[0] != record.owner:
+        return f"{owning[0]} owns group {group}, but status.groups still names {record.owner}."
+    return None
+
+
+def _ready(entry: NodeStatus) -> bool:
+    return bool(entry.groups) and all(group.state in READY for group in entry.groups or ())

@@ -1,0 +1,1 @@
+"""The controller that keeps a rollout from replacing the last working member."""

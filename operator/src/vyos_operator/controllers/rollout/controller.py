@@ -1,0 +1,102 @@
+"""Keeps a rollout from replacing the last working member (docs/decisions/0019).
+
+Watches: the agents' pods and ControllerRevisions, the labels of Nodes, and the assessment of each cluster. Plans:
+`decision.decide` for each cluster, and `pod_protection.plan` for all. Writes: a condition of the agents' pods.
+"""
+
+from __future__ import annotations
+
+import datetime
+import functools
+from collections.abc import Iterable, Mapping
+
+from vyos_api.agent.control_protocol import Problem
+from vyos_operator.controllers.cluster import manifests
+from vyos_operator.controllers.cluster.controller import ClusterController
+from vyos_operator.controllers.cluster.plan import Assessment
+from vyos_operator.controllers.controller import Controller
+from vyos_operator.controllers.rollout import decision, pod_protection
+from vyos_operator.controllers.rollout.pod_protection import ObservedAgent, Protection
+from vyos_operator.kube import kube_client, resources
+from vyos_operator.kube.cache import Cache, Key
+from vyos_operator.kube.kube_client import KubeClient
+from vyos_operator.kube.resources import Body, ResourceWatch
+from vyos_operator.kube.workqueue import WorkQueue
+from vyos_operator.settings import Settings
+
+ALL = "Rollout"
+"""The only item of the queue, because clusters share pods."""
+
+
+class RolloutController(Controller):
+    """The controller of the pods' protection. Without `settings.protect_last_member`, it only removes protections."""
+
+    def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
+        super().__init__(queue)
+        self._is_enabled, self._clusters = settings.protect_last_member, clusters
+        self._agents: dict[str, ObservedAgent] = {}
+        """The agent on each Node."""
+        self._decisions: dict[str, Mapping[str, Protection]] = {}
+        """The protected pods of each cluster that this leader has assessed."""
+
+        of_agents = functools.partial(ResourceWatch, namespace=settings.agent_namespace)
+        self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, self._cluster_changed)
+        self._nodes = cache.table(ResourceWatch(resources.NODES), _labels_only, lambda key, *_: self._update([key[1]]))
+        self._pods = cache.table(
+            of_agents(resources.PODS), pod_protection.trim, self._pod_changed, index=lambda pod: pod["node"]
+        )
+        self._revisions: Mapping[Key, Body] = {}
+        if self._is_enabled:
+            self._revisions = cache.table(of_agents(resources.REVISIONS), dict, self._revision_changed).rows
+        clusters.reviewers.append(self._review)
+
+    def enqueue_all(self) -> None:
+        """Enqueue the pods."""
+        self.queue.enqueue(ALL)
+
+    def begin_leading(self) -> None:
+        """Discard the earlier decisions."""
+        self._decisions.clear()
+        super().begin_leading()
+
+    async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> float | None:
+        """Add and remove the pods' condition."""
+        decisions = [self._decisions.get(cluster) for _, cluster in self._uids.rows]
+        pods = {pod_name: pod for (_, pod_name), pod in self._pods.rows.items()}
+        plan = pod_protection.plan(decisions, pods, self._agents.values(), now)
+        for patch in plan.patches:
+            await api.patch(resources.PODS, patch, sub="status", content_type=kube_client.STRATEGIC_MERGE)
+        return plan.requeue_s
+
+    def _review(self, assessment: Assessment) -> Iterable[Problem]:
+        decided = decision.decide(assessment, self._agents if self._is_enabled else {})
+        if self._decisions.get(assessment.name) != decided.pods:
+            self._decisions[assessment.name] = decided.pods
+            self.enqueue_all()
+        if decided.requeue_s is not None:
+            self._clusters.queue.enqueue(assessment.name, delay_s=decided.requeue_s)
+        return decided.waiting
+
+    def _cluster_changed(self, key: Key, *_: str | None) -> None:
+        self._decisions.pop(key[1], None)
+        if self._is_enabled:
+            self.enqueue_all()
+
+    def _pod_changed(self, key: Key, before: Body | None, after: Body | None) -> None:
+        self._update({pod["node"] for pod in (before, after) if pod is not None and pod["node"]})
+
+    def _revision_changed(self, key: Key, *_: Body | None) -> None:
+        self._update(list(self._agents))
+
+    def _update(self, nodes: Iterable[str]) -> None:
+        for name in nodes:
+            before, node = self._agents.pop(name, None), self._nodes.get(name)
+            if node and (agent := pod_protection.of_node(node, self._pods.of(name), self._revisions.values())):
+                self._agents[name] = agent
+            if self._is_enabled and self._agents.get(name) != before:
+                self._clusters.watches.enqueue_configured_on(name)
+                self.enqueue_all()
+
+
+def _labels_only(node: Body) -> Body:
+    return {"metadata": {"labels": node["metadata"].get("labels") or {}}}

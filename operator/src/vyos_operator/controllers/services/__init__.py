@@ -1,0 +1,1 @@
+"""The controller of Services of type LoadBalancer."""

@@ -1,0 +1,129 @@
+"""Gives shared addresses to the Services of type LoadBalancer.
+
+Watches: Services, Namespaces, VyosClusters and the members' ConfigMaps. Plans: `load_balancer.plan`. Writes: the
+status of Services, and Events about them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import datetime
+import logging
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from vyos_operator.controllers.cluster import manifests
+from vyos_operator.controllers.cluster.controller import ClusterController
+from vyos_operator.controllers.controller import Controller, collect
+from vyos_operator.controllers.services import load_balancer
+from vyos_operator.controllers.services.load_balancer import Assignment, Groups, Service, ServicesPlan
+from vyos_operator.kube import resources
+from vyos_operator.kube.cache import Cache, Key
+from vyos_operator.kube.kube_client import ApiError, KubeClient, NotFound
+from vyos_operator.kube.resources import Body, ResourceWatch
+from vyos_operator.kube.workqueue import WorkQueue
+from vyos_operator.settings import Settings
+
+logger = logging.getLogger(__name__)
+
+ALL = "Services"
+"""The only item of the queue, because Services compete for ports."""
+
+
+class _Pools(NamedTuple):
+    """The address pools in one member's ConfigMap."""
+
+    cluster: str | None
+    uid: str
+    generation: int
+    groups: Groups
+
+    @classmethod
+    def parse(cls, body: Body) -> _Pools | None:
+        config = manifests.config_of(body)
+        if config is None:
+            return None
+        return cls(manifests.cluster_of(body), config.uid, config.generation, load_balancer.groups(config))
+
+
+class ServiceController(Controller):
+    """The controller of Services. Without `settings.services`, it watches nothing."""
+
+    def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
+        super().__init__(queue)
+        self._settings, self._clusters = settings, clusters
+        if not settings.services:
+            return
+        self._services = cache.table(
+            ResourceWatch(resources.SERVICES), load_balancer.of_body, self._service_changed, index=lambda s: s.cluster
+        )
+        self._namespaces = cache.table(ResourceWatch(resources.NAMESPACES), _labels, self._namespace_changed)
+        self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, lambda *_: self.enqueue_all())
+        self._pools = cache.table(
+            ResourceWatch(resources.CONFIG_MAPS, settings.agent_namespace),
+            _Pools.parse,
+            lambda *_: self.enqueue_all(),
+            index=lambda pools: pools.cluster,
+        )
+        clusters.local_services = lambda cluster: load_balancer.local_services(self._of_cluster(cluster))
+        clusters.service_addresses.append(lambda cluster: (ip for a in self._of_cluster(cluster) for ip in a.addresses))
+
+    def enqueue_all(self) -> None:
+        """Enqueue the Services."""
+        if self._settings.services:
+            self.queue.enqueue(ALL)
+
+    def assignments(self) -> Iterable[Assignment]:
+        """Return the addresses that each Service should have."""
+        return load_balancer.assign(*self._inputs(self._services.rows.values())) if self._settings.services else ()
+
+    def plan(self, now: datetime.datetime) -> ServicesPlan:
+        """Plan the addresses of all Services."""
+        return load_balancer.plan(*self._inputs(self._services.rows.values()), now, self._settings.instance)
+
+    async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> None:
+        """Write the status of each Service, replacing any addresses that another controller wrote."""
+        plan, errors = self.plan(now), list[ApiError]()
+        for assignment in plan.writes:
+            service = assignment.service
+            # With the uid, the patch is rejected if another Service has replaced this one.
+            meta = {"namespace": service.namespace, "name": service.name, "uid": service.uid}
+            status = {"loadBalancer": {"ingress": list(assignment.ingress) or None}}
+            with collect(errors), contextlib.suppress(NotFound):  # deleted meanwhile
+                await api.patch(resources.SERVICES, {"metadata": meta, "status": status}, sub="status")
+                logger.info("Service %s: addresses: %s", service.path, ", ".join(assignment.addresses) or "none")
+        await api.send_events(plan.events)
+        if errors:
+            raise errors[0]
+
+    def _of_cluster(self, cluster: str) -> Iterable[Assignment]:
+        return load_balancer.assign(*self._inputs(self._services.of(cluster)))
+
+    def _inputs(self, services: Iterable[Service]) -> tuple[list[Service], dict[str, Groups | None]]:
+        """Return the Services with the labels of their namespaces, and the groups of the clusters that they name."""
+        labeled = [
+            dataclasses.replace(service, namespace_labels=labels)
+            for service in services
+            if (labels := self._namespaces.get(service.namespace)) is not None
+        ]
+        named = {service.cluster for service in labeled}
+        return labeled, {name: self._groups(name) for name in named if self._uids.get(name) is not None}
+
+    def _groups(self, cluster: str) -> Groups | None:
+        """Return the groups in the newest configuration of a cluster's members; None if there is none."""
+        current = [pools for pools in self._pools.of(cluster) if pools.uid == self._uids.get(cluster)]
+        return max(current, key=lambda pools: pools.generation).groups if current else None
+
+    def _service_changed(self, key: Key, before: Service | None, after: Service | None) -> None:
+        self.enqueue_all()
+        self._clusters.watches.enqueue(service.cluster for service in (before, after) if service is not None)
+
+    def _namespace_changed(self, key: Key, *_: Mapping[str, str] | None) -> None:
+        self.enqueue_all()
+        services = self._services.rows.values()
+        self._clusters.watches.enqueue(service.cluster for service in services if service.namespace == key[1])
+
+
+def _labels(body: Body) -> Mapping[str, str]:
+    return body["metadata"].get("labels") or {}

@@ -1,0 +1,297 @@
+"""Plans the addresses of Services of type LoadBalancer: which shared addresses each gets, or why it gets none. Pure.
+
+kube-proxy serves the addresses in a Service's status on every node, so the owner of an address forwards its packets.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import ipaddress
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from vyos_api import limits, names
+from vyos_api.agent.node_config import NodeConfig, Requirement
+from vyos_api.schema import cel_rules
+from vyos_api.states_and_reasons import ServiceReason
+from vyos_operator.controllers.cluster import manifests
+from vyos_operator.controllers.cluster.spec.service_checks import LocalService
+from vyos_operator.controllers.cluster.status import wording
+from vyos_operator.kube import resources
+from vyos_operator.kube.resources import Body
+
+GROUP_TEXT = limits.GROUP_NAME + 1 + limits.GROUP_NAME
+"""The maximum length of the annotation CLUSTER/GROUP. A cluster's name has the same limit as a group's."""
+ADDRESSES_TEXT = limits.SERVICES * (limits.ADDRESS_TEXT + 2)
+"""The maximum length of the annotation that selects addresses: enough for all addresses of a group."""
+
+
+class AddressPool(NamedTuple):
+    """The addresses of a group that Services can use, and the namespaces that may use them."""
+
+    addresses: tuple[str, ...]
+    """The group's IP addresses, in canonical form."""
+    namespaces: tuple[Requirement, ...] | None
+    """The label selector for a Service's namespace; None if no namespace may use the group."""
+
+
+Groups = Mapping[str, AddressPool]
+
+
+class Port(NamedTuple):
+    """A port of a Service."""
+
+    number: int
+    protocol: str
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Service:
+    """The fields of a Service that are needed here."""
+
+    namespace: str
+    name: str
+    uid: str
+    created: str
+    """The creationTimestamp. Its fixed format makes it sortable as text."""
+    group: str
+    """The annotation that names the group; empty if there is none."""
+    addresses: str
+    """The annotation that selects addresses of the group; empty for all."""
+    families: tuple[str, ...]
+    needs_all_families: bool
+    ports: frozenset[Port]
+    health_port: int
+    """The port on which kube-proxy reports whether a node has a ready pod; 0 unless externalTrafficPolicy is Local."""
+    ingress: tuple[Mapping[str, Any], ...]
+    """The Service's current `status.loadBalancer.ingress`."""
+    namespace_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+    @property
+    def granted(self) -> set[tuple[str, Port]]:
+        """The pairs of address and port in the Service's status, except for ports that were removed from its spec."""
+        ingress_ports = ((entry.get("ip", ""), port) for entry in self.ingress for port in entry.get("ports") or ())
+        pairs = ((ip, Port(port["port"], port["protocol"])) for ip, port in ingress_ports)
+        return {(ip, port) for ip, port in pairs if port in self.ports}
+
+    @property
+    def path(self) -> str:
+        """Namespace and name, as in messages."""
+        return f"{self.namespace}/{self.name}"
+
+    @property
+    def cluster(self) -> str:
+        """The VyosCluster that the annotation names."""
+        return self.group.partition("/")[0]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ServiceRejection:
+    """Why a Service gets no address, with a message that names the field and the fix."""
+
+    reason: ServiceReason
+    message: str
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Assignment:
+    """The addresses that a Service should have. If there are none, `rejection` may give the reason."""
+
+    service: Service
+    addresses: tuple[str, ...] = ()
+    rejection: ServiceRejection | None = None
+
+    @property
+    def ingress(self) -> tuple[Mapping[str, Any], ...]:
+        """The desired `status.loadBalancer.ingress`."""
+        ports = [{"port": port.number, "protocol": port.protocol} for port in sorted(self.service.ports)]
+        return tuple({"ip": address, "ipMode": "VIP", "ports": ports} for address in self.addresses)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ServicesPlan:
+    """Changes for all Services, in the order in which they are carried out."""
+
+    writes: tuple[Assignment, ...] = ()
+    """Services whose status must change. Those that lose their addresses are first."""
+    events: tuple[Body, ...] = ()
+
+
+def plan(
+    services: Iterable[Service], clusters: Mapping[str, Groups | None], now: datetime.datetime, instance: str
+) -> ServicesPlan:
+    """Return the status updates and Events that give each Service the addresses that `assign` chooses."""
+    assignments = assign(services, clusters)
+    return ServicesPlan(
+        writes=tuple(
+            sorted((a for a in assignments if a.ingress != a.service.ingress), key=lambda a: bool(a.addresses))
+        ),
+        events=tuple(_event(a.service, a.rejection, now, instance) for a in assignments if a.rejection is not None),
+    )
+
+
+def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -> tuple[Assignment, ...]:
+    """Assign addresses to Services, oldest first. In a port conflict, the current holder or the oldest Service wins.
+
+    `clusters` has the groups of each VyosCluster, or None while its members have no configuration. The conditions and
+    Events of the VyosCluster give the reason for that, so it is not a rejection.
+    """
+    requests = [(s, _addresses(s, clusters)) for s in sorted(services, key=lambda s: (s.created, s.namespace, s.name))]
+    taken = {
+        pair: service
+        for service, requested in reversed(requests)
+        for pair in service.granted
+        if not isinstance(requested, ServiceRejection) and pair[0] in requested
+    }
+    assignments = []
+    for service, requested in requests:
+        result = requested
+        if not isinstance(result, ServiceRejection):
+            result = _conflict(service, result, taken) or result
+        if isinstance(result, ServiceRejection):
+            assignments.append(Assignment(service, rejection=result))
+            continue
+        taken |= {(address, port): service for address in result for port in service.ports}
+        assignments.append(Assignment(service, result))
+    return tuple(assignments)
+
+
+def local_services(assignments: Iterable[Assignment]) -> dict[str, tuple[LocalService, ...]]:
+    """Return the Services with addresses and externalTrafficPolicy Local, by the name of their group."""
+    by_group: dict[str, tuple[LocalService, ...]] = {}
+    for service, addresses in ((a.service, a.addresses) for a in assignments):
+        if service.health_port and addresses:
+            group, version = service.group.partition("/")[2], ipaddress.ip_address(addresses[0]).version
+            by_group[group] = (*by_group.get(group, ()), LocalService(service.path, service.health_port, version))
+    return by_group
+
+
+def of_body(body: Body) -> Service | None:
+    """Read a Service; None if another load balancer is responsible for it."""
+    meta, spec = body["metadata"], body.get("spec") or {}
+    if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass") != names.LOAD_BALANCER_CLASS:
+        return None
+    annotations = meta.get("annotations") or {}
+    status = (body.get("status") or {}).get("loadBalancer") or {}
+    return Service(
+        namespace=meta["namespace"],
+        name=meta["name"],
+        uid=meta.get("uid", ""),
+        created=meta.get("creationTimestamp", ""),
+        # Keep one character more than the limit, so that a text that is too long is still rejected.
+        group=annotations.get(names.ANNOTATION_GROUP, "")[: GROUP_TEXT + 1],
+        addresses=annotations.get(names.ANNOTATION_ADDRESS, "")[: ADDRESSES_TEXT + 1],
+        families=tuple(spec.get("ipFamilies") or ()),
+        needs_all_families=spec.get("ipFamilyPolicy") == "RequireDualStack",
+        ports=frozenset(Port(port["port"], port.get("protocol") or "TCP") for port in spec.get("ports") or ()),
+        health_port=spec.get("healthCheckNodePort") or 0,
+        ingress=tuple(status.get("ingress") or ()),
+    )
+
+
+def groups(config: NodeConfig) -> Groups:
+    """Return each group's address pool. Link-local addresses are omitted, because remote clients cannot use them."""
+    return {
+        group.name: AddressPool(
+            tuple(
+                dict.fromkeys(str(ip) for a in group.addresses if not (ip := ipaddress.ip_address(a.ip)).is_link_local)
+            ),
+            config.namespaces.get(group.name),
+        )
+        for group in config.groups
+    }
+
+
+def _event(service: Service, rejection: ServiceRejection, now: datetime.datetime, instance: str) -> Body:
+    """Build the Event for a rejected Service. It is repeated hourly, because Events expire after an hour."""
+    subject = {**resources.SERVICES.type_meta, "namespace": service.namespace, "name": service.name, "uid": service.uid}
+    reason, note = rejection.reason, rejection.message
+    identity = (reason, note, now.strftime("%Y-%m-%dT%H"))
+    return manifests.event_about(subject, *identity, now=now, instance=instance, reason=reason, note=note, warning=True)
+
+
+def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceRejection:
+    field = f"metadata.annotations[{names.ANNOTATION_GROUP}]"
+    cluster, _, group = service.group.partition("/")
+    if not cluster or not group or "/" in group or len(service.group) > GROUP_TEXT:
+        problem = f"{service.group!r} is not CLUSTER/GROUP" if service.group else "is not set"
+        example = "set it to the names of a VyosCluster and one of its groups, such as edge/cluster."
+        return ServiceRejection(ServiceReason.INVALID_ANNOTATION, f"{field}: {problem}: {example}")
+    if cluster not in clusters:
+        message = f"{field}: there is no VyosCluster {cluster!r}: correct the name, or create the VyosCluster."
+        return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
+    offers = clusters[cluster]
+    if offers is None:
+        return ()
+    if group not in offers:
+        message = f"{field}: VyosCluster {cluster} has no group {group!r}: use one of {wording.names(offers)}."
+        return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
+    requirements = offers[group].namespaces
+    if requirements is None or not all(requirement.is_met(service.namespace_labels) for requirement in requirements):
+        line = f"namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {service.namespace}}}}}"
+        fix = (
+            f"add to the group: {line}" if requirements is None else "label it, or extend the group's namespaceSelector"
+        )
+        message = f"{field}: namespace {service.namespace} may not use {service.group}: an administrator must {fix}"
+        return ServiceRejection(ServiceReason.NOT_ALLOWED, message)
+    selected = _selected(service, offers[group].addresses)
+    return selected if isinstance(selected, ServiceRejection) else _of_families(service, selected)
+
+
+def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | ServiceRejection:
+    """Return the addresses that the Service selects from those of its group."""
+    if not service.addresses:
+        return offered
+    field = f"metadata.annotations[{names.ANNOTATION_ADDRESS}]"
+    if len(service.addresses) > ADDRESSES_TEXT:
+        message = f"{field}: has more than {ADDRESSES_TEXT} characters: name fewer addresses."
+        return ServiceRejection(ServiceReason.INVALID_ANNOTATION, message)
+    selected = []
+    for text in (part.strip() for part in service.addresses.split(",")):
+        ip = cel_rules.parse_ip(text)
+        if ip is None:
+            message = (
+                f"{field}: {text[: limits.ADDRESS_TEXT]!r} is not an IP address: write one, or several separated by "
+                "commas."
+            )
+            return ServiceRejection(ServiceReason.INVALID_ANNOTATION, message)
+        if str(ip) not in offered:
+            fix = f"use {wording.names(offered)}" if offered else "add one to the group"
+            return ServiceRejection(
+                ServiceReason.NO_ADDRESS, f"{field}: {ip} is not an address of {service.group}: {fix}."
+            )
+        selected.append(str(ip))
+    return tuple(dict.fromkeys(selected))
+
+
+def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceRejection:
+    """Return the addresses that match the Service's `ipFamilies`, in the order of that list."""
+    by_family = {
+        family: tuple(a for a in addresses if f"IPv{ipaddress.ip_address(a).version}" == family)
+        for family in service.families
+    }
+    missing = [family for family, of_family in by_family.items() if not of_family]
+    if missing and (service.needs_all_families or len(missing) == len(by_family)):
+        selection = f" that {names.ANNOTATION_ADDRESS} selects" if service.addresses else ""
+        message = (
+            f"spec.ipFamilies: {service.group} has no {wording.names(missing)} address{selection}: "
+            "add one to the group, or change ipFamilies or ipFamilyPolicy."
+        )
+        return ServiceRejection(ServiceReason.NO_ADDRESS, message)
+    return tuple(address for of_family in by_family.values() for address in of_family)
+
+
+def _conflict(
+    service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, Port], Service]
+) -> ServiceRejection | None:
+    for address in addresses:
+        for port in sorted(service.ports):
+            other = taken.get((address, port))
+            if other is not None and other is not service:
+                message = (
+                    f"spec.ports: the Service {other.path} has {address} port {port.number}/{port.protocol}: "
+                    f"use another port, or select another address with the annotation {names.ANNOTATION_ADDRESS}."
+                )
+                return ServiceRejection(ServiceReason.PORT_CONFLICT, message)
+    return None
