@@ -24,7 +24,7 @@ from vyos_api.agent.control_protocol import (
     StatusAnswer,
     StatusRequest,
 )
-from vyos_api.states_and_reasons import OWNING, FailoverEffect, Force, Reason, Serving, State
+from vyos_api.states_and_reasons import OWNING, FailoverEffect, FailoverReason, Force, Reason, Serving, State
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_daemon
@@ -39,6 +39,8 @@ READY_S = 10.0
 MOVE_S = 30.0
 HOLD_S = 3.0
 """The minimum time that a standby keeps the group. A daemon needs 2 s to report a route that the kernel rejects."""
+STALE_S = 2.0
+"""For how long after a move the owner may still repeat what a standby said about its connection sync."""
 ERRORS = (ControlError, CommandError)
 
 
@@ -108,7 +110,7 @@ class GroupDrill:
         epoch, before = None, list[Problem]()
         try:
             epoch = self._await_ready(trial.member)
-            before = self._problems(trial.member)
+            before = self._lasting_problems(trial.member)
             began_s = time.monotonic()
             self._move_out(trial.member, epoch)
             trial.move_ms, began_s = _since_ms(began_s), time.monotonic()
@@ -207,23 +209,21 @@ class GroupDrill:
         trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
 
     def _judge(self, trial: Trial, before: Sequence[Problem]) -> None:
-        """Add the problems to a trial. It fails if one that endangers a failover has outlasted the moves."""
+        """Add the problems to a trial. It fails if one endangered a failover, unless the moves have disproved it."""
         try:
             after = self._problems(trial.member)
         except ERRORS as error:
             trial.messages.append(str(error))
             after = list(before)
-        known = set(map(_identity, before))
-        for problem in after:
-            if problem.endangers_failover and _identity(problem) in known:
-                trial.result = DrillOutcome.FAILED
-            # A member that has just given the group back has no copy yet.
-            if (
-                trial.move_ms is None
-                or problem.effect != FailoverEffect.LOSES_CONNECTIONS
-                or _identity(problem) in known
-            ):
-                trial.messages.append(problem_line(problem))
+        # A move also restarts the detection of other problems, so their absence means nothing.
+        remaining = set(map(_identity, after))
+        standing = [p for p in before if p.effect != FailoverEffect.RANKS_LOWER or _identity(p) in remaining]
+        if any(problem.endangers_failover for problem in standing):
+            trial.result = DrillOutcome.FAILED
+        if trial.move_ms is not None:  # a member that has just given the group back has no copy yet
+            after = [problem for problem in after if problem.state != FailoverReason.NOT_IN_SYNC]
+        problems = {_identity(problem): problem for problem in (*standing, *after)}
+        trial.messages += map(problem_line, problems.values())
         if trial.result is DrillOutcome.FAILED and trial.member not in self._daemons:
             trial.messages.append(f"vyos-cluster status on {trial.member} has the details")
 
@@ -258,6 +258,11 @@ class GroupDrill:
     def _last_reason(self, member: str) -> str:
         history = ask(self._nearest(member), HistoryRequest(*self._names), HistoryAnswer)
         return next((move.reason for cluster in history.clusters for move in cluster.moves), "its daemon has restarted")
+
+    def _lasting_problems(self, member: str) -> list[Problem]:
+        if any(problem.endangers_failover for problem in self._problems(member)):
+            time.sleep(STALE_S)
+        return self._problems(member)
 
     def _problems(self, member: str) -> list[Problem]:
         """Return the problems of a member and of the owner, as their daemons know them. Raises one of ERRORS."""

@@ -136,7 +136,7 @@ async def _operate(
         # This is not a task of the group, so that it releases the Lease before kopf stops. kopf then cancels all tasks
         # that were created after its start, including the one in which aiohttp sends the body of a request.
         await audit.complete()
-        liveness.ready(lambda: election.connected)
+        liveness.ready(lambda: audit.denial if election.connected else "cannot read its Lease: see the log")
         await election.lead(lambda: manager.lead(api, metrics.timed))
 
 

@@ -20,7 +20,7 @@ class ProcessHealth:
 
     def __init__(self) -> None:
         self._problems: dict[str, str] = {}
-        self._is_connected: Callable[[], bool] | None = None
+        self._why_unready: Callable[[], str] = lambda: "the cache is not synced yet"
 
     @property
     def problems(self) -> dict[str, str]:
@@ -38,9 +38,9 @@ class ProcessHealth:
         if self._problems.pop(topic, None) is not None:
             logger.info("%s: problem solved", topic)
 
-    def ready(self, is_connected: Callable[[], bool]) -> None:
-        """Report that this process can reconcile clusters as soon as it is the leader, while `is_connected()`."""
-        self._is_connected = is_connected
+    def ready(self, why_not: Callable[[], str]) -> None:
+        """Report that this process can reconcile clusters as soon as it is the leader, while `why_not()` is ""."""
+        self._why_unready = why_not
 
     @contextlib.asynccontextmanager
     async def served(self, address: str, port: int, metrics: Callable[[], bytes]) -> AsyncIterator[None]:
@@ -62,10 +62,8 @@ class ProcessHealth:
             await runner.cleanup()
 
     async def _readiness(self, request: web.Request) -> web.Response:
-        if self._is_connected is None:
-            return web.Response(status=503, text="the cache is not synced yet\n")
-        if not self._is_connected():
-            return web.Response(status=503, text="cannot read its Lease from the API server: see the log\n")
+        if why := self._why_unready():
+            return web.Response(status=503, text=f"{why}\n")
         return await self._health(request)
 
     async def _health(self, request: web.Request) -> web.Response:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import re
 
 import msgspec
@@ -22,6 +23,8 @@ pytestmark = pytest.mark.netns
 GROUP = group(address=Address("203.0.113.2", 30, "eth1", mac="00:00:5e:00:01:07"))
 NAT = "iptables-nft -t nat"
 CHAIN = "chain inet t c"
+IPSETS = "ipset create good hash:ip; ipset create bad hash:ip"
+DOCKER = "iptables-nft -N DOCKER-USER; iptables-nft -A DOCKER-USER -j RETURN; iptables-nft -A FORWARD -j DOCKER-USER"
 
 
 def rule(text: str, before: str = "") -> str:
@@ -30,7 +33,7 @@ def rule(text: str, before: str = "") -> str:
 
 def inspect(script: str, *, second: bool = False) -> LocalProfile:
     """Run a script in a new namespace. Of each <A|B> in it, the `second` router gets B, and it has other indexes."""
-    packages.install(["iptables", "nftables"])
+    packages.install(["ipset", "iptables", "nftables"])
     with netns.private(), contextlib.closing(firewall.open_socket()) as netlink:
         links = f"ip link add eth{int(second)} type veth peer name eth{int(not second)}; "
         run("sh", "-ec", links + re.sub(r"<(.*?)\|(.*?)>", r"\2" if second else r"\1", script))
@@ -52,6 +55,9 @@ def inspect(script: str, *, second: bool = False) -> LocalProfile:
         f"{NAT} -A POSTROUTING -p tcp -j SNAT --to 203.0.113.2:<1-9|10-19>",
         f"<:|{NAT} -N KUBE-SERVICES; {NAT} -A KUBE-SERVICES -j RETURN; {NAT} -A OUTPUT -j KUBE-SERVICES>",
         f"{NAT} -A POSTROUTING -s 10.244.<1|2>.0/24 -m comment --comment 'flanneld masq' -j MASQUERADE",
+        "<:|ipset create f2b-sshd hash:ip; iptables-nft -I INPUT -m set --match-set f2b-sshd src -j REJECT>",
+        f"<:|ipset create other hash:ip>; {IPSETS}; iptables-nft -A FORWARD -m set --match-set good src -j ACCEPT",
+        f"<:|{DOCKER}>",
     ],
 )
 def test_differences_that_are_left_out(script: str) -> None:
@@ -73,13 +79,15 @@ def test_differences_that_are_left_out(script: str) -> None:
         (rule("<drop|accept>", "".join(f"chain x{n} {{ drop; }};" for n in range(300))), CHAIN),
         (f"{NAT} -A POSTROUTING -j SNAT --to 203.0.113.<2|3>", "chain ip nat POSTROUTING"),
         ("<iptables-nft -P FORWARD DROP|:>", "chain ip filter FORWARD"),
+        (f"{IPSETS}; iptables-nft -A FORWARD -m set --match-set <good|bad> src -j ACCEPT", "chain ip filter FORWARD"),
+        (f"{DOCKER}; <iptables-nft -I DOCKER-USER -i eth0 -j ACCEPT|:>", "chain ip filter DOCKER-USER"),
     ],
-    ids=range(12),
+    ids=itertools.count(),
 )
 def test_difference_names_only_its_chain(script: str, name: str) -> None:
     received = msgspec.msgpack.decode(msgspec.msgpack.encode(inspect(script, second=True).profile), type=Profile)
     (problem,) = profile.compare_rulesets("r1", inspect(script), "r2", received, owns=False)
-    assert re.findall(r"(?:chain|map) \w+ \w+ \w+", problem.message) == [name]
+    assert re.findall(r"(?:chain|map) \w+ \w+ [\w-]+", problem.message) == [name]
 
 
 def test_digests_of_different_methods_are_not_compared() -> None:

@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 
 from testbed import netns
-from testbed.lan.gateway import CLIENT, INSIDE, gateway, tcp
+from testbed.lan.gateway import CLIENT, GROUP, INSIDE, gateway, tcp
 from testbed.lan.mistakes import REPORT_S, await_green, await_report, example, reports
 from testbed.lan.readiness import FAULTS, Status, with_fault
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
+from vyos_cluster.group_drill import GroupDrill
 
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long
@@ -139,3 +140,13 @@ def test_other_input_chain_is_reported_with_the_entry_that_ignores_it(tmp_path: 
         routers.spec["ignoredChains"] = ["own/bans"]
         routers.edit()
         await_green(routers)
+
+
+@long
+def test_drills_in_a_row_pass_on_a_healthy_pair(tmp_path: Path) -> None:
+    with gateway(tmp_path, group={"connectionSync": {}}) as routers:
+        routers.load_firewall()
+        routers.start_all()
+        for _ in range(3):
+            (trial,) = GroupDrill(routers.routers[0].socket, "edge", GROUP, 10, lambda: False).run()
+            assert (trial.result, trial.messages) == ("Passed", [])

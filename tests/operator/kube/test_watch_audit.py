@@ -324,7 +324,7 @@ async def test_probe_responses() -> None:
         assert await asyncio.to_thread(ask, "/metrics") == (200, "some_total 1\n")
         assert await asyncio.to_thread(ask) == (200, "ok\n")
         assert (await asyncio.to_thread(ask, "/readyz"))[0] == 503
-        liveness.ready(lambda: True)
+        liveness.ready(lambda: "")
         assert await asyncio.to_thread(ask, "/readyz") == (200, "ok\n")
         liveness.set_problem("watch of nodes", "it is silent")
         assert await asyncio.to_thread(ask) == (503, "watch of nodes: it is silent\n")
@@ -333,3 +333,12 @@ async def test_probe_responses() -> None:
         assert await asyncio.to_thread(ask) == (200, "ok\n")
         assert (await asyncio.to_thread(ask, "/"))[0] == 404
     assert watch_audit.GRACE_S < 10
+
+
+def test_denied_list_is_reported_until_a_list_succeeds() -> None:
+    audit, _, liveness = setting(Lists(ApiError("list of nodes", 403, "Forbidden"), {}))
+    virtual.run(audit.check(NODES))
+    assert "403" in audit.denial
+    assert not liveness.problems, "a restart does not help"
+    virtual.run(audit.check(NODES))
+    assert not audit.denial

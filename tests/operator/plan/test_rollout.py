@@ -153,6 +153,12 @@ def test_groups_with_different_primaries_protect_the_same_member() -> None:
     assert outcome(planned(OLD, OLD, body=body)) == "node1"
 
 
+def test_checks_of_the_same_name_in_two_groups_are_not_a_shared_fault() -> None:
+    body = cluster(group("cluster"), group("b", services=("192.168.0.124/24/eth0",)))
+    of_b = (*UNPLUGGED[:3], "b", *UNPLUGGED[4:])
+    assert outcome(planned(KEPT, NEW, body=body, node1=(of_b,), node2=(UNPLUGGED,))) == "node1 node2 waits"
+
+
 def test_quorum_is_protected() -> None:
     body = cluster(THREE, quorum="Majority")
     assert outcome(planned(OLD, OLD, OLD, body=body)) == "node1 node2"

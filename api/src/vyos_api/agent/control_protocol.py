@@ -413,8 +413,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """How long a check with `when: Owner` may need to fail on a new owner. Until then, the check passes."""
     peer_problems: dict[str, str] = {}
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
-    standby_problems: tuple[Problem, ...] = ()
-    """What the heartbeats and the sync stream show about the other standbys, which have the details themselves."""
+    standby_problems: tuple[Problem, ...] | None = None
+    """What the heartbeats and the sync stream show about the other standbys; None from a daemon of 0.2."""
 
 
 class PeerStatus(Message, frozen=True):

@@ -78,6 +78,8 @@ def status(
         text = status_report.text(groups) + below
     show(output, text or NOT_CONFIGURED, data)
     exit_if_unhealthy("show", errors if target is None else [], (group.owner for group in groups))
+    if require_ready and data["failoverReady"] is None:
+        raise CommandError("--require-ready needs a daemon of version 0.3 or later: upgrade it")
     if require_ready and not data["failoverReady"]:
         raise typer.Exit(NOT_READY)
 
@@ -100,9 +102,11 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
         if selection.has(cluster.cluster, group.name)
         for problem in from_daemon.problems(reply.node, cluster, group)
     )
+    is_ready = bool(groups) and not rejections and not any(problem.endangers_failover for problem in of_groups)
+    is_known = all(group.standby_problems is not None for cluster in reply.clusters for group in cluster.groups)
     data = {
         "node": reply.node,
-        "failoverReady": bool(groups) and not rejections and not any(p.endangers_failover for p in of_groups),
+        "failoverReady": is_ready if is_known else None,
         "groups": status_report.rows(groups),
         "deviations": [{"cluster": c, **_fields(d)} for c, d in problems],
         "refused": msgspec.to_builtins(rejections),

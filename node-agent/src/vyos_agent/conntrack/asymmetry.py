@@ -21,6 +21,8 @@ HANDSHAKE_S = 0.8
 """After this time, the copy of a watched SYN is marked as unreplied again, so that a real reply can be detected."""
 UNREPLIED_S = 2.0
 """How long a TCP connection that this standby forwards may lack a reply. The client has sent its SYN twice by then."""
+UNREPLIED_MIN = 3
+"""How many such connections in a row are a problem. A single one may be to a host that is down."""
 STALE_NEIGHBOR_S = 10.0
 """For how long after a move a host that has missed the announcements may still send to the previous owner."""
 REPORT_S = 300.0
@@ -39,6 +41,7 @@ class Asymmetry:
         """The keys of the samples whose copied entry was marked as unreplied again."""
         self._forwarded: dict[bytes, tuple[Entry, float]] = {}
         """Connections whose first packet this standby has forwarded, with that time, by `Entry.key`."""
+        self._unreplied = 0
         self._message, self._seen_s = "", 0.0
 
     @property
@@ -98,7 +101,10 @@ class Asymmetry:
         due = [key for key, (_, at_s) in self._forwarded.items() if now_s >= at_s + UNREPLIED_S]
         for sample, _ in map(self._forwarded.pop, due):
             local = self._context.table.get(sample)
-            if local is None or local.seen_reply or local.presumes_reply or not self._is_between_clients(sample):
+            if local is None or not self._is_between_clients(sample):
+                continue
+            self._unreplied = 0 if local.seen_reply or local.presumes_reply else self._unreplied + 1
+            if self._unreplied < UNREPLIED_MIN:
                 continue
             client, server = map(ipaddress.ip_address, sample.hosts)
             self._message = self.problem or (

@@ -13,12 +13,13 @@ import contextlib
 import dataclasses
 import logging
 from collections.abc import Iterable, Mapping
+from http import HTTPStatus
 
 from vyos_api.runtime.resource_version import is_older
 from vyos_operator.http_server import ProcessHealth
 from vyos_operator.kube import restore
 from vyos_operator.kube.cache import Cache, Version
-from vyos_operator.kube.kube_client import KubeClient
+from vyos_operator.kube.kube_client import ApiError, KubeClient
 from vyos_operator.kube.resources import ResourceWatch
 from vyos_operator.kube.workqueue import Retry
 
@@ -81,6 +82,12 @@ class WatchAudit:
         self._watches = tuple(watches)
         self._every_s = every_s
         self._listed = asyncio.Event()
+        self._denials: dict[ResourceWatch, str] = {}
+
+    @property
+    def denial(self) -> str:
+        """The API server's message if it has denied the last list of any watch; otherwise ""."""
+        return next(iter(self._denials.values()), "")
 
     def relisted(self) -> None:
         """Schedule an audit, because a watch that lists again does not report objects that were deleted meanwhile."""
@@ -105,8 +112,9 @@ class WatchAudit:
     async def run(self) -> None:
         """Audit periodically until cancelled. An audit runs early after a problem, or when a watch has listed again."""
         while True:
+            has_problem = self._liveness.problems or self._denials
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(self._every_s, GRACE_S) if self._liveness.problems else self._every_s):
+                async with asyncio.timeout(min(self._every_s, GRACE_S) if has_problem else self._every_s):
                     await self._listed.wait()
                     await asyncio.sleep(SETTLE_S)  # the other watches are likely to list again as well
             self._listed.clear()
@@ -127,7 +135,10 @@ class WatchAudit:
                 before = lasting(before, after)
         except Retry as error:
             logger.warning("cannot compare the %s with a list: %s", topic, error)
+            if isinstance(error, ApiError) and error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+                self._denials[watch] = str(error)
             return
+        self._denials.pop(watch, None)
         for name, (uid, _) in before.deleted.items():
             logger.warning("%s: %s was deleted, but the watch missed the event", topic, name)
             namespace, _, object_name = name.rpartition("/")

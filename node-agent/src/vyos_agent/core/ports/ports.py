@@ -40,6 +40,7 @@ class Ports:
         """Heartbeat interfaces first, and then uplinks."""
         self._reviewed_ms: int | None = None
         self._alone_ms = NEVER_MS
+        self._digest = 0
 
     @property
     def alone(self) -> bool:
@@ -59,7 +60,7 @@ class Ports:
     def configure(self, config: Config, now: int) -> None:
         """Apply a configuration. What is known about a port stays."""
         self._partners = sorted(self._peers.members & frozenset().union(*map(member_ids, config.my_groups)))
-        ports = []
+        self._digest, ports = config.digest, []
         for name in {address.interface for address in config.addresses if address.interface}:
             port = self._ports.get(name) or Port(name, config, now)
             port.configure(config)
@@ -134,7 +135,8 @@ class Ports:
                 if report.port in port.ids:
                     of_peers[peer.id] = report
             is_deaf = peer.cut_off and now >= peer.since_ms + peer.dead_ms  # not the first frames after a partition
-            if port.misses_owner and (port.name, peer.id) in groups.held_by_peers:
+            has_address = (port.name, peer.id) in groups.held_by_peers and peer.options.digest in (0, self._digest)
+            if port.misses_owner and has_address:
                 self.problems[port.name, peer.id] = LinkProblem.UNREACHABLE
             elif is_deaf and peer.id in of_peers and port.has_heartbeats:
                 self.problems[port.name, peer.id] = LinkProblem.ONE_WAY

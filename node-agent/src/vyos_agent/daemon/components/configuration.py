@@ -14,7 +14,7 @@ GRACE_MS = 17_000
 
 
 class ConfigurationComponent(Component):
-    """Compares this member's `Config.digest` with that in the frames of each peer ([SKEW-14])."""
+    """Compares this member's `Config.digest` with the owner's or, on the owner, with each peer's ([SKEW-14])."""
 
     def __init__(self, member: LocalMember) -> None:
         self._member = member
@@ -39,16 +39,19 @@ class ConfigurationComponent(Component):
         differing = {name for name, digest in self._digests.items() if digest not in (0, self._digests.get(core.me))}
         if not differing or self._timer is not None:
             return
-        living = differing - {peer.name for peer in self._member.node.report().peers if peer.state in AWAY}
+        report = self._member.node.report()
+        living = differing - {peer.name for peer in report.peers if peer.state in AWAY}
+        owners = {group.name: group.owner for group in report.groups if group.owner not in (None, core.me)}
         for group in core.my_groups:
-            for peer in sorted(living.intersection(group.members)):
+            compared = [owners[group.name]] if group.name in owners else group.members
+            for peer in sorted(living.intersection(compared)):
                 yield Problem(
                     kind=ProblemKind.GATEWAY,
                     name=peer,
                     state=FailoverReason.CONFIGURATION_DIFFERS,
                     group=group.name,
                     member=peer if self._member.owns(group.name) else "",
-                    effect=FailoverEffect.IMPAIRS_SERVICE,
+                    effect=FailoverEffect.RISKS_OUTAGE,  # the owner's configuration may be the wrong one
                     message=f"{' and '.join(sorted((core.me, peer)))} run different members, services, routes, uplinks "
                     "or checks: apply the same manifest, and see whether one of them defers an edit",
                 )

@@ -68,6 +68,8 @@ class RunningCheck:
         """Whether a run has failed before there was a verdict."""
         self.why_undecided = ""
         """Why the check has no verdict despite enough runs, and how to fix that."""
+        self.owner_is_silent = False
+        """Whether the owner itself did not reply in the last run without a result."""
         self._runs_since_pass = 0
         self._dialing = False
         self._grace_until_s = 0.0
@@ -103,7 +105,8 @@ class RunningCheck:
                         self._record(passed=passed)
                     self._lan_works = False
                 except Inconclusive as error:
-                    self._lan_works &= isinstance(error, OwnerSilent)
+                    self.owner_is_silent = isinstance(error, OwnerSilent)
+                    self._lan_works &= self.owner_is_silent
                     if self._lan_works:
                         self._record(passed=False)
                     else:

@@ -148,8 +148,11 @@ class LocalGateway:
         for running_check in self._tests.running:
             if running_check.why_undecided:
                 message = f"{me} cannot test {self._tests.owner}, because {running_check.why_undecided}"
-                name = running_check.spec.name
-                yield profile.problem(FailoverReason.FORWARDING_UNKNOWN, FailoverEffect.RISKS_OUTAGE, name, message)
+                # A standby that does not reach the owner may be in the wrong VLAN.
+                effect = (
+                    FailoverEffect.IMPAIRS_SERVICE if running_check.owner_is_silent else FailoverEffect.RISKS_OUTAGE
+                )
+                yield profile.problem(FailoverReason.FORWARDING_UNKNOWN, effect, running_check.spec.name, message)
         for check in (check for check in self._group.checks if check.name in self._failed):
             assert isinstance(check.probe, ForwardingProbe)
             fails = self._results.get(check.name) is False

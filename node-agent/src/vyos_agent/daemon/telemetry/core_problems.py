@@ -66,7 +66,9 @@ def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
             message=f"{_LINK_PROBLEMS[state].format(me=me, peers=names)} on {interface}: {hint}",
             cause=names,
         )
-        yield from _for_users(lossy_link, core, FailoverEffect.IMPAIRS_SERVICE)
+        # Either end may lose heartbeats. But a standby that gets no reply from the owner may reach no client either.
+        effect = FailoverEffect.IMPAIRS_SERVICE if state is LinkProblem.UNREACHABLE else FailoverEffect.RISKS_OUTAGE
+        yield from _for_users(lossy_link, core, effect)
     for group, damaged in report.damaged_ports.items():
         for interface in damaged:
             hint = f"check the cable, the switch port and the VLAN of {me}"

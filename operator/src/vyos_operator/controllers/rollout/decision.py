@@ -181,14 +181,18 @@ class _Rollout:
                 continue
             if self._identity(problem) in tolerated or (sends_no_copy and problem.effect in _OF_CONNECTIONS):
                 continue
-            if not self._is_shared(problem, counted):
+            if not self._is_shared(problem, group):
                 faults.setdefault(problem.member, []).append(problem)
         return faults
 
-    def _is_shared(self, problem: Problem, members: Collection[str]) -> bool:
-        """Return whether all members have a problem, in any group. Two groups must not protect both routers."""
-        everywhere = (other for reported in self._problems.values() for other in reported)
-        return {other.member for other in everywhere if self._identity(other) == self._identity(problem)} >= {*members}
+    def _is_shared(self, problem: Problem, group: Group) -> bool:
+        """Return whether all members of a group have a problem."""
+        reported = self._problems[group.name]
+        # Each standby has a difference from its owner. If two groups have different owners, both routers have it.
+        if problem.name in self._running.members:
+            reported = [other for of_group in self._problems.values() for other in of_group]
+        members = {other.member for other in reported if self._identity(other) == self._identity(problem)}
+        return members.issuperset(self._counted(group))
 
     def _identity(self, problem: Problem) -> tuple[str, str, str]:
         """Return what is equal if two members have the same problem. Each names a difference after the other one."""

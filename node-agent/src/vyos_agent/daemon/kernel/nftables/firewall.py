@@ -26,12 +26,14 @@ IGNORED = (
     f"{PREFIX}*",
     *("KUBE-*", "kube-proxy", "kube-router*", "kube-network-policies", "IP-MASQ*", "KIND-*", "kindnet*"),
     *("CNI-*", "cni_*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*", "ANTREA-*"),
-    *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER*", "docker-bridges", "NETAVARK*", "netavark"),
+    *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER", "DOCKER-[!U]*", "docker-bridges", "NETAVARK*", "netavark"),
     *("f2b-*", "sshguard", "crowdsec*", "CROWDSEC*", "miniupnpd*", "MINIUPNPD*", "wg-quick-*", "netbird", "NETBIRD-*"),
     *("ts-input", "ts-forward", "ts-postrouting", "LIBVIRT_*", "libvirt_network", "lxc/*", "lxd/*", "incus/*"),
 )
 """The tables and chains of programs that keep their own state on each host: this daemon, Kubernetes, its network
 plugins, container runtimes, ban lists, UPnP, VPN clients and hypervisors."""
+_DOCKER_USER = "DOCKER-USER"
+"""Docker creates this chain and the jump to it, but its rules are the administrator's."""
 DIGEST_METHOD = 1
 """Increase this with any change that gives the same ruleset another digest, such as a new entry in IGNORED. Members
 compare only digests of the same method."""
@@ -132,7 +134,9 @@ class _Table:
             rule.get(_RULE_EXPRESSIONS, b"") for rule in listed if not _FOREIGN_RULE.search(b"".join(rule.values()))
         )
         parsed = (nft_rule.parse(rule, lambda name: self._sets.get(name, Elements())) for rule in encoded)
-        rules = [rule for rule in parsed if rule.expressions and not (rule.calls and self._ignores(rule.calls))]
+        rules = [rule for rule in parsed if rule.expressions and not self._uses_ignored(rule)]
+        if rules and rules[-1].only_returns:
+            rules.pop()
         for name in (name for rule in rules for name in rule.updates):
             self._compared_sets.pop(name, None)
         # iptables creates its built-in chains when they are first used.
@@ -152,6 +156,9 @@ class _Table:
         for name, kind in self._compared_sets.items():
             title = f"{kind} {self._title} {name}"
             firewall.digests[title] = digest((title, self._sets[name].digest))
+
+    def _uses_ignored(self, rule: NftRule) -> bool:
+        return rule.calls == _DOCKER_USER or any(map(self._ignores, filter(None, (rule.calls, *rule.ipsets))))
 
     def _ignores(self, name: str) -> bool:
         return bool(self._matches(name) or self._matches(f"{self._name}/{name}"))

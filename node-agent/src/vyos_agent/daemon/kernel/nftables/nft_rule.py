@@ -6,14 +6,16 @@ numbers of attributes are those of linux/netfilter/nf_tables.h.
 
 from __future__ import annotations
 
+import ctypes
 import dataclasses
 import re
 import socket
+import struct
 import sys
 from collections.abc import Callable
 from typing import NamedTuple
 
-from vyos_agent.netlink.nft_messages import nested, text
+from vyos_agent.netlink.nft_messages import nested, pack, text
 
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
 """The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""
@@ -34,7 +36,11 @@ _VERDICT_CODE, _VERDICT_CHAIN = 1, 2
 _QUOTA_FLAGS, _QUOTA_CONSUMED, _QUOTA_INVERTED = 2, 4, 1
 _EXTENSION_NAME, _EXTENSION_INFO = 1, 3
 """The attributes of a match or a target of iptables (linux/netfilter/nf_tables_compat.h)."""
+_RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
+"""The contents of the verdict NFT_RETURN."""
 _IPSET_INDEX_BYTES = 2
+_IPSET_REQUEST, _SO_IP_SET, _GET_BY_INDEX, _IPSET_PROTOCOL = struct.Struct("=II32s"), 83, 7, 6
+"""struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h."""
 _NAT_RANGE_BYTES, _NAT_RANGE_ADDRESSES, _IPV4_RANGE_ADDRESSES = 40, slice(4, 36), slice(8, 16)
 """The size and the addresses of struct nf_nat_range, and the addresses of nf_nat_ipv4_multi_range_compat."""
 
@@ -62,6 +68,14 @@ class NftRule:
     """The chain of the rule's jump or goto."""
     updates: set[str] = dataclasses.field(default_factory=set)
     """The sets that the rule adds to."""
+    ipsets: set[str] = dataclasses.field(default_factory=set)
+    """The ipsets that the rule matches."""
+
+    @property
+    def only_returns(self) -> bool:
+        """Whether the rule is an unconditional `return`."""
+        name, operands = self.expressions[0]
+        return name == "immediate" and operands[_IMMEDIATE_DATA].endswith(_RETURN)
 
 
 def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
@@ -132,12 +146,26 @@ def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
     elif name == "quota":  # omit the depleted flag and the bytes consumed
         operands[_QUOTA_FLAGS], operands[_QUOTA_CONSUMED] = bytes([operands[_QUOTA_FLAGS][-1] & _QUOTA_INVERTED]), b""
     elif name == "match" and text(operands[_EXTENSION_NAME]) == "set":
-        operands[_EXTENSION_INFO] = operands[_EXTENSION_INFO][_IPSET_INDEX_BYTES:]
+        info = operands[_EXTENSION_INFO]
+        ipset = _ipset_name(info[:_IPSET_INDEX_BYTES])
+        operands[_EXTENSION_INFO] = ipset.encode() + info[_IPSET_INDEX_BYTES:]
+        rule.ipsets.add(ipset)
     elif name == "target" and text(operands[_EXTENSION_NAME]) in ("SNAT", "MASQUERADE"):
         info = operands[_EXTENSION_INFO]
         addresses = info[_NAT_RANGE_ADDRESSES if len(info) >= _NAT_RANGE_BYTES else _IPV4_RANGE_ADDRESSES]
         operands[_EXTENSION_INFO], rule.source_nat = addresses, True
         rule.constants |= {addresses[:4], addresses[:16]}  # the lowest address, in either IP version
+
+
+def _ipset_name(index: bytes) -> str:
+    """Return the name of the ipset with this index in host byte order; "" if the kernel does not tell."""
+    request = ctypes.create_string_buffer(
+        _IPSET_REQUEST.pack(_GET_BY_INDEX, _IPSET_PROTOCOL, index), _IPSET_REQUEST.size
+    )
+    size = ctypes.c_uint(_IPSET_REQUEST.size)
+    with socket.socket(type=socket.SOCK_DGRAM) as sock:  # Python's getsockopt cannot pass a request
+        failed = ctypes.CDLL(None).getsockopt(sock.fileno(), socket.SOL_IP, _SO_IP_SET, request, ctypes.byref(size))
+    return "" if failed else text(_IPSET_REQUEST.unpack(request.raw)[2])
 
 
 def _drop_assignments(rule: NftRule, *registers: bytes | None) -> None:
