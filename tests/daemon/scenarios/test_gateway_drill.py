@@ -121,5 +121,5 @@ def test_difference_that_spares_pings_is_named(tmp_path: Path) -> None:
         r1, r2 = routers.routers
         shell(routers, r2, MISTAKES["no port forward"].make)
         await_report(routers, "RulesetDiffers")
-        (trial,) = results(begin(r1), 0, r2="Passed")
+        (trial,) = results(begin(r1), 3, r2="Failed")
         assert any("port_forwards" in message for message in trial["messages"])
