@@ -103,6 +103,14 @@ scenario 90211/5/fast
 quiet placed
 """
 """a hears no member after its link recovers, so it waits until a blocked port would have opened ([LINK-4])."""
+SUSPENDED_AFTER_A_CUT = """\
+scenario 578076864/2/fast
++1344 force-standby a g0
++759 cut-one-way b a 571
++1210 suspend a 496
+quiet settled
+"""
+"""a misses one frame of b in the cut and the next one in its suspension, and the dead interval allows for only one."""
 RENAMED_DURING_A_BLACKOUT = """\
 scenario 549901254/0/any
 +414 edit-group g1 units 30343 88552

@@ -10,6 +10,7 @@ import typing
 from vyos_api.states_and_reasons import Quorum
 
 if typing.TYPE_CHECKING:
+    from sim.machine.host import Host
     from sim.world import World
 
 NEVER = 2**62
@@ -31,6 +32,7 @@ class QuietTimes:
         self.replayed_ms = -NEVER
         """When a recorded frame was last replayed."""
         self._lacks_votes = False
+        self._cut_until_ms = -NEVER
         self.calm = self.reach = True
         """`calm`: no random frame loss. `reach`: in addition, all running hosts reach each other."""
 
@@ -46,10 +48,18 @@ class QuietTimes:
             self.may_move(None)
         joined = self.reach and len(running) == len(world.hosts)
         cut = bool(network.cut or network.cut_on or network.deaf or network.mute)
+        self._cut_until_ms = NEVER if cut else min(self._cut_until_ms, now)
+        if any(map(self._may_miss_two_frames, world.hosts.values())):
+            self.may_move(None)
         same = {(h.config.generation, h.seen_generation) for h in world.hosts.values()}
         self.joined_ms = min(self.joined_ms, now) if joined else NEVER
         self.same_ms = min(self.same_ms, now) if len(same) == 1 else NEVER
         self.whole_ms = min(self.whole_ms, now) if joined and not cut and len(same) == 1 else NEVER
+
+    def _may_miss_two_frames(self, host: Host) -> bool:
+        """Return whether a cut and a short pause, which are each harmless, have come within one dead interval."""
+        since_ms = self._world.now - host.config.dead_ms
+        return self._cut_until_ms > since_ms and (host.clock.paused or host.resumed_ms > since_ms)
 
     def _has_quorum(self, name: str) -> bool:
         """Return whether a host can rely on enough votes. Unlike reports about members, votes are not passed on."""
