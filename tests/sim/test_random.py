@@ -170,6 +170,7 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(OWNER_KNOWN_ONLY_BY_RELAY, id="owner known only by relay"),
         pytest.param(OWNER_HEARD_ONLY_AFTER_ITS_RESTART, id="owner heard only after its restart"),
         pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
+        pytest.param(SUSPENDED_AFTER_A_CUT, id="suspended after a cut"),
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
         pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
         pytest.param(SUCCESSOR_SKIPS_A_RENAME, id="target skips a rename"),
@@ -204,6 +205,12 @@ def test_renamed_group_is_handed_over_while_its_former_owner_removes_the_address
 def test_failover_ready_counts_the_votes_of_three_members(fault: str, verdict: str) -> None:
     outcome = episode.play(*episode.read(f"scenario 1/12/ready/quorum/any\n+0 {fault}\nquiet owner-dies"))
     assert (outcome.broken, outcome.facts[verdict]) == (None, 1)
+
+
+def test_standby_whose_configuration_the_witness_rejects_is_not_ready() -> None:
+    transcript = "scenario 168544034/11/ready/quorum/any\n+0 no-config a 1\n+0 cordon b 1\nquiet owner-dies"
+    outcome = episode.play(*episode.read(transcript))
+    assert (outcome.broken, outcome.facts["not ready"]) == (None, 1)
 
 
 def test_transcript_reproduces_its_run() -> None:

@@ -10,7 +10,7 @@ from vyos_api import problems as stated_problems
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.models.status import NodeStatus, Status
-from vyos_api.states_and_reasons import OWNING, FailoverEffect, FailoverReason, State
+from vyos_api.states_and_reasons import OWNING, FailoverEffect, FailoverReason, Quorum, State
 from vyos_operator.controllers.cluster.status import problems, wording
 from vyos_operator.controllers.cluster.status.health import Health
 
@@ -52,18 +52,21 @@ def of_group(group: Group, entries: Sequence[NodeStatus]) -> Iterator[Problem]:
 
 
 def unknowns(running: NodeConfig, health: Health, status: Status) -> Iterator[str]:
-    """Yield a sentence for each group that has no owner yet, no standby that has started, or no result of a check."""
+    """Yield a sentence for each group whose owner, standbys or checks are not established yet."""
     for group in running.groups:
         living = (entry for entry in status.nodes if entry.name in health.living and entry.name in group.members)
         members = [entry for entry in living if entry.name not in group.maintenance]
         states = {entry.state(group.name) for entry in members}
         undecided = [f"{name} on {entry.name}" for entry in members for name in entry.undecided(group.name)]
+        outdated = [entry.name for entry in members if (entry.config_generation or 0) < running.generation]
         if states.isdisjoint(OWNING):
             yield f"Group {group.name} has no owner: see the Available condition."
         elif states.isdisjoint({State.STANDBY, State.YIELDING}):
             yield f"The standbys of group {group.name} are still starting."
         elif undecided:
             yield f"Group {group.name} has no result yet for {wording.names(undecided)}."
+        elif outdated and Quorum(running.quorum) is not Quorum.NONE:  # [QUORUM-12]
+            yield f"{wording.names(outdated)} may get no votes with an old configuration: see the Programmed condition."
 
 
 def _of_standbys(group: Group, living: Sequence[NodeStatus], owners: set[str]) -> Iterator[Problem]:
