@@ -151,13 +151,14 @@ mutants: setup ## remove each safeguard of the core, and check that a test fails
 option = $(if $($(1)),--$(2) $($(1)))
 
 .PHONY: bench
-bench: setup ## compare with keepalived and heartbeat for 50 minutes, and write docs/benchmarks.md (benchmarks/README.md)
+bench: setup ## compare with keepalived and heartbeat for an hour, and write docs/benchmarks.md (benchmarks/README.md)
 	@$(call choice,BENCH,WHAT)
 WHAT = all
 BENCH_all = $(RUN) benchmarks $(WHAT) $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) \
   $(call option,FAULTS,faults) $(call option,N,n)
 BENCH_failover = $(BENCH_all)
 BENCH_sync = $(BENCH_all)
+BENCH_growth = $(BENCH_all)
 BENCH_rest = $(BENCH_all)
 BENCH_gateway = $(BENCH_all)
 BENCH_takeover = $(BENCH_all)

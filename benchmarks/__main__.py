@@ -13,9 +13,9 @@ from benchmarks import machine
 from benchmarks.failover import lanes, plan, rows
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
+from benchmarks.gateway import growth, takeover
 from benchmarks.gateway import plan as gateway_plan
 from benchmarks.gateway import systems as gateway_systems
-from benchmarks.gateway import takeover
 from benchmarks.gateway import trials as gateway_trials
 from benchmarks.results import BUILD, Results
 from testbed.paths import REPO
@@ -25,8 +25,8 @@ T = TypeVar("T")
 FAILOVER_N, GATEWAY_N, TAKEOVER_N, COSTS_N = 10, 5, 20, 3
 FAILOVER_LANES, REST_LANES = 4, 2
 """Trials mostly wait, so four pairs do not disturb each other on two CPUs. CPU time is more sensitive."""
-LIMIT_MINUTES = 57
-"""No trial starts after this time, so that a run takes at most an hour."""
+LIMIT_MINUTES = 70
+"""No trial starts after this time, so that a slow machine ends, too."""
 
 
 def main() -> int:
@@ -62,6 +62,8 @@ def _measure(options: argparse.Namespace) -> Results:
         gateways = gateway_plan.jobs(n or GATEWAY_N, costs_n, systems, faults)
     elif what == "sync":
         gateways = gateway_plan.sync_jobs(n or GATEWAY_N, systems)
+    if what == "growth" or (what == "all" and not limited):
+        gateways += growth.jobs(costs_n, systems)
     if what == "takeover" or (what == "all" and not limited):
         takeovers = takeover.jobs(n or TAKEOVER_N, systems, faults)
     if not (failovers or rests or gateways or takeovers):
@@ -107,8 +109,8 @@ def _in_turn(jobs: Sequence[partial[T]], deadline_s: float, keep: Callable[[T], 
 
 def _parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
-    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "sync", "takeover", "draw"))
-    gateway = sys.argv[1:2] in (["gateway"], ["sync"])
+    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "sync", "growth", "takeover", "draw"))
+    gateway = sys.argv[1:2] in (["gateway"], ["sync"], ["growth"])
     systems = [*gateway_systems.SYSTEMS, *gateway_systems.WITH_VIRTUAL_MAC] if gateway else [*SYSTEMS]
     faults = [*gateway_trials.FAULTS] if gateway else [fault.value for fault in Fault]
     if sys.argv[1:2] == ["takeover"]:

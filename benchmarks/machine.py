@@ -10,11 +10,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from benchmarks.failover import lan
 from benchmarks.failover.systems import SYSTEMS
 from testbed.paths import REPO
 from testbed.programs import packages
-from testbed.shell import TestbedError, progress, quiet, run
+from testbed.shell import TestbedError, quiet, run
 from vyos_api import __version__
 
 GIT = ("git", "-C", str(REPO))
@@ -32,8 +31,6 @@ def prepare(systems: Sequence[str], more_packages: Sequence[str] = ()) -> dict[s
     if wanted:
         with _nothing_started():
             packages.install(wanted)
-    for name in lan.sweep_stale():
-        progress(f"removed the namespace {name} of a killed run")
     versions = {name: SYSTEMS[name].build() or _version(SYSTEMS[name].packages) for name in systems}
     versions |= {name: _version([name]) for name in more_packages}
     started = time.strftime("%Y-%m-%dT%H:%M:%S")

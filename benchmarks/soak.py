@@ -50,7 +50,7 @@ def _phase(name: str, minutes: float, busy_cpus: int) -> bool:
         watchers = {}
         daemons: dict[tuple[str, str], list[int]] = {}
         for setting in SETTINGS:
-            network = stack.enter_context(lan(setting))
+            network = stack.enter_context(lan())
             prober = stack.enter_context(contextlib.closing(Prober(network.places["c"])))
             pair = stack.enter_context(session(network, prober, directory / setting, SYSTEM, setting, groups=GROUPS))
             pair.steady()

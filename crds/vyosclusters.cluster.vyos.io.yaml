@@ -693,38 +693,16 @@ spec:
                       items:
                         maxLength: 128
                         minLength: 1
+                        pattern: '^((?P<UNIT>([0-9.:]+@|[0-9.:]*[A-Za-z_\\-])[A-Za-z0-9:_.\\@-]*)|(?P<IPv4_ADDRESS>(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3})/(?P<PREFIX>3[0-2]|[12]?[0-9])(/(?P<INTERFACE>[!-.0-9;-~]{1,127})(/(?P<BROADCAST>(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3}))?)?|(?P<IPv6_ADDRESS>([0-9a-fA-F]{0,4}:){2,8}[0-9a-fA-F.]*)/(12[0-8]|(1[01]|[1-9])?[0-9])(/[!-.0-9;-~]{1,127})?)$'
                         type: string
                         x-kubernetes-validations:
-                        - message: 'a host service must be the name of a systemd unit: letters, digits and : _ . \ @ -'
-                          reason: FieldValueInvalid
-                          rule: self.contains('/') || self.matches('^[A-Za-z0-9:_.\\\\-][A-Za-z0-9:_.\\\\@-]*$')
                         - message: 'an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
                           reason: FieldValueInvalid
-                          rule: '!isIP(self) && !self.matches(''^([0-9.:]+|[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F.:]*)$'')'
-                        - message: an IP service is ADDRESS/PREFIX[/INTERFACE[/BROADCAST]] and must begin with an IPv4 or IPv6 address
-                          reason: FieldValueInvalid
-                          rule: '!self.contains(''/'') || (self.split(''/'').size() <= 4 && isIP(self.split(''/'')[0]))'
-                        - message: 'PREFIX must be a prefix length: 0 to 32 for IPv4, 0 to 128 for IPv6'
-                          reason: FieldValueInvalid
-                          rule: '!(self.contains(''/'') && self.split(''/'').size() <= 4 && isIP(self.split(''/'')[0])) || isCIDR(self.split(''/'')[0] + ''/'' + self.split(''/'')[1])'
-                        - message: 'ADDRESS must be a unicast address that a router can hold: not 0.0.0.0, ::, loopback, multicast or 255.255.255.255'
-                          reason: FieldValueInvalid
-                          rule: '!(self.contains(''/'') && self.split(''/'').size() <= 4 && isIP(self.split(''/'')[0])) || ip(self.split(''/'')[0]).isGlobalUnicast() || ip(self.split(''/'')[0]).isLinkLocalUnicast()'
-                        - message: 'INTERFACE must be an interface''s name: 1 to 127 printable ASCII characters without / and :'
-                          reason: FieldValueInvalid
-                          rule: '!(self.contains(''/'') && self.split(''/'').size() <= 4 && isIP(self.split(''/'')[0])) || self.split(''/'').size() < 3 || (self.split(''/'')[2].matches(''^[!-.0-9;-~]{1,127}$'') && !(self.split(''/'')[2] in [''.'', ''..'']))'
-                        - message: BROADCAST must be an IPv4 address, and only an IPv4 service has one
-                          reason: FieldValueInvalid
-                          rule: '!(self.contains(''/'') && self.split(''/'').size() <= 4 && isIP(self.split(''/'')[0])) || self.split(''/'').size() < 4 || [self.split(''/'')[0], self.split(''/'')[3]].all(a, isIP(a) && ip(a).family() == 4)'
-                      maxItems: 32
+                          rule: '!isIP(self)'
+                      maxItems: 512
                       minItems: 1
                       type: array
                       x-kubernetes-list-type: atomic
-                      x-kubernetes-validations:
-                      - message: services must not repeat
-                        messageExpression: '''services must not repeat: '' + self.filter(x, !self.exists_one(y, x == y))[0] + '' occurs twice'''
-                        reason: FieldValueInvalid
-                        rule: self.all(x, self.exists_one(y, x == y))
                     routes:
                       default: []
                       description: Routes that the owner adds after the addresses, and removes with them.
@@ -822,7 +800,7 @@ spec:
                           message: a link-local via needs interface
                           reason: FieldValueInvalid
                           rule: '!has(self.via) || has(self.interface) || !self.via.matches(''^[fF][eE][89abAB][0-9a-fA-F]:'')'
-                      maxItems: 32
+                      maxItems: 256
                       type: array
                       x-kubernetes-list-type: atomic
                     rules:
@@ -904,7 +882,7 @@ spec:
                             - message: a network must be ADDRESS/PREFIX or one address; use 0.0.0.0/0 or ::/0 for all addresses
                               reason: FieldValueInvalid
                               rule: isCIDR(self) || isIP(self)
-                          maxItems: 32
+                          maxItems: 256
                           minItems: 1
                           type: array
                           x-kubernetes-list-type: atomic
@@ -1165,7 +1143,7 @@ spec:
                       items:
                         maxLength: 128
                         type: string
-                      maxItems: 32
+                      maxItems: 512
                       type: array
                       x-kubernetes-list-type: atomic
                     services:
@@ -1173,7 +1151,7 @@ spec:
                       items:
                         maxLength: 128
                         type: string
-                      maxItems: 32
+                      maxItems: 512
                       type: array
                       x-kubernetes-list-type: atomic
                     uplinks:

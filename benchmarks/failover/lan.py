@@ -1,15 +1,15 @@
-"""The network: two routers and a client, each in a network namespace named vcb-*.
+"""The faults of the failover trials, on a network of `testbed.lan` with two routers and a client.
 
-There are two switches. eth0 of all hosts is in the LAN with the shared address. eth1 connects only the two routers, for
-trials with two heartbeat links. Each router's kernel reports changes of its addresses.
+eth0 of all hosts is in the LAN with the shared address. eth1 is for trials with two heartbeat links. The faults use
+netlink, because starting `ip` would take longer than the fastest takeovers.
 """
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import os
 import socket
+import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -20,18 +20,17 @@ from pyroute2.netlink.rtnl import RTM_NEWLINK, RTM_SETLINK
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 
 from testbed import netns
-from testbed.lan import wiring
+from testbed.lan import routers
 from testbed.lan.watcher import AddressEvent, AddressListener
 from vyos_agent.netlink.netlink_socket import NetlinkSocket, encode
 
 PREFIX = "vcb"
 NODES = ("r1", "r2")
-NET, NET2 = "10.77.0.", "10.78.0."
-HOSTS = {"r1": 1, "r2": 2, "c": 10}
-SHARED_ADDRESSES = tuple(f"10.77.1.{n}" for n in range(1, 11))
-"""One address for each group. They are in the subnet of the hosts, a /23. The client probes the first."""
+NET, HOSTS = "192.168.0.", {"r1": 11, "r2": 12, "c": 13}
+SHARED_ADDRESSES = tuple(f"{NET}{n}" for n in range(129, 139))
+"""One address for each group. The client probes the first."""
 SHARED = SHARED_ADDRESSES[0]
-SHARED_RANGE = "10.77.1.0/24"
+SHARED_RANGE = f"{NET}128/25"
 LINKS = ("eth0", "eth1")
 
 BR_STATE_DISABLED, BR_STATE_FORWARDING = 0, 3
@@ -80,12 +79,12 @@ class Lan:
         self.watcher = watcher
         self._switch = netns.within(places["lan"], NetlinkSocket)
         self._isolated: set[str] = set()
-        self._ports = {name: _index(places["lan"], name) for h in HOSTS for name in _ports(h)}
+        self._ports = {name: _index(places["lan"], name) for node in NODES for name in _ports(node)}
 
     def plug(self, node: str, *, up: bool, links: tuple[str, ...] = LINKS) -> None:
         """Set the carrier of a router's links."""
         for link in links:
-            index = self._ports[f"p-{node}-{link}"]
+            index = self._ports[routers.port_name(node, LINKS.index(link))]
             fields = {"index": index, "flags": IFF_UP if up else 0, "change": IFF_UP}
             self._change(encode(ifinfmsg(), RTM_NEWLINK, 0, fields))
 
@@ -128,47 +127,29 @@ class Lan:
 
 
 @contextlib.contextmanager
-def lan(tag: str) -> Iterator[Lan]:
-    """Create the network during a `with` block. `tag` distinguishes the networks of several lanes."""
-    places = {host: f"{PREFIX}-{os.getpid()}-{tag}-{host}" for host in ("lan", *HOSTS)}
-    with netns.named(*places.values()):
-        for place in places.values():
-            six = ("net.ipv6.conf.all.disable_ipv6=1", "net.ipv6.conf.default.disable_ipv6=1")
-            netns.run("ip", "netns", "exec", place, "sysctl", "-qw", *six)
-        for link, (hosts, network, prefix) in enumerate(((tuple(HOSTS), NET, 23), (NODES, NET2, 24))):
-            wiring.add_bridge(places["lan"], f"br{link}")
-            for host in hosts:
-                port = {"switch": places["lan"], "bridge": f"br{link}", "port": _ports(host)[link]}
-                address = f"{network}{HOSTS[host]}/{prefix} broadcast +"
-                wiring.connect(places[host], LINKS[link], address, mac=mac(host, link), **port)
-        watcher = TrialWatcher({node: places[node] for node in NODES})
+def lan() -> Iterator[Lan]:
+    """Create the network during a `with` block."""
+    with contextlib.ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=f"{PREFIX}-")))
+        network = stack.enter_context(routers.lan(directory, *HOSTS, links=len(LINKS)))
+        network.watcher.stop()  # it would compete with the trial's own watcher
+        for host in HOSTS:
+            network[host].exec("sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1")  # only heartbeats must be counted
+            network[host].ip("link", "set", "eth0", "address", mac(host))
+        watcher = TrialWatcher({node: network[node].place for node in NODES})
         watcher.start()
-        wires = Lan(places, watcher)
-        try:
-            yield wires
-        finally:
-            wires.close()
-            watcher.stop()
+        stack.callback(watcher.stop)
+        places = {"lan": network.place} | {host: network[host].place for host in HOSTS}
+        yield stack.enter_context(contextlib.closing(Lan(places, watcher)))
 
 
-def mac(host: str, link: int = 0) -> str:
-    """Return the MAC address of a host's interface."""
-    return f"02:00:0a:4d:{link:02x}:{HOSTS[host]:02x}"
+def mac(host: str) -> str:
+    """Return the MAC address of a host's eth0."""
+    return f"02:00:0a:4d:00:{HOSTS[host]:02x}"
 
 
-def sweep_stale() -> list[str]:
-    """Remove the namespaces of killed runs, and return their names."""
-    removed = []
-    for name in os.listdir("/run/netns") if Path("/run/netns").is_dir() else ():
-        owner = name.split("-")
-        if owner[0] == PREFIX and len(owner) > 1 and not Path(f"/proc/{owner[1]}").exists():
-            netns.run("ip", "netns", "del", name)
-            removed.append(name)
-    return removed
-
-
-def _ports(host: str) -> tuple[str, ...]:
-    return tuple(f"p-{host}-{link}" for link in (LINKS if host in NODES else LINKS[:1]))
+def _ports(node: str) -> list[str]:
+    return [routers.port_name(node, link) for link in range(len(LINKS))]
 
 
 def _index(place: str, name: str) -> int:

@@ -104,7 +104,7 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
     try:
         with (
             tempfile.TemporaryDirectory(prefix=f"{PREFIX}-") as directory,
-            lan(f"l{number}") as network,
+            lan() as network,
             contextlib.closing(Prober(network.places["c"])) as prober,
         ):
             while True:

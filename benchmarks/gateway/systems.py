@@ -63,6 +63,9 @@ vrrp_instance gateway {{
     {inside}/32 dev eth0
     {outside}/32 dev eth1
   }}
+  virtual_ipaddress_excluded {{
+{more}
+  }}
   notify_master {directory}/primary
   notify_backup {directory}/backup
 }}
@@ -116,6 +119,10 @@ class System(abc.ABC):
         """Start both routers, and wait until the first one forwards."""
 
     @abc.abstractmethod
+    def begin_move(self, router: Router) -> None:
+        """Request a planned move."""
+
+    @abc.abstractmethod
     def move_to(self, router: Router) -> None:
         """Make a planned move, and wait for its end."""
 
@@ -147,6 +154,9 @@ class Ours(System):
         self.routers.spec["groups"][0]["connectionSync"] = {}
         self.routers.start_all()
         self.routers.await_copies()
+
+    def begin_move(self, router: Router) -> None:
+        assert (router.ask("force", to="Active") or {}).get("ok")
 
     def move_to(self, router: Router) -> None:
         self.routers.move_to(router)
@@ -200,10 +210,13 @@ class Keepalived(System):
             routers.run(router, "keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files)
         self._await(routers.routers[0])
 
-    def move_to(self, router: Router) -> None:
+    def begin_move(self, router: Router) -> None:
         self._prefer(router)
         for member in self.routers.routers:
             os.kill(int((member.directory / "pid").read_text()), signal.SIGHUP)
+
+    def move_to(self, router: Router) -> None:
+        self.begin_move(router)
         self._await(router)
 
     def await_standby(self) -> None:
@@ -224,6 +237,7 @@ class Keepalived(System):
 
     def _prefer(self, preferred: Router) -> None:
         keepalive_ms, dead_ms = self.routers.spec["keepaliveInterval"], self.routers.spec["deadInterval"]
+        services = self.routers.spec["groups"][0]["services"]
         for router in self.routers.routers:
             priority = 254 if router is preferred else 253  # the highest ones have the shortest skew time
             text = self.configuration.format(
@@ -233,6 +247,7 @@ class Keepalived(System):
                 inside=INSIDE,
                 outside=OUTSIDE,
                 directory=router.directory,
+                more="\n".join(" dev ".join(text.rsplit("/", 1)) for text in services[2:]),
             )
             (router.directory / "use-file").write_text(text)
 

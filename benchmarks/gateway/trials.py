@@ -19,9 +19,12 @@ from benchmarks.gateway.distance import ETH_P_ALL, Distance
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
 from benchmarks.results import Row
 from testbed import netns
+from testbed.lan import campus
 from testbed.lan.gateway import SERVER, gateway
+from testbed.lan.routers import Router, port_name
 from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
+from vyos_agent.core.wire import MAGIC
 
 CONNECTIONS = 15_000
 FLOWS, FLOWS_PER_S, FLOWS_PER_SOCKET = 200_000, 20_000, 10
@@ -31,16 +34,16 @@ REST_S = 2
 """The time that each system gets to copy the last connections."""
 
 
-def _silent_power_off(system: System) -> None:
+def silent_power_off(system: System, router: Router) -> None:
     """The switch keeps its entries, as it does for a router behind another switch, or in a virtual machine."""
     routers = system.routers
     chains = (
         f"chain {port} {{ type filter hook ingress device {port} priority 0; policy drop; }};"
-        for port in ("p-r1", "p1-r1")
+        for port in routers.ports(router)
     )
     netns.run(*routers.lan.inside("nft", f"table netdev off {{ {' '.join(chains)} }}"))
     # Otherwise it would release the group, and hold the lock of the kernel that it shares with the other router.
-    for pid in netns.ip("netns", "pids", routers.routers[0].place).split():
+    for pid in netns.ip("netns", "pids", router.place).split():
         os.kill(int(pid), signal.SIGSTOP)
 
 
@@ -49,15 +52,15 @@ FAULTS: dict[str, Callable[[System], None]] = {
     "kill": lambda system: system.kill(system.routers.routers[0]),
     "switchover": lambda system: system.move_to(system.routers.routers[1]),
 }
-VIRTUAL_MAC_FAULTS = {"silent power-off": _silent_power_off} | {
+VIRTUAL_MAC_FAULTS = {"silent power-off": lambda system: silent_power_off(system, system.routers.routers[0])} | {
     name: FAULTS[name] for name in ("power-off", "switchover")
 }
 """After a power-off that the switch notices, it floods the frames, and keepalived's backup forwards them at once."""
 
 
 @contextlib.contextmanager
-def running(name: str, **spec: Any) -> Iterator[System]:
-    """Run a system on a new network. `spec` replaces fields of our spec, whose intervals apply to all systems."""
+def running(name: str, *, lans: int = 0, **spec: Any) -> Iterator[System]:
+    """Run a system on a new network with so many more `lans`. `spec` replaces fields of our spec, also for others."""
     # keepalived rejects scripts below a directory that others can write
     with (
         tempfile.TemporaryDirectory(prefix="vcb-", dir="/run") as directory,
@@ -65,6 +68,8 @@ def running(name: str, **spec: Any) -> Iterator[System]:
     ):
         system = (SYSTEMS | WITH_VIRTUAL_MAC)[name](routers)
         routers.load_firewall()
+        if lans:
+            campus.add_lans(routers, lans)
         try:
             system.start()
             yield system
@@ -101,7 +106,7 @@ def outage(name: str, fault: str) -> Row:
         traffic = system.routers.traffic
         traffic.probe_s = 0.001
         time.sleep(1)  # the announcements of the start must be over
-        netns.within(system.routers.lan.place, _await_heartbeat)
+        netns.within(system.routers.lan.place, lambda: await_heartbeat("r1"))
         begun_s, traffic.duplicates = time.monotonic(), 0
         VIRTUAL_MAC_FAULTS[fault](system)
         time.sleep(1.5)  # the takeover, and the time for the last answers
@@ -109,14 +114,15 @@ def outage(name: str, fault: str) -> Row:
     return {"trial": "outage", "system": name, "fault": fault, **row}
 
 
-def _await_heartbeat() -> None:
-    """Wait for the first router's next heartbeat. A fault at a random moment would hide differences below 30 ms."""
+def await_heartbeat(router: str) -> None:
+    """Wait for a router's next heartbeat. A fault at a random moment would hide differences below 30 ms."""
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
         sock.settimeout(1)
-        sock.bind(("p-r1", ETH_P_ALL))
+        sock.bind((port_name(router, 0), ETH_P_ALL))
         while True:
             frame, (_, _, direction, _, _) = sock.recvfrom(64)
-            is_heartbeat = frame[:3] == b"\x01\x00\x5e" and frame[23] in (socket.IPPROTO_UDP, VRRP)
+            is_ours = frame[23] == socket.IPPROTO_UDP and MAGIC in frame
+            is_heartbeat = frame[:3] == b"\x01\x00\x5e" and (is_ours or frame[23] == VRRP)
             if is_heartbeat and direction != socket.PACKET_OUTGOING:
                 return
 

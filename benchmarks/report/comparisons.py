@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from benchmarks.failover.plan import AT_REST, MAIN_SETTING
 from benchmarks.failover.words import SETTINGS, Fault
+from benchmarks.gateway.growth import LANS
 from benchmarks.gateway.takeover import DISTURBANCES, DISTURBED_S, TIMEOUTS_MS
 from benchmarks.gateway.trials import CONNECTIONS, FLOWS, ROUND_TRIP_MS
 from benchmarks.results import Results, Row
@@ -94,6 +95,7 @@ def sections(results: Results) -> dict[str, list[Comparison]]:
     by_section = {
         "failover": _failover(results.failover),
         "connections": _connections(results.gateway),
+        "growth": _growth(results.gateway),
         "takeover": _takeover(results.takeover),
         "rest": _rest(results.rest),
         "sync": _sync(results.gateway),
@@ -145,6 +147,16 @@ def _connections(rows: Sequence[Row]) -> Iterator[Comparison]:
     yield Comparison("New connections lost, at 1,000 per second", by_fault("opening", "lost"), plotted=False)
     distant = by_fault("distant", "lost")
     yield Comparison(f"New connections lost, with a server {ROUND_TRIP_MS} ms away", distant, plotted=False)
+
+
+def _growth(rows: Sequence[Row]) -> Iterator[Comparison]:
+    def by_size(value: Callable[[Row], float]) -> dict[str, Case]:
+        return {f"{n} LAN{'s' * (n > 1)}": _case(rows, value, trial="growth", lans=n) for n in LANS}
+
+    yield Comparison("Outage in a planned move, ms", by_size(lambda row: row["move_outage_ms"]))
+    yield Comparison("Last LAN works after the dead interval, ms", by_size(lambda row: row["over_dead_ms"]))
+    yield Comparison("CPU time of a move, ms", by_size(lambda row: row["move_cpu_ms"]))
+    yield Comparison("CPU of both daemons at rest, % of one core", by_size(lambda row: row["rest_ms_per_s"] / 10))
 
 
 def _takeover(rows: Sequence[Row]) -> Iterator[Comparison]:

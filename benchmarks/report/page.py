@@ -16,6 +16,7 @@ TEMPLATE = Path(__file__).with_name("page.template")
 HEADINGS = {
     "failover": "failover",
     "connections": "connections",
+    "growth": "many LANs",
     "takeover": "fast takeover",
     "rest": "at rest",
     "sync": "connection sync",

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.netns
 
 @pytest.fixture
 def network() -> Iterator[Lan]:
-    with lan("t") as network:
+    with lan() as network:
         yield network
 
 

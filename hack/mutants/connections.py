@@ -168,15 +168,15 @@ CONNECTIONS = (
     Mutant(
         "sync-keeps-unused-copies",
         "copies that no owner renews expire soon",
-        "Expiry._shorten",
-        "context.table.shorten(copies, limits_s)",
+        "Expiry._shortener",
+        "context.table.shorten(orphans, limits_s)",
         "None",
         "conntrack/test_rest.py::test_merged_entries",
     ),
     Mutant(
         "sync-shortens-long-policies",
         "a takeover keeps the user's timeouts",
-        "Expiry._shorten",
+        "Expiry._shortener",
         "timeouts.with_policies()",
         "timeouts.of_sysctls()",
         "conntrack/test_rest.py::test_shortening_respects",

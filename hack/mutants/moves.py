@@ -176,6 +176,14 @@ MOVES = (
         _H + "test_leaving_owner_asks_the_next_member_if_the_first_does_not_answer",
     ),
     Mutant(
+        "large-group-in-a-hurry",
+        "the target of a handover has more time to add the addresses of a large group",
+        "slowdown",
+        "1 + len(group.addresses) // ADDRESSES_PER_STEP",
+        "1",
+        _H + "test_large_group_gets_more_time_for_its_addresses",
+    ),
+    Mutant(
         "retries-after-an-hour",
         "a group without an owner is tried again after 30 s",
         "_standby",

@@ -214,7 +214,7 @@ class Lan:
         return self.routers[name]
 
     def cable(self, name: str, *, plugged: bool, link: int = 0) -> None:
-        netns.ip("link", "set", _port(name, link), "up" if plugged else "down", netns=self.place)
+        netns.ip("link", "set", port_name(name, link), "up" if plugged else "down", netns=self.place)
 
     def bridge(self, *args: str) -> str:
         """Run `ip` in the bridge's namespace."""
@@ -264,7 +264,7 @@ def lan(directory: Path, *names: str, links: int = 1) -> Iterator[Lan]:
             for link in range(links):
                 addresses = f"192.168.{link}.1{number}/24", f"fd0{link}::1{number}/64"
                 wiring.connect(
-                    place, f"eth{link}", *addresses, switch=bridge, bridge=f"br{link}", port=_port(name, link)
+                    place, f"eth{link}", *addresses, switch=bridge, bridge=f"br{link}", port=port_name(name, link)
                 )
             (directory / name).mkdir()
             routers[name] = Router(name, place, directory / name)
@@ -281,6 +281,6 @@ def lan(directory: Path, *names: str, links: int = 1) -> Iterator[Lan]:
                     router.process.wait()
 
 
-def _port(name: str, link: int) -> str:
+def port_name(name: str, link: int) -> str:
     """Return the name of the bridge's end of a veth pair."""
     return f"p{link or ''}-{name}"

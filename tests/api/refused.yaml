@@ -274,15 +274,9 @@
   api_fields: ['spec.groups[0].maintenance', 'spec.groups[0].maintenance[0]']
 
 - set:
-    spec.groups[0].services:
-    - ssh
-    - 192.168.0.123/24/eth0
-    - ssh
-  fields: ['spec.groups[0].services']
-
-- set:
     spec.groups[0].services[1]: ssh daemon
   fields: ['spec.groups[0].services[1]']
+  same_message: false
 
 - set:
     spec.groups[0].services[1]: 192.168.0.123
@@ -291,22 +285,22 @@
 - set:
     spec.groups[0].services[0]: router.lan/24
   fields: ['spec.groups[0].services[0]']
+  same_message: false
 
 - set:
     spec.groups[0].services[0]: 192.168.0.123/33
   fields: ['spec.groups[0].services[0]']
-
-- set:
-    spec.groups[0].services[0]: 224.0.0.18/24
-  fields: ['spec.groups[0].services[0]']
+  same_message: false
 
 - set:
     spec.groups[0].services[0]: 192.168.0.123/24/
   fields: ['spec.groups[0].services[0]']
+  same_message: false
 
 - set:
     spec.groups[0].services[0]: 2001:db8::5/64/eth0/192.168.0.255
   fields: ['spec.groups[0].services[0]']
+  same_message: false
 
 - set:
     spec.groups[0].checks:

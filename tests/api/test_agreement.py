@@ -81,21 +81,19 @@ def batches(count: int) -> list[Any]:
     return [pytest.param(n, marks=() if n < count // 4 else pytest.mark.e2e_long) for n in range(count)]
 
 
-def holds(rules: tuple[cel_rules.Rule, ...], text: str) -> bool:
-    return all(r.holds(text) for r in rules if r.holds and r.cel)
-
-
 @pytest.mark.parametrize("batch", batches(8))
 def test_api_server_and_models_agree_on_services(client: Client, batch: int) -> None:
-    size = limits.GROUPS * limits.SERVICES
+    size, per_group = limits.CLUSTER_TOTAL, limits.CLUSTER_TOTAL // limits.GROUPS
     texts = nearly(SERVICES, 8 * size, limits.SERVICE_TEXT)[batch * size : (batch + 1) * size]
-    rows = [texts[i * limits.SERVICES :][: limits.SERVICES] for i in range(limits.GROUPS)]
+    rows = [texts[i * per_group :][:per_group] for i in range(limits.GROUPS)]
     thing = groups(lambda i: {"services": rows[i]})
     rejected = refused(client, thing, r"spec\.groups\[(\d+)\]\.services\[(\d+)\]")
     by_server = {rows[i][k] for i, k in rejected}
-    by_us = {t for t in texts if not holds(services.RULES, t)}
-    assert by_server ^ by_us == missed_by_old_servers(by_us - by_server)
-    assert size // 4 < len(by_us) < size
+    by_us = {t for t in texts if not all(rule.holds(t) for rule in services.RULES if rule.holds)}
+    assert by_server <= by_us
+    # The operator rejects the rest: addresses that no router can have, and some mistakes in IPv6 addresses.
+    assert all(":" in t or cel_rules.parse_network("/".join(t.split("/")[:2])) for t in by_us - by_server)
+    assert size // 4 < len(by_server) < size
 
 
 def test_api_server_and_models_agree_on_addresses(client: Client) -> None:

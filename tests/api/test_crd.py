@@ -24,6 +24,13 @@ ACCEPTED = yaml.safe_load((HERE / "accepted.yaml").read_text())
 ONLY_THE_MODEL_REFUSES: dict[str, dict[str, Any]] = {
     "comparing two addresses costs more than a CRD may": {"spec.groups[0].services[0]": "192.168.0.0/24"},
     "comparing the addresses of all groups costs more still": {"spec.groups[1].services[0]": "192.168.0.123/25"},
+    "the pattern of a service allows any address": {"spec.groups[0].services[0]": "224.0.0.18/24"},
+    "CEL cannot add up the lists of all groups": {
+        "spec.groups": [
+            {"name": g, "primary": "node1", "secondaries": ["node2"], "services": [f"{g}{n}" for n in range(342)]}
+            for g in "xyz"
+        ]
+    },
     "so does comparing units": {"spec.groups[1].services[0]": "ssh.service"},
     "CEL for a duration in a list costs more than Kubernetes 1.31 allows": {"spec.groups[0].failbackDelay": "1441m"},
     "so do the durations of checks": {"spec.groups[0].checks[0].timeout": "31s"},
@@ -178,7 +185,7 @@ def largest(node_name: int) -> dict[str, Any]:
             "monitors": [f"2001:0db8:0000:0000:0000:0000:255.255.{i}.{k}" for k in range(limits.MONITORS)],
             "checks": [_longest_check(k) for k in range(limits.CHECKS)],
             "maintenance": [pool[i], *pool[32 : 32 + limits.MAINTENANCE - 1]],
-            "services": [_longest(i, k) for k in range(limits.SERVICES)],
+            "services": [_longest(i, k) for k in range(limits.CLUSTER_TOTAL // limits.GROUPS)],
         }
         for i in range(limits.GROUPS)
     ]

@@ -371,7 +371,7 @@ def test_too_many_groups_are_joined_by_interface_order_and_preemption() -> None:
 
     done = pair(text("priority 1"), text(""))
     sizes = {converted["name"]: len(converted["services"]) for converted in accepted(done)["groups"]}
-    assert sizes == {"A": 32, "A32": 1, "A33": 2, "A40": 1, "A41": 1, "A42": 1}
+    assert sizes == {"A": 33, "A33": 2, "A40": 1, "A41": 1, "A42": 1}
     assert noted(done, "r1:9")
 
 

@@ -143,7 +143,7 @@ INVALID = [
         ),
         f"{32 * 7 + 1}:15",
     ),
-    (KEEPALIVED.replace("10.0.0.1", "~SEQ(N, 33) 10.0.0.${N}"), "1:15"),
+    (KEEPALIVED.replace("10.0.0.1", "~SEQ(N, 513) 2001:db8::${N}"), "1:15"),
     ("{\n}", "1:1"),
     (KEEPALIVED.replace("eth0", '"eth0'), "2:13"),
     (KEEPALIVED.replace("eth0", "$IF"), "2:13"),

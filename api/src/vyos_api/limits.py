@@ -23,12 +23,15 @@ SECRET_BYTES = 1024
 INTERFACES = 8
 GROUPS = 32
 SECONDARIES = 31
-SERVICES = 32
+SERVICES = 512
 MONITORS = 16
-ROUTES = 32
+ROUTES = 256
 RULES = 16
 """The maximum number of rules per group. Even with 32 groups, they come before the main table's rule by default."""
-NETWORKS = 32
+NETWORKS = 256
+CLUSTER_TOTAL = 1_024
+"""The maximum number of services of all groups together, and likewise of routes and of networks. It keeps frames, the
+status, the ConfigMaps and the guardian's plan within their limits."""
 NETWORK_TEXT = 49
 """The length of the longest address, followed by "/128"."""
 REQUIREMENTS, LABEL_VALUES = 8, 64
@@ -91,3 +94,8 @@ AGENT_LEASE_S = 40
 """How long an agent's status entries stay valid after it last renewed its Lease. A kubelet's Lease lasts as long."""
 UPLINKS, UPLINK_ADDRESSES = 4, 8
 """The maximum number of a group's uplinks, and of their addresses in total. The addresses must fit into a frame."""
+
+
+def probed_next_hops(addresses: int, routes: int) -> int:
+    """Return how many next hops of a group its members probe. The results share one datagram with its interfaces."""
+    return 32 if addresses + routes <= 256 else 10

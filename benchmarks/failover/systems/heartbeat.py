@@ -43,7 +43,7 @@ class Heartbeat(System):
             f"warntime {s.dead_ms * 2 // 3}ms\ninitdead {self.init_dead_ms}ms\nudpport {PORT}\n{links}"
             "auto_failback on\nnode r1\nnode r2\ncrm off\n",
         )
-        self.put(node, "haresources", "".join(f"r1 IPaddr2::{a}/23/eth0\n" for a in self.addresses))
+        self.put(node, "haresources", "".join(f"r1 IPaddr2::{a}/24/eth0\n" for a in self.addresses))
         self.put(node, "authkeys", "auth 1\n1 sha1 secret\n", 0o600)
         return f"""\
 rm -rf {d}/ha.d; cp -a /etc/ha.d {d}/ha.d

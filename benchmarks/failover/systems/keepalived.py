@@ -71,7 +71,7 @@ class KeepalivedV3(System):
 
     def _instance(self, name: str, router: int, priority: int, address: str) -> str:
         interface = LINKS[self.links - 1]
-        more = f"  virtual_ipaddress {{\n    {address}/23 dev eth0\n  }}\n"
+        more = f"  virtual_ipaddress {{\n    {address}/24 dev eth0\n  }}\n"
         if interface != "eth0":
             more += "  track_interface {\n    eth0\n  }\n"
         return (

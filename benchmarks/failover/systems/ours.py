@@ -44,7 +44,7 @@ class VyosCluster(System):
                         "primary": NODES[0],
                         "secondaries": [NODES[1]],
                         "autoFailback": True,
-                        "services": [f"{address}/23/eth0"],
+                        "services": [f"{address}/24/eth0"],
                     }
                     for number, address in enumerate(self.addresses)
                 ],

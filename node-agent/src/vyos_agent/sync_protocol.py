@@ -1,6 +1,6 @@
 """Messages between the heartbeat daemon and its sync process. Each is one line of JSON on a pipe.
 
-Both processes have the same version. Each message replaces the previous one, so a slow reader can skip some.
+Both processes have the same version. Each configuration replaces the previous one, so the daemon can skip some.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import functools
 
 import msgspec
 
+from vyos_agent.firewall_summary import Firewall
 from vyos_api.agent.control_protocol import ConnectionCounts
 from vyos_api.states_and_reasons import FailoverEffect
 
@@ -76,6 +77,9 @@ class ClusterSyncConfig(msgspec.Struct, frozen=True):
     interfaces: tuple[str, ...] = ()
     """The interfaces that carry heartbeats."""
     fast_takeover: bool = False
+    has_gateway: bool = False
+    """Whether this node is a member of a gateway, whose members compare their rulesets without `ignored_chains`."""
+    ignored_chains: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
         return f"ClusterSyncConfig({self.id})"
@@ -127,6 +131,18 @@ class GroupState(msgspec.Struct, frozen=True):
     """The problem that each peer reports, or "" if it has none."""
 
 
+class FirewallReading(msgspec.Struct, frozen=True):
+    """The ruleset without the chains that some clusters ignore."""
+
+    ignored_chains: tuple[str, ...]
+    firewall: Firewall | None
+    """None if the ruleset has never been read."""
+    is_outdated: bool = False
+    """Whether the kernel has rejected the latest read."""
+    has_failed: bool = False
+    """Whether the latest read has ended with an internal error."""
+
+
 class SyncReport(msgspec.Struct, frozen=True):
     """The periodic report that the sync process sends to the daemon."""
 
@@ -139,3 +155,5 @@ class SyncReport(msgspec.Struct, frozen=True):
     """Whether the process must shorten the timeouts of copied entries before it exits."""
     capped_buffers: dict[str, int] = msgspec.field(default_factory=dict)
     """`socket_buffers.capped` of the process."""
+    firewalls: tuple[FirewallReading, ...] | None = None
+    """The ruleset for each `ClusterSyncConfig.ignored_chains`; None if it is the same as in the previous report."""

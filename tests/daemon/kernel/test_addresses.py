@@ -486,7 +486,7 @@ class TestRealKernel:
             if port != desk.worker.port:
                 desk.worker.check(index)
 
-        links = Links(on_link=lambda name, link: None, on_address=moved)
+        links = Links(on_links=lambda links: None, on_address=moved)
         links.start()
         await desk.held({address: 60_000})
         ip("addr", "del", f"{address.ip}/{address.prefix}", "dev", "eth0")

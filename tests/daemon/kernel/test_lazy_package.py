@@ -30,7 +30,9 @@ def test_only_used_modules_are_loaded() -> None:
     ],
 )
 def test_complete_library_can_still_be_imported(code: str) -> None:
-    ours = "from vyos_agent.daemon.kernel.rtnetlink import ifaddrmsg, Kernel"
+    ours = (
+        "from vyos_agent.daemon.kernel.rtnetlink import Kernel; from pyroute2.netlink.rtnl.ifaddrmsg import ifaddrmsg"
+    )
     use = (
         "with IPRoute() as route: addresses = route.get_addr(index=1)\n"
         "assert all(type(message) is ifaddrmsg for message in addresses)\n"

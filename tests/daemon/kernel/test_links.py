@@ -26,7 +26,7 @@ class Log:
     def __init__(self) -> None:
         self.links: list[tuple[str, Link | None]] = []
         self.changed: list[int | None] = []
-        self.table = Links(on_link=lambda name, link: self.links.append((name, link)), on_address=self._address)
+        self.table = Links(on_links=lambda links: self.links.extend(links.items()), on_address=self._address)
 
     def _address(self, index: int | None, port: int) -> None:
         self.changed.append(index)

@@ -100,7 +100,7 @@ class Agent:
             "interface_name": INTERFACES.__getitem__,
             "address_worker": functools.partial(_Worker, process, self.netlink),
             "ruleset": lambda run: Ruleset(host.kernel),
-            "profile_reader": lambda links, addresses: surroundings.ProfileReader(host),
+            "profile_reader": lambda *arguments: surroundings.ProfileReader(host),
             "multicast_socket": lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port),
             "poll": Poll,
             "fence_socket": lambda: FenceSocket(host.kernel),

@@ -311,13 +311,14 @@ class LinkMonitor:
     def __init__(
         self,
         process: Process,
-        on_link: Callable[[str, Link | None], None],
+        on_links: Callable[[dict[str, Link | None]], None],
         on_address: Callable[[int | None, int], None],
         on_routing: Callable[[], None],
         on_subnet_route: Callable[[int], None],
+        is_routed: Callable[[int], bool],
     ) -> None:
         self._loop, self._kernel = process.loop, process.host.kernel
-        self._on_link, self._on_address, self._on_routing = on_link, on_address, on_routing
+        self._on_links, self._on_address, self._on_routing = on_links, on_address, on_routing
         self._table: dict[str | None, Link | None] = {}
         self.get = self._table.get
 
@@ -349,4 +350,4 @@ class LinkMonitor:
         link = self._kernel.link(name)
         if self._table.get(name, link) != link:
             self._table[name] = link
-            self._on_link(name, link)
+            self._on_links({name: link})

@@ -11,7 +11,8 @@ from sim.golden import SECOND
 from sim.machine.kernel import LATE_MS
 from sim.schedules import sampled
 from vyos_agent.core.events import Forced
-from vyos_api.states_and_reasons import Force, Reason, State
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Fence, Force, Reason, State
 
 VALIDITY_MS = max(4 * K, 500)
 
@@ -40,6 +41,21 @@ def test_the_target_claims_when_its_kernel_holds_the_addresses(netlink_ms: int) 
     after the claim. A busy kernel may take longer to add them.
     """
     world = cluster("ab", units=UNITS)
+    world.hosts["b"].netlink_ms = (netlink_ms, netlink_ms)
+    world.hosts["b"].netlink_bounds_ms.append(netlink_ms)
+    since = world.now
+    hand_over(world, "force standby")
+    world.run(D)
+    assert world.holders() == world.owners() == {"b"}, transcript(world)
+    assert world.without_holder_ms(since) == 0, transcript(world)
+
+
+@pytest.mark.rule("HAND-22")
+@pytest.mark.parametrize(("fence", "netlink_ms"), [(Fence.LIFETIME, 600), (Fence.NONE, 900)])
+def test_large_group_gets_more_time_for_its_addresses(fence: Fence, netlink_ms: int) -> None:
+    addresses = (SHARED, *(Address(f"10.0.{n}.1", 24, "eth0") for n in range(63)))
+    large = msgspec.structs.replace(group(), addresses=addresses)
+    world = cluster("ab", groups=[large], keepalive_ms=100, fence=fence, guarded=True)
     world.hosts["b"].netlink_ms = (netlink_ms, netlink_ms)
     world.hosts["b"].netlink_bounds_ms.append(netlink_ms)
     since = world.now

@@ -442,6 +442,8 @@ class ClusterStatus(Message, frozen=True):
     """The state of the fast takeover; None without `spec.fastTakeover`."""
     drops: dict[str, int] = {}
     """The number of dropped frames by reason, as in ClusterReport."""
+    large_sets: tuple[str, ...] = ()
+    """The sets and maps of nftables that have too many elements to be compared with those of other members."""
 
 
 class StatusRequest(Request, frozen=True, tag="status"):

@@ -114,7 +114,7 @@ class Address:
     @property
     def device(self) -> str | None:
         """The name of the interface on which the kernel has the address."""
-        return self.interface if self.macvlan is None else self.macvlan.name
+        return macvlan.name if (macvlan := self.macvlan) else self.interface
 
     def clash(self, other: Address, *, same_group: bool = False) -> str:
         """Return why the virtual MAC of this address conflicts with that of `other`, or "" if it does not."""

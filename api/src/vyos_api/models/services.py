@@ -1,7 +1,7 @@
 """Parser for the services of a group: shared addresses, and systemd units. As in VyOS, only an address contains a '/'.
 
-Standard library only. RULES are also the CEL rules of `groups[].services[]`, and are applied in their order. A text
-that satisfies all of them can be parsed.
+Standard library only. RULES are applied in their order, and a text that satisfies all of them can be parsed. For 512
+services in each group, they would exceed the API server's cost limit for CEL, so it checks PATTERN instead.
 """
 
 from __future__ import annotations
@@ -21,11 +21,17 @@ INTERFACE_HELP = f"1 to {limits.INTERFACE_NAME} printable ASCII characters witho
 
 UNIT = r"^[A-Za-z0-9:_.\\-][A-Za-z0-9:_.\\@-]*$"
 """The characters of a unit's name (systemd.unit(5)), without a leading '@'."""
-_NUMBERS = r"^([0-9.:]+|[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F.:]*)$"
+_NUMBERS = r"(?i)^([0-9.:]+|([0-9a-f.]*:){2,}[0-9a-f.]*)$"
 """An address without a prefix length, possibly mistyped. Without this check, it would be a valid unit name."""
-_PARTS = "self.split('/')"
-_IP_SERVICE = f"self.contains('/') && {_PARTS}.size() <= 4 && isIP({_PARTS}[0])"
-_CIDR = f"({_PARTS}[0] + '/' + {_PARTS}[1])"
+_IPV4 = r"(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3}"
+_IPV6 = "([0-9a-fA-F]{0,4}:){2,8}[0-9a-fA-F.]*"
+_INTERFACE = INTERFACE[1:-1]
+PATTERN = (
+    r"^((?P<UNIT>([0-9.:]+@|[0-9.:]*[A-Za-z_\\-])[A-Za-z0-9:_.\\@-]*)"
+    f"|(?P<IPv4_ADDRESS>{_IPV4})/(?P<PREFIX>3[0-2]|[12]?[0-9])(/(?P<INTERFACE>{_INTERFACE})(/(?P<BROADCAST>{_IPV4}))?)?"
+    f"|(?P<IPv6_ADDRESS>{_IPV6})/(12[0-8]|(1[01]|[1-9])?[0-9])(/{_INTERFACE})?)$"
+)
+"""The syntax of a service. Its parts are named, because the API server's error shows only the expression."""
 
 
 class ServiceError(ValueError):
@@ -91,46 +97,44 @@ def _has_broadcast(text: str) -> bool:
 
 RULES = (
     Rule(
-        cel=f"self.contains('/') || self.matches('{UNIT.replace(chr(92), chr(92) * 2)}')",
+        cel="",
         message=r"a host service must be the name of a systemd unit: letters, digits and : _ . \ @ -",
         holds=lambda s: "/" in s or re.fullmatch(UNIT[1:-1], s) is not None,
     ),
     Rule(
-        cel=f"!isIP(self) && !self.matches('{_NUMBERS}')",
+        cel="!isIP(self)",
         message=f"an IP service needs a prefix length: {FORM}",
-        holds=lambda s: not is_ip(s) and re.fullmatch(_NUMBERS[1:-1], s) is None,
+        holds=lambda s: re.fullmatch(_NUMBERS.removesuffix("$"), s) is None,
     ),
     Rule(
-        cel=f"!self.contains('/') || ({_PARTS}.size() <= 4 && isIP({_PARTS}[0]))",
+        cel="",
         message=f"an IP service is {FORM} and must begin with an IPv4 or IPv6 address",
         holds=lambda s: "/" not in s or _is_ip_service(s),
     ),
     Rule(
-        cel=f"!({_IP_SERVICE}) || isCIDR{_CIDR}",
+        cel="",
         message="PREFIX must be a prefix length: 0 to 32 for IPv4, 0 to 128 for IPv6",
         holds=lambda s: not _is_ip_service(s) or _network(s) is not None,
     ),
     Rule(
-        cel=f"!({_IP_SERVICE}) || ip({_PARTS}[0]).isGlobalUnicast() || ip({_PARTS}[0]).isLinkLocalUnicast()",
+        cel="",
         message="ADDRESS must be a unicast address that a router can hold: not 0.0.0.0, ::, loopback, multicast or "
         "255.255.255.255",
         holds=lambda s: not _is_ip_service(s) or is_unicast(s.split("/")[0]),
     ),
     Rule(
-        cel="",  # a comparison of two addresses in CEL costs 100 times the limit for a CRD
+        cel="",
         message="ADDRESS must be a host's address, not the network's own (its host bits are all zero) nor its "
         "broadcast address (all one)",
         holds=lambda s: not _is_ip_service(s) or _is_host(s),
     ),
     Rule(
-        cel=f"!({_IP_SERVICE}) || {_PARTS}.size() < 3 || "
-        f"({_PARTS}[2].matches('{INTERFACE}') && !({_PARTS}[2] in ['.', '..']))",
+        cel="",
         message=f"INTERFACE must be an interface's name: {INTERFACE_HELP}",
         holds=lambda s: not _is_ip_service(s) or _has_interface(s),
     ),
     Rule(
-        cel=f"!({_IP_SERVICE}) || {_PARTS}.size() < 4 || "
-        f"[{_PARTS}[0], {_PARTS}[3]].all(a, isIP(a) && ip(a).family() == 4)",
+        cel="",
         message="BROADCAST must be an IPv4 address, and only an IPv4 service has one",
         holds=lambda s: not _is_ip_service(s) or _has_broadcast(s),
     ),

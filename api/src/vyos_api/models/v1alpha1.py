@@ -166,9 +166,7 @@ class Group(ApiModel):
         Many[NodeName], Field(max_length=limits.MAINTENANCE), Ordered, Satisfies(unique("maintenance"))
     ] = ()
     """Members that must not own the group for now. If the owner is listed, it hands over the group."""
-    services: Annotated[
-        Many[ServiceText], Field(min_length=1, max_length=limits.SERVICES), Ordered, Satisfies(unique("services"))
-    ]
+    services: Annotated[Many[ServiceText], Field(min_length=1, max_length=limits.SERVICES), Ordered]
     """IP addresses (ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]) and systemd units, in the order in which they start.
     Without INTERFACE, an address is on the interface whose subnet contains it."""
     routes: Annotated[Many[Route], Field(max_length=limits.ROUTES), Ordered] = ()
@@ -398,6 +396,17 @@ class Spec(ApiModel):
         if len(members) > limits.MEMBERS:
             message = f"at most {limits.MEMBERS} nodes can be members of a cluster, not {len(members)}"
             raise invalid((("groups",), message))
+        totals = {
+            "services": sum(len(group.services) for group in self.groups),
+            "routes": sum(len(group.routes) for group in self.groups),
+            "connectionSync.networks": sum(
+                len(g.connection_sync.networks or ()) for g in self.groups if g.connection_sync
+            ),
+        }
+        for field, total in totals.items():
+            if total > limits.CLUSTER_TOTAL:
+                message = f"the groups have {total} {field} together, and at most {limits.CLUSTER_TOTAL} are possible"
+                raise invalid((("groups",), f"{message}: move some groups to another cluster"))
         seen: dict[str, str] = {}
         for loc, name in self._service_keys():
             if name in seen:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import datetime
 import json
 import logging
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Mapping, MutableMapping, Sequence
 from typing import Any
 
 FIELDS = ("cluster", "group", "epoch", "peer", "reason")
 """Optional fields of a log line, in addition to its time, level, logger and message."""
+CHANGES_MAX = 12
+"""The most lines for one batch of changes. A move of a hundred VLANs must not bury its cause."""
 
 
 class JsonFormatter(logging.Formatter):
@@ -43,3 +45,14 @@ class ClusterLogger(logging.LoggerAdapter[logging.Logger]):
     def process(self, msg: Any, kwargs: MutableMapping[str, Any]) -> tuple[Any, MutableMapping[str, Any]]:
         """Add the name and the fields to a record."""
         return f"{self._name}: {msg}", {**kwargs, "extra": self._fields}
+
+    def changes(self, lines: Sequence[str]) -> None:
+        """Log a batch of similar changes. Of a large batch, only the first lines are logged, and the last one."""
+        if len(lines) > CHANGES_MAX:
+            lines = [
+                *lines[: CHANGES_MAX - 2],
+                f"and {len(lines) - CHANGES_MAX + 1} similar changes, and then",
+                lines[-1],
+            ]
+        for line in lines:
+            self.info("%s", line)

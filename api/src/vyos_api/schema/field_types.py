@@ -271,7 +271,11 @@ MonitorAddress = Annotated[
     ),
 ]
 
-ServiceText = Annotated[str, Field(min_length=1, max_length=limits.SERVICE_TEXT), Satisfies(*services.RULES)]
+ServiceText = Annotated[
+    str,
+    Field(min_length=1, max_length=limits.SERVICE_TEXT, json_schema_extra={"pattern": services.PATTERN}),
+    Satisfies(*services.RULES),
+]
 
 
 def ip_address(field: str) -> Satisfies:

@@ -10,6 +10,7 @@ import collections
 import contextlib
 import dataclasses
 import json
+import math
 import resource
 import select
 import socket
@@ -38,7 +39,7 @@ class Survival:
     lost_s: list[float]
     """When each lost connection was opened, by `time.monotonic`."""
     stalls_s: list[float]
-    """For each surviving busy connection, the longest gap between replies since the last check."""
+    """For each surviving busy connection, the longest gap between replies that began between the last two checks."""
 
     @property
     def survived(self) -> int:
@@ -178,6 +179,8 @@ class _Client(_Peer):
         self._replied: set[int] = set()
         self._heard_s: dict[int, float] = {}
         self._stalls_s: dict[int, float] = {}
+        self._checking_since_s = math.inf
+        """When the current check began. Its thousands of messages delay the busy connections, so that is no stall."""
         self._idle: list[int] = []
         """The busy connections whose last message got a reply."""
         plan: collections.deque[float] = collections.deque()
@@ -194,7 +197,7 @@ class _Client(_Peer):
                 plan += (now_s + number / command[2] for number in range(command[1]))
                 print("null", flush=True)
             elif command[0] == "prepare":
-                self._replied = set()
+                self._replied, self._checking_since_s = set(), now_s
                 print("null", flush=True)
             else:
                 pending, limit_s = command[0], now_s + TIMEOUT_S + len(self.sockets) * TICK_S / BURST
@@ -218,8 +221,9 @@ class _Client(_Peer):
         if QUESTION in data:
             self._replied.add(descriptor)
         if descriptor in self._stalls_s and data not in (b"", QUESTION):
-            silence_s = now_s - self._heard_s.get(descriptor, now_s)
-            self._stalls_s[descriptor], self._heard_s[descriptor] = max(self._stalls_s[descriptor], silence_s), now_s
+            heard_s, self._heard_s[descriptor] = self._heard_s.get(descriptor, now_s), now_s
+            if heard_s < self._checking_since_s:
+                self._stalls_s[descriptor] = max(self._stalls_s[descriptor], now_s - heard_s)
             self._idle.append(descriptor)
 
     def _connect(self, planned_s: float) -> None:
@@ -234,7 +238,7 @@ class _Client(_Peer):
 
     def _result(self) -> tuple[int, list[float], list[float]]:
         stalls_s = [stall_s for descriptor, stall_s in self._stalls_s.items() if descriptor in self._replied]
-        self._stalls_s = dict.fromkeys(self._stalls_s, 0.0)
+        self._stalls_s, self._checking_since_s = dict.fromkeys(self._stalls_s, 0.0), math.inf
         return len(self.sockets), [at_s for d, at_s in self._opened_s.items() if d not in self._replied], stalls_s
 
 

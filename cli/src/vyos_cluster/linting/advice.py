@@ -233,11 +233,15 @@ def _owner_only(at: str, group: Group) -> Iterator[Advice]:
 
 
 def _next_hops(spec: Spec) -> Iterator[Advice]:
-    """Advise on a next hop outside all networks of the manifest. The members' own networks are not known here."""
+    """Advise on next hops that are not probed, or in no network of the manifest. The members' own are not known."""
     addresses = [address for group in spec.groups for address in group.addresses]
     direct = (route.to for group in spec.groups for route in group.routes if route.interface and not route.via)
     networks = [ipaddress.ip_network(text) for text in (*subnets(addresses), *direct)]
     for i, group in enumerate(spec.groups):
+        next_hops = {(route.via, route.interface) for route in group.routes if route.via}
+        if len(next_hops) > (probed := limits.probed_next_hops(len(group.addresses), len(group.routes))):
+            text = f"the members probe only {probed} of these {len(next_hops)} next hops, default routes first"
+            yield Advice(f"spec.groups[{i}].routes", AdviceRule.NEXT_HOP, f"{text}; list the important ones first")
         for j, route in enumerate(written.rendered() for written in group.routes):
             if route.via is None or route.on_link or is_link_local(route.via):
                 continue

@@ -16,6 +16,8 @@ from vyos_cluster.output.diagnostics import printable
 NOT_CONFIGURED = "Clustering is not configured\n"
 """The text that VyOS prints if there is no cluster."""
 
+CELL_ITEMS_MAX = 8
+
 
 class Output(enum.StrEnum):
     """Output formats."""
@@ -46,6 +48,13 @@ def columns(rows: Sequence[Sequence[str]]) -> str:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) for row in rows]
     return "".join(f"{line.rstrip()}\n" for line in lines)
+
+
+def abridged(items: Sequence[str]) -> str:
+    """Join items with spaces for a cell of a table. Of a long list, only the first ones are shown."""
+    if len(items) <= CELL_ITEMS_MAX:
+        return " ".join(items)
+    return f"{' '.join(items[: CELL_ITEMS_MAX - 1])} and {len(items) - CELL_ITEMS_MAX + 1} more"
 
 
 def table(title: str, *columns: str) -> Table:

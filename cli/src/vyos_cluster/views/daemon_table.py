@@ -5,11 +5,12 @@ from __future__ import annotations
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from vyos_api import limits
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness
 from vyos_cluster.output.diagnostics import printable
-from vyos_cluster.output.formats import table
+from vyos_cluster.output.formats import abridged, table
 from vyos_cluster.views import connection_sync, from_daemon, member_votes
 from vyos_cluster.views.group_summary import check_title
 
@@ -24,12 +25,18 @@ def render(status: StatusAnswer) -> RenderableType:
     links, monitors = table("Links", "cluster", "link", "state"), table("Monitors", "group", "monitor", "state")
     checks = table("Health checks", "group", "check", "state")
     for cluster in status.clusters:
+        is_trunk = len(cluster.interfaces) > limits.INTERFACES
+        if is_trunk:
+            count = Text(f"{sum(cluster.interfaces.values())} of {len(cluster.interfaces)}")
+            links.add_row(Text(cluster.cluster), count, Text("Up", "green"))
         for link, up in cluster.interfaces.items():
+            if up and is_trunk:
+                continue
             links.add_row(Text(cluster.cluster), Text(link), Text("Up", "green") if up else Text("Down", "red"))
         for group in cluster.groups:
             name = Text(f"{cluster.cluster}/{group.name}")
             owner = Text(group.owner, "green") if group.owner else Text("nobody", "red")
-            holds = " ".join(group.addresses + group.services)
+            holds = abridged(group.addresses + group.services)
             ranked = " ".join(c.name for c in group.candidates if c.candidate)
             cells = [str(group.epoch or ""), group.reason or "", group.state, holds, ranked]
             groups.add_row(name, owner, *map(Text, cells))

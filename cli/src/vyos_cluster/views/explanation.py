@@ -41,6 +41,8 @@ class Explanation:
         above, below = list(self._why()), [*self._order(), *problems]
         if (uplinks := self.group.uplinks) is not None and self.group.owner == self.node:
             above.append(f"Its uplinks have {', '.join(uplinks) or 'no address'}.")
+        if self.cluster.large_sets:
+            below.append(f"Too large to be compared between the members: {', '.join(self.cluster.large_sets)}.")
         if self._owner_label:
             above.append(f"labelOwner asks for the label {self._owner_label} on the owner's Node.")
         return "\n".join([*map(printable, above), "", table, *map(printable, below), "", ""])
@@ -71,6 +73,7 @@ class Explanation:
             "checks": len(group.checks),
             "failedChecks": {name: check.problem for name, check in group.checks.items() if check.passes is False},
             "candidates": [self._fields(member) for member in group.candidates],
+            **({"largeSets": list(self.cluster.large_sets)} if self.cluster.large_sets else {}),
             **({"ownerLabel": self._owner_label} if self._owner_label else {}),
             **from_daemon.summary(self.node, self.cluster, group).feature_fields(),
             "why": list(self._why()),

@@ -13,7 +13,7 @@ from rich.text import Text
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_cluster.connect.target import ALL, Selection
 from vyos_cluster.output.diagnostics import printable
-from vyos_cluster.output.formats import table
+from vyos_cluster.output.formats import abridged, table
 from vyos_cluster.views import connection_sync, from_resource, member_votes
 from vyos_cluster.views.from_resource import ReportedGroup
 from vyos_cluster.views.group_summary import Presence
@@ -68,7 +68,7 @@ def _group(view: ReportedGroup) -> tuple[Text, ...]:
         str(record.epoch) if record else "",
         (record.reason or "") if record and reported else "",
         (record.since or "") if record and reported else "",
-        " ".join(view.group().resources),
+        abridged(view.group().resources),
     ]
     name = Text(f"{view.cluster.metadata.name}/{view.spec.name}")
     nobody = "unknown" if view.group().owner_is_unknown else "nobody"

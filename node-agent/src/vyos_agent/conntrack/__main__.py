@@ -67,6 +67,7 @@ class Sync:
             self._stale_nat.run(),
             self._report(),
             self._expiry.run(),
+            context.rulesets.run(),
         ):
             context.spawn(work)
 
@@ -134,8 +135,14 @@ class Sync:
             self._notice_local_connections()
             states = tuple(map(self._state, context.groups))
             report = SyncReport(
-                states, dict(context.errors), context.listings.request, self._expiry.has_copies, socket_buffers.capped
+                states,
+                dict(context.errors),
+                context.listings.request,
+                self._expiry.has_copies,
+                socket_buffers.capped,
+                context.rulesets.unreported,
             )
+            context.rulesets.unreported = None
             context.problems = {g.key: "; ".join(p.message for p in g.problems)[:PROBLEM_MAX] for g in report.groups}
             # This blocks if the daemon hangs. Its groups move then, so the configuration is out of date anyway.
             with contextlib.suppress(BrokenPipeError):

@@ -11,6 +11,7 @@ from typing import Any
 from vyos_agent.conntrack import host
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.conntrack.listings import Listings
+from vyos_agent.conntrack.rulesets import Rulesets
 from vyos_agent.conntrack.table import Table
 from vyos_agent.conntrack.tls import Credentials
 from vyos_agent.conntrack.topology import Topology
@@ -26,7 +27,10 @@ class Context:
 
     def __init__(self, table: Table, tasks: asyncio.TaskGroup) -> None:
         self.table = table
-        self.settings = host.ConntrackSettings()
+        self.changed = asyncio.Event()
+        """Set when the daemon should get a report at once."""
+        self.rulesets = Rulesets(self.changed)
+        self.settings = host.ConntrackSettings(self.rulesets.nat)
         self.clusters: dict[str, ClusterSyncConfig] = {}
         """The clusters with a group that this node sends or receives, by ID."""
         self.groups: dict[GroupKey, GroupSyncConfig] = {}
@@ -49,8 +53,6 @@ class Context:
         """Entry counts, by group and field of `ConnectionCounts`."""
         self.problems: dict[GroupKey, str] = {}
         """What this node has last reported about each group, shortened for its peers."""
-        self.changed = asyncio.Event()
-        """Set when the daemon should get a report at once."""
         self.listings = Listings(self.changed)
         self._tasks = tasks
 
@@ -70,12 +72,13 @@ class Context:
         earlier, self.classifier = self.classifier, Classifier(config)
         self.reclassified = self.classifier.may_extend(earlier)
         self.listings.apply_config(config)
+        self.rulesets.apply_config(config)
         self.topology = Topology(self._rtnetlink, config, self.classifier)
         self.counters = collections.Counter({key: n for key, n in self.counters.items() if key[0] in self.groups})
 
     def review(self) -> None:
         """Read the node's settings and routes again."""
-        self.settings = host.ConntrackSettings(self.settings.nat)
+        self.settings = host.ConntrackSettings(self.rulesets.nat)
         self.topology = Topology(self._rtnetlink, self.config, self.classifier)
 
     def owns(self, key: GroupKey) -> bool:

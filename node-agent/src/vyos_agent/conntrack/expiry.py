@@ -9,7 +9,7 @@ import contextlib
 from vyos_agent.conntrack import entry, timeouts
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.conntrack.context import MOVE_S, Context
-from vyos_agent.conntrack.entry import Ends
+from vyos_agent.conntrack.listings import Visitor
 from vyos_agent.sync_protocol import GroupKey
 
 DEFINITIONS_MAX = 4
@@ -59,7 +59,7 @@ class Expiry:
                 await asyncio.sleep(MOVE_S)
             edited = any(c.definitions != self._classifier.definitions for due in self._due.values() for c in due)
             if edited or not all(map(context.receives, self._due)):
-                await self._shorten(ending=False)
+                await context.listings.scan(self._shortener(ending=False))
             if not self._wake.is_set():
                 self._due = {}
 
@@ -68,23 +68,24 @@ class Expiry:
         for key in filter(self._context.receives, self._receives):
             self._due.setdefault(key, collections.deque()).append(self._classifier)
         if self._due:
-            await self._shorten(ending=True)
+            shorten = self._shortener(ending=True)
+            with contextlib.suppress(OSError):  # the kernel has no conntrack
+                async with self._context.listings.dump() as parts:
+                    for part in parts:  # a scan would yield to the streams, which write more copies
+                        await shorten(part)
 
-    async def _shorten(self, *, ending: bool) -> None:
-        """Scan the table once. Without conntrack, nothing happens."""
+    def _shortener(self, *, ending: bool) -> Visitor:
         context = self._context
         limits_s = timeouts.with_policies()
         classifiers = {classifier for due in self._due.values() for classifier in due}
         keys = set(self._due)
 
-        def is_orphan(ends: Ends) -> bool:
-            renewed = not ending and context.receives(context.classifier.group(ends))
-            return not renewed and any(classifier.group(ends) in keys for classifier in classifiers)
+        async def shorten(messages: list[bytes]) -> None:
+            renewed = set() if ending else set(filter(context.receives, context.groups))
+            copies = [e for e in entry.usable(messages) if e.has_timeout_of_copy(limits_s)]
+            if renewed:
+                copies = [copy for copy in copies if context.classifier.group(copy.ends) not in renewed]
+            orphans = {copy: None for known in classifiers for copy in copies if known.group(copy.ends) in keys}
+            context.table.shorten(orphans, limits_s)
 
-        with contextlib.suppress(OSError):
-            async with context.listings.dump() as parts:
-                for part in parts:
-                    copies = [e for e in entry.usable(part) if e.has_timeout_of_copy(limits_s) and is_orphan(e.ends)]
-                    context.table.shorten(copies, limits_s)
-                    if not ending:  # yielding at exit would let the streams write more copies
-                        await asyncio.sleep(0)
+        return shorten

@@ -33,10 +33,10 @@ class Host(msgspec.Struct, frozen=True):
 class ConntrackSettings:
     """The settings of this node at one moment."""
 
-    def __init__(self, known_nat: nat.Nat | None = None) -> None:
+    def __init__(self, rules: nat.Nat) -> None:
         self._table_max = _sysctl(TABLE_MAX) or 0
         self._forwards = tuple(version for version, name in FORWARDING.items() if _sysctl(name))
-        self.nat = nat.read(known_nat)
+        self.nat = rules
 
     @functools.cached_property
     def timeouts_s(self) -> Timeouts:

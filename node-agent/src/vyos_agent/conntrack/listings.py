@@ -8,13 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 from vyos_agent.conntrack import table
 from vyos_agent.sync_protocol import SyncConfig
 
 FRAME_S = 0.02
 """How long to wait for the heartbeat that disarms fast takeover to reach the other member."""
+GATHER_S = 0.1
+"""How long a scan waits for others that are due after the same event."""
+
+Visitor = Callable[[list[bytes]], Awaitable[None]]
 
 
 class Listings:
@@ -27,6 +31,8 @@ class Listings:
         self._must_disarm = False
         self._disarmed = asyncio.Event()
         """Set when the daemon has disarmed fast takeover for the current request."""
+        self._visitors: list[Visitor] = []
+        self._next_scan: asyncio.Task[None] | None = None
 
     @property
     def request(self) -> int:
@@ -66,6 +72,23 @@ class Listings:
             if not self.may_begin:
                 await self._disarmed.wait()
             yield parts
+
+    async def scan(self, visit: Visitor) -> None:
+        """Pass the table to `visit` in batches. Scans that begin together share one dump."""
+        self._visitors.append(visit)
+        if self._next_scan is None:
+            self._next_scan = asyncio.get_running_loop().create_task(self._scan_together())
+        await asyncio.shield(self._next_scan)
+
+    async def _scan_together(self) -> None:
+        await asyncio.sleep(GATHER_S)
+        visitors, self._visitors, self._next_scan = self._visitors, [], None
+        with contextlib.suppress(OSError):  # the kernel has no conntrack
+            async with self.dump() as parts:
+                for part in parts:
+                    for visit in visitors:
+                        await visit(part)
+                    await asyncio.sleep(0)  # the streams must not wait for a large table
 
     def _count(self, change: int) -> None:
         self._active += change

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import ipaddress
 import re
 import socket
 from collections.abc import Collection, Iterator
@@ -22,7 +21,6 @@ from vyos_agent.netlink.nft_messages import (
     GET_CHAIN,
     GET_RULE,
     NEW_RULE,
-    generation,
     message,
     pack,
     unpack,
@@ -46,25 +44,20 @@ class Nat:
     """Whether the node has a NAT chain. Without one, the kernel ignores the NAT of a conntrack entry."""
     rules: bytes = b""
     """The encoded SNAT rules, except those of iptables-legacy and those reached through a map."""
-    generation: bytes = b""
-    """The nftables generation at which `rules` were read."""
 
     def has_snat_to(self, address: str) -> bool:
         """Return whether a rule for source NAT names this address."""
-        return ipaddress.ip_address(address).packed in self.rules
+        return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address) in self.rules
 
 
-def read(known: Nat | None = None) -> Nat:
-    """Read this node's NAT rules, or return `known` if the ruleset is unchanged. Netlink errors mean no rules."""
+def read() -> Nat:
+    """Read this node's NAT rules. Netlink errors mean no rules."""
     with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
-        current = generation(netlink)
-        if known is not None and known.generation == current:  # listing the chains of kube-proxy takes 10 ms or more
-            return known
         of_nat = pack({_CHAIN_TYPE: "nat"})
         if chains := [chain for chain in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0)) if of_nat in chain]:
             rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
-            return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)), current)
-    return Nat(_has_legacy_table())
+            return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)))
+    return Nat(has_legacy_table())
 
 
 def subscribe() -> socket.socket:
@@ -107,7 +100,8 @@ def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes
             yield rule
 
 
-def _has_legacy_table() -> bool:
+def has_legacy_table() -> bool:
+    """Return whether iptables-legacy has a table for NAT."""
     for tables in ("ip_tables_names", "ip6_tables_names"):
         with contextlib.suppress(OSError):
             if "nat" in Path("/proc/net", tables).read_text().split():

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 
 from vyos_agent.conntrack import entry, nat
 from vyos_agent.conntrack.context import MOVE_S, Context
@@ -57,9 +57,7 @@ class StaleNat:
             # A dump blocks, so let the last entries of a move arrive first, unless the uplink's address was replaced.
             await asyncio.sleep(ROUTE_S if self._removed & self._context.classifier.replaced else MOVE_S)
             self._wake.clear()
-            await self.delete_lost_snat()
-            await self._delete_removed_snat()
-            await self._delete_missing_nat()
+            await asyncio.gather(self.delete_lost_snat(), self._delete_removed_snat(), self._delete_missing_nat())
 
     async def delete_lost_snat(self) -> None:
         """Delete the entries of this node and its pods that have SNAT to a shared address that has moved away."""
@@ -71,12 +69,15 @@ class StaleNat:
             is_ours = snat in absent and (source in context.classifier.own or context.topology.is_hosted(source))
             return is_ours and not context.topology.route(snat).local  # the address may have returned meanwhile
 
+        async def delete(messages: list[bytes]) -> None:
+            stale = [message for message in messages if is_stale(entry.ends(message))]
+            for message in stale:
+                if key := context.classifier.group(entry.ends(message)):
+                    self._merges.remember(key, [message])
+            context.table.delete(entry.usable(stale))
+
         if absent:
-            async for messages in self._search(is_stale):
-                for message in messages:
-                    if key := context.classifier.group(entry.ends(message)):
-                        self._merges.remember(key, [message])
-                context.table.delete(entry.usable(messages))
+            await context.listings.scan(delete)
 
     async def _delete_removed_snat(self) -> None:
         """Delete the entries with SNAT to a removed address. TCP entries stay, in case the edit is undone.
@@ -85,24 +86,30 @@ class StaleNat:
         """
         removed, self._removed = self._removed, set()
 
-        def is_replaced(ends: Ends) -> bool:
-            return self._context.classifier.has_replaced_nat(ends)
+        def is_stale(local: Entry) -> bool:
+            is_removed = local.ends[3] in removed and local.protocol != socket.IPPROTO_TCP
+            return is_removed or self._context.classifier.has_replaced_nat(local.ends)
+
+        async def delete(messages: list[bytes]) -> None:
+            self._context.table.delete(filter(is_stale, entry.usable(messages)))
 
         if removed:
-            async for messages in self._search(lambda ends: ends[3] in removed or is_replaced(ends)):
-                stale = (e for e in entry.usable(messages) if e.protocol != socket.IPPROTO_TCP or is_replaced(e.ends))
-                self._context.table.delete(stale)
+            await self._context.listings.scan(delete)
 
     async def _delete_missing_nat(self) -> None:
         """Delete the entries that were made before this owner had its addresses, routes and rules."""
         context, suspects = self._context, list[Entry]()
         if not (context.settings.nat.enabled and any(group.held for group in context.config.groups.values())):
             return
-        async for messages in self._search(lambda ends: not context.classifier.has_shared_snat(ends)):
-            suspects += filter(self._lacks_nat, entry.usable(messages))
+
+        async def collect(messages: list[bytes]) -> None:
+            without_snat = (m for m in messages if not context.classifier.has_shared_snat(entry.ends(m)))
+            suspects.extend(filter(self._lacks_nat, entry.usable(without_snat)))
             if len(suspects) >= SUSPECTS_MAX:
                 await self._delete_after_wait(suspects)
-                suspects = []
+                suspects.clear()
+
+        await context.listings.scan(collect)
         await self._delete_after_wait(suspects)
 
     async def _delete_after_wait(self, suspects: list[Entry]) -> None:
@@ -153,11 +160,3 @@ class StaleNat:
         with contextlib.suppress(OSError):  # the queue has overflowed; `apply_config` still notices a lasting change
             if matters(sock.recv(RECEIVE_BYTES)):
                 self._wake.set()
-
-    async def _search(self, matches: Callable[[Ends], bool]) -> AsyncIterator[list[bytes]]:
-        """Yield the matching entries in batches. Yields nothing if the kernel has no conntrack."""
-        with contextlib.suppress(OSError):
-            async with self._context.listings.dump() as parts:
-                for part in parts:
-                    yield [message for message in part if matches(entry.ends(message))]
-                    await asyncio.sleep(0)  # the streams must not wait for a large table

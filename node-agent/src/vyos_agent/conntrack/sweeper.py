@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import mmap
 import secrets
 import time
@@ -10,13 +11,12 @@ import time
 from vyos_agent.conntrack import entry, timeouts
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Entry, Timeouts
+from vyos_agent.conntrack.listings import GATHER_S
 from vyos_agent.conntrack.stream import LINGER_S
 from vyos_agent.sync_protocol import GroupKey
 
 MARK_BITS = 1 << 24
 """The size of the Bloom filter. With 200,000 entries, 1 in 80 stale ones survives until the next sweep."""
-GATHER_S = 0.1
-"""The delay before a sweep, so that groups whose copies end together share one dump."""
 
 
 class Marks:
@@ -58,13 +58,14 @@ class Sweeper:
             await asyncio.sleep(max(GATHER_S, self._context.moved_s + LINGER_S - time.monotonic()))
             self._wake.clear()
             groups, self._pending = self._pending, {}
-            timeouts_s = timeouts.with_policies()
-            async with self._context.listings.dump() as parts:
-                for part in parts:
-                    self._context.table.delete(e for e in entry.usable(part) if self._is_stale(e, groups, timeouts_s))
-                    await asyncio.sleep(0)
+            await self._context.listings.scan(functools.partial(self._sweep, groups, timeouts.with_policies()))
             for marks in groups.values():
                 marks.valid = False
+
+    async def _sweep(self, groups: dict[GroupKey, Marks], timeouts_s: Timeouts, messages: list[bytes]) -> None:
+        for marks in groups.values():  # most entries are marked, and need no decoding
+            messages = [message for message in messages if not marks.has(entry.original(message))]
+        self._context.table.delete(e for e in entry.usable(messages) if self._is_stale(e, groups, timeouts_s))
 
     def _is_stale(self, local: Entry, groups: dict[GroupKey, Marks], timeouts_s: Timeouts) -> bool:
         classifier = self._context.classifier

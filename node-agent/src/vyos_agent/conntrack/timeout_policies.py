@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
-from vyos_agent.netlink.netlink_socket import NetlinkSocket
-from vyos_agent.netlink.nft_messages import NFTABLES, message, nested, unpack
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, nested
+from vyos_agent.netlink.nft_messages import NFTABLES, message, unpack
 
 _GET_OBJECT, _OBJECT_TYPE, _OBJECT_DATA, _CT_TIMEOUT, _NFT_PROTOCOL, _NFT_STATES = NFTABLES << 8 | 19, 3, 4, 7, 2, 3
 """From linux/netfilter/nf_tables.h."""

@@ -16,6 +16,7 @@ from vyos_agent.core.effects import Announce, AnnounceAgain, Hold, Objects, Rene
 from vyos_agent.core.events import Held
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.model import Config
+from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.summary import Summary
 from vyos_api.agent.node_config import Address
@@ -99,7 +100,7 @@ class AddressPlan:
             return ()
         last, life_ms = before, self.lease.life_ms(config)
         if last is None or last.summary is not summary or last.life_ms != life_ms:
-            last = self._last = self._renewal(groups.all, summary, life_ms, now)
+            last = self._last = self._renewal(groups.all, summary, life_ms, now, quiet=config.quiet)
             self._complete = self.held is not None and self.held.issuperset(last.fence.addresses)
         repeats = last is before or (before is not None and last.hold == before.hold)
         if repeats and self._complete and now < self.lease.fresh_until_ms:
@@ -107,13 +108,17 @@ class AddressPlan:
         self.lease.renew(now, last.shortest_ms, last.write_by_ms, next_renewal_ms(config, last.shortest_ms, now))
         return (last.hold,)
 
-    def _renewal(self, machines: Iterable[GroupMachine], summary: Summary, life_ms: int, now: int) -> _Renewal:
+    def _renewal(
+        self, machines: Iterable[GroupMachine], summary: Summary, life_ms: int, now: int, *, quiet: bool
+    ) -> _Renewal:
         owned = [m for m in machines if m.renewed]
         lives_ms: dict[Address, int] = {}
         for machine in owned:
+            longest_ms = min(life_ms, machine.authority.life_ms(now))
+            # Only quiet addresses may have more: other lifetimes show a restarted daemon whether it was in a handover.
+            short_ms = min(longest_ms, LIFETIME_MIN_MS * (handover.slowdown(machine.group) if quiet else 1))
             for address in machine.renewed:
-                short = machine.short_lease or address in machine.relocated
-                lives_ms[address] = min(LIFETIME_MIN_MS if short else life_ms, machine.authority.life_ms(now))
+                lives_ms[address] = short_ms if machine.short_lease or address in machine.relocated else longest_ms
         write_by_ms = min(m.authority.until_ms for m in owned) - LIFETIME_MIN_MS
         self._possible |= lives_ms.keys() - (self.held or frozenset())
         self._asked, self._objects = _wanted(machines), self._wanted_objects(machines)

@@ -24,6 +24,8 @@ class Datagram(msgspec.Struct, frozen=True):
     """When the kernel received it, on the core's clock; never later than the `now` of the step."""
     source: str = ""
     """The sender's IP address."""
+    copies: int = 0
+    """How many identical datagrams have followed on the same interface, as in a switch loop. They are only counted."""
 
 
 class Woke(msgspec.Struct, frozen=True):

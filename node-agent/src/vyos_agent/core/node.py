@@ -191,7 +191,7 @@ class Node:
         return NodeReport(
             generation=self.config.generation,
             groups=reports.groups(self._groups.pairs(), held),
-            peers=reports.peers(self.config, self._peers),
+            peers=self.peers(),
             links=self._health.links(self.config),
             link_problems={
                 (link, self._names[member]): problem
@@ -206,6 +206,10 @@ class Node:
             quorum=self._quorum.shown,
             fast_takeover=self.fast_takeover() if self.config.fast_takeover_ms else None,
         )
+
+    def peers(self) -> tuple[reports.PeerReport, ...]:
+        """Return a snapshot of the other members."""
+        return reports.peers(self.config, self._peers)
 
     def owns(self, group: str) -> bool:
         """Return whether this member claims a group."""
@@ -318,8 +322,10 @@ class Node:
     def _receive(self, datagram: events.Datagram) -> None:
         frame = wire.unseal(datagram.data, self.config.cluster_id, self.config.keyring)
         if isinstance(frame, Drop):
-            self.drops[frame] += 1
+            self.drops[frame] += 1 + datagram.copies
             return
+        if datagram.copies:
+            self.drops[Drop.OLD] += datagram.copies
         peer = self._peers.table.get(frame.sender)
         before = (peer.alive, peer.incarnation, peer.leaving) if peer else None
         newest = peer.newest if peer else 0

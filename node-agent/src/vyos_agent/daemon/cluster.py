@@ -10,7 +10,7 @@ import contextlib
 import dataclasses
 import logging
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import msgspec
 
@@ -114,7 +114,7 @@ class SharedResources:
 
 
 class Cluster:
-    """One cluster that this node serves. Call `start` once, then `update` and `link_changed`, and `stop` at the end.
+    """One cluster that this node serves. Call `start` once, then `update` and `links_changed`, and `stop` at the end.
 
     This class implements `LocalMember` for the components, and `Ports` for the runner.
     """
@@ -141,6 +141,7 @@ class Cluster:
         self._services = ServiceComponent(self, shared.services)
         uplinks = Uplinks(shared.links, shared.addresses)
         self._connections = ConnectionComponent(self, shared.sync, shared.links, uplinks)
+        self._gateways = GatewayComponent(self, shared.profile_reader)
         self._journal = Journal(self)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
         self._components: list[Component] = [
@@ -151,7 +152,7 @@ class Cluster:
             LanComponent(self, shared.prober, shared.announcer, shared.state),
             PortComponent(self, shared.neighborhood),
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
-            GatewayComponent(self, shared.profile_reader),
+            self._gateways,
             ConfigurationComponent(self),
             HookComponent(self, shared.hooks),
             self._services,
@@ -275,7 +276,7 @@ class Cluster:
         if reported is None:
             return None
         built = status.cluster(self.desired.config, reported, self.node.report(), self._connections.states())
-        return msgspec.structs.replace(built, drops=self.drops)
+        return msgspec.structs.replace(built, drops=self.drops, large_sets=self._gateways.large_sets())
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
         """Return this cluster's part of the daemon's metrics, or None if it is not running."""
@@ -304,10 +305,11 @@ class Cluster:
         snapshot = self.status()
         return [] if snapshot is None else list(status.lacking_copies(snapshot, self.desired.core.me, command, group))
 
-    def link_changed(self, name: str, link: Link | None) -> None:
-        """Handle an interface that appeared, disappeared or changed."""
+    def links_changed(self, links: Mapping[str, Link | None]) -> None:
+        """Handle interfaces that appeared, disappeared or changed."""
         if self._runner is not None:
-            self._heartbeats.link_changed(name, link)
+            for name, link in links.items():
+                self._heartbeats.link_changed(name, link)
             self._link_states.update()
             self.problems_changed()  # an interface that is down may have been missing before
             self.notify(Change.INTERFACES)

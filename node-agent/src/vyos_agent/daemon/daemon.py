@@ -11,7 +11,7 @@ import asyncio
 import dataclasses
 import logging
 import uuid
-from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -105,15 +105,17 @@ class Daemon:
         self._object_locks = ObjectLocks(system.lock)
         self._worker = system.address_worker(asyncio.get_running_loop(), on_crash=self._fail)
         self._links = system.links(
-            on_link=self._link_changed,
+            on_links=self._links_changed,
             on_address=self._address_moved,
             on_routing=self._worker.check_objects,
             on_subnet_route=self._worker.check,
+            is_routed=lambda index: self._shared.addresses.is_routed(index),
         )
         services = services or HostServices()
         executor = services if keep_configs else system.child_processes()
         programs = Hooks(hooks, executor)
         addresses = NodeAddresses(self._links, system.kernel, system.interface_name)
+        sync = system.sync_process(addresses)
         announcer = system.announcer(self._links.get)
         self._shared = SharedResources(
             system=system,
@@ -129,13 +131,13 @@ class Daemon:
             checks=system.checks(programs, services.connection, self._links.get),
             services=services,
             unicast=Unicast(),
-            prober=system.prober(self._links.get, lambda: addresses.entries),
+            prober=system.prober(self._links.get, addresses.on),
             neighborhood=system.neighborhood(self._links, addresses, announcer),
             hooks=programs,
             executor=executor,
             witness=self.witness,
-            sync=system.sync_process(addresses),
-            profile_reader=system.profile_reader(self._links, addresses),
+            sync=sync,
+            profile_reader=system.profile_reader(self._links, addresses, sync),
         )
         self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
@@ -391,9 +393,9 @@ class Daemon:
 
     # -- events of the kernel
 
-    def _link_changed(self, name: str, link: Link | None) -> None:
+    def _links_changed(self, links: Mapping[str, Link | None]) -> None:
         for supervisor in self._supervisors.values():
-            supervisor.call(Cluster.link_changed, name, link)
+            supervisor.call(Cluster.links_changed, links)
 
     def _addresses_changed(self) -> None:
         for supervisor in self._supervisors.values():

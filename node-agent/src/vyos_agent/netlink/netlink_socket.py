@@ -1,7 +1,8 @@
-"""A blocking netlink socket. pyroute2 encodes and decodes the messages.
+"""A blocking netlink socket, and the encoding of its messages.
 
 pyroute2's own sockets are unsuitable: each runs its own asyncio loop, and a batch does not report which of its requests
-were rejected.
+were rejected. Its classes take 0.1 to 1 ms for a message, so those of which a move needs hundreds are built with
+`request` and read with `nested`. All others use `encode` and `decoded`.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pyroute2 import netlink
-from pyroute2.netlink import nlmsg, nlmsgerr
+from pyroute2.netlink import NLA_F_NESTED
 
 RECEIVE_BYTES = 1 << 16
 """The buffer size for one datagram. The kernel sends at most 32 KiB at a time (netlink_dump in af_netlink.c)."""
@@ -28,6 +29,9 @@ HEADER = struct.Struct("=IHHII")
 """struct nlmsghdr: length, type, flags, sequence number, port ID."""
 ATTRIBUTE = struct.Struct("=HH")
 """struct nlattr: length, type."""
+_ERROR = struct.Struct("=16xi")
+_CAPPED, _HAS_EXPLANATION, _EXPLANATION = 0x100, 0x200, 1
+"""NLM_F_CAPPED, NLM_F_ACK_TLVS and NLMSGERR_ATTR_MSG (linux/netlink.h)."""
 
 
 class NetlinkMessage(NamedTuple):
@@ -57,6 +61,28 @@ def split(datagram: bytes) -> Iterator[NetlinkMessage]:
 def attribute(kind: int, value: bytes) -> bytes:
     """Encode one netlink attribute, with its padding."""
     return ATTRIBUTE.pack(len(value) + 4, kind) + value + bytes(-len(value) % 4)
+
+
+def nested(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the value of each attribute in `data`, starting at the offset `at`."""
+    while at < len(data):
+        length, kind = ATTRIBUTE.unpack_from(data, at)
+        yield kind & ~NLA_F_NESTED, data[at + ATTRIBUTE.size : at + length]
+        at += length + -length % 4
+
+
+def number(value: bytes | None) -> int:
+    """Decode an attribute with an unsigned number in host byte order. A missing attribute is 0."""
+    return int.from_bytes(value or b"", sys.byteorder)
+
+
+def request(kind: int, flags: int, head: bytes, attributes: Mapping[int, bytes | int | None]) -> bytes:
+    """Encode a request with the family's header `head`. Numbers get 32 bits, and None omits an attribute."""
+    body = head
+    for attribute_kind, value in attributes.items():
+        if value is not None:
+            body += attribute(attribute_kind, value.to_bytes(4, sys.byteorder) if isinstance(value, int) else value)
+    return HEADER.pack(HEADER.size + len(body), kind, flags | netlink.NLM_F_REQUEST, 0, 0) + body
 
 
 def encode(
@@ -91,7 +117,7 @@ def _free(message: Any) -> None:
         _free(slot.cell[1])
 
 
-BARRIER = encode(nlmsg(), netlink.NLMSG_NOOP, netlink.NLM_F_ACK, {})
+BARRIER = request(netlink.NLMSG_NOOP, netlink.NLM_F_ACK, b"", {})
 """The last request of each batch. The kernel replies in order, so its acknowledgement follows all errors."""
 
 
@@ -122,20 +148,28 @@ class NetlinkSocket:
             errors += self._change(requests[begin : begin + BATCH_MAX])
         return errors
 
-    def get(self, request: bytes) -> bytes:
+    def get(self, query: bytes) -> bytes:
         """Return the single reply, encoded. Raises OSError."""
-        reply = next(self._replies(self._send([request])))
+        reply = next(self._replies(self._send([query])))
         _check(reply)
         return reply.data
 
-    def dump(self, request: bytes) -> list[bytes]:
+    def dump(self, query: bytes) -> list[bytes]:
         """Return all replies to a request with NLM_F_DUMP, encoded. Raises OSError."""
         replies: list[bytes] = []
         for _ in range(DUMP_TRIES):
-            replies, consistent = self._dump(request)
+            replies, consistent = self._dump(query)
             if consistent:
                 break
         return replies
+
+    def stream(self, query: bytes) -> Iterator[bytes]:
+        """Yield the replies to a request with NLM_F_DUMP. A caller that stops early must close the socket."""
+        for reply in self._replies(self._send([query])):
+            if reply.kind in (netlink.NLMSG_DONE, netlink.NLMSG_ERROR):
+                _check(reply)
+                return
+            yield reply.data
 
     def _change(self, requests: Sequence[bytes]) -> list[OSError | None]:
         errors: list[OSError | None] = [None] * len(requests)
@@ -147,10 +181,10 @@ class NetlinkSocket:
             errors[place] = _error(reply)
         return errors
 
-    def _dump(self, request: bytes) -> tuple[list[bytes], bool]:
+    def _dump(self, query: bytes) -> tuple[list[bytes], bool]:
         replies: list[bytes] = []
         consistent = True
-        for reply in self._replies(self._send([request])):
+        for reply in self._replies(self._send([query])):
             consistent = consistent and not reply.flags & netlink.NLM_F_DUMP_INTR
             if reply.kind in (netlink.NLMSG_DONE, netlink.NLMSG_ERROR):
                 _check(reply)
@@ -195,9 +229,16 @@ def _error(reply: NetlinkMessage) -> OSError | None:
     """Return the error in a reply, with the kernel's own explanation if there is one."""
     if reply.kind not in (netlink.NLMSG_ERROR, netlink.NLMSG_DONE):
         return None
-    with decoded(nlmsgerr(), reply.data) as message:
-        number, text = -message["error"], message.get_attr("NLMSGERR_ATTR_MSG")
-    return OSError(number, text or os.strerror(number)) if number else None
+    (error,) = _ERROR.unpack_from(reply.data)
+    if not error:
+        return None
+    at, text = _ERROR.size, ""
+    if reply.flags & _HAS_EXPLANATION:
+        if reply.kind == netlink.NLMSG_ERROR:  # the request is quoted first
+            quoted = HEADER.size if reply.flags & _CAPPED else HEADER.unpack_from(reply.data, at)[0]
+            at += quoted + -quoted % 4
+        text = dict(nested(reply.data, at)).get(_EXPLANATION, b"").rstrip(b"\0").decode(errors="replace")
+    return OSError(-error, text or os.strerror(-error))
 
 
 def _check(reply: NetlinkMessage) -> None:

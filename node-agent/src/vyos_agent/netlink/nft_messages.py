@@ -8,7 +8,7 @@ from typing import Any
 
 from pyroute2.netlink import NLA_F_NESTED, NLM_F_REQUEST
 
-from vyos_agent.netlink.netlink_socket import ATTRIBUTE, HEADER, NetlinkSocket, attribute
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, attribute, nested
 
 NFTABLES = 10
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, GET_CHAIN = (NFTABLES << 8 | kind for kind in range(5))
@@ -48,14 +48,6 @@ def pack(value: Any) -> bytes:
 def unpack(reply: bytes, head_bytes: int = _FAMILY.size) -> Iterator[tuple[int, bytes]]:
     """Yield the type and value of each attribute of a message. `head_bytes` is the size of its family header."""
     return nested(reply, HEADER.size + head_bytes)
-
-
-def nested(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and the value of each nested attribute in `data`, starting at the offset `at`."""
-    while at < len(data):
-        length, kind = ATTRIBUTE.unpack_from(data, at)
-        yield kind & ~NLA_F_NESTED, data[at + ATTRIBUTE.size : at + length]
-        at += length + -length % 4
 
 
 def text(value: bytes) -> str:

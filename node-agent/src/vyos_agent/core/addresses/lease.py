@@ -28,6 +28,8 @@ def next_renewal_ms(config: Config, life_ms: int, now: int) -> int:
     """
     if config.quiet and life_ms == QUIET_LIFETIME_MS:
         return (now // QUIET_RENEWAL_MS + 1) * QUIET_RENEWAL_MS
+    if config.quiet:  # a handover, whose frames are frequent
+        return now + life_ms // 4
     return now + max(0, min(RENEWAL_GAP_MAX_MS, LIFETIME_MIN_MS - TOP_UP_MS - config.dead_ms))
 
 

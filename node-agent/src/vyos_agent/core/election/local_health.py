@@ -82,7 +82,8 @@ class LocalHealth:
 
     def ports_of(self, group: Group) -> dict[str | None, PortHealth]:
         """Return the interfaces of a group's addresses."""
-        return {address.interface: self.ports.get(address.interface, PortHealth()) for address in group.addresses}
+        unknown = PortHealth()
+        return {address.interface: self.ports.get(address.interface, unknown) for address in group.addresses}
 
     def damage(self, group: Group) -> int:
         """Return the sum of the `Damage` of a group's ports ([PORT-4])."""

@@ -178,7 +178,7 @@ class GroupMachine:
     def announced(self) -> tuple[Address, ...]:
         """The wanted addresses that this node may announce on the LAN; none in the states Giving and Suspended."""
         wanted = self.wanted if self.state in (State.OWNER, State.ASKING) else ()
-        return tuple(address for address in wanted if address not in self.relocated)
+        return tuple(address for address in wanted if address not in self.relocated) if self.relocated else wanted
 
     @property
     def short_lease(self) -> bool:
@@ -325,12 +325,12 @@ class GroupMachine:
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=False)
         self.copy.claimed(first=False)
-        ownership = states.Ownership(accepted=handover.accept(snap, giver))
+        ownership = states.Ownership(accepted=handover.accept(self.group, snap, giver))
         self._enter(states.Owner(ownership), handover.taker_reason(giver), snap.now, snap.name(giver.peer.id))
 
     def ask(self, owner: states.Owner, snap: GroupSnapshot, reason: Reason, target: MemberId) -> None:
         """Begin a planned move."""
-        move = handover.begin(snap, reason, target)
+        move = handover.begin(self.group, snap, reason, target)
         self._enter(states.Asking(owner.ownership, move), reason, snap.now, snap.name(target))
 
     def give(self, asking: states.Asking, snap: GroupSnapshot) -> None:

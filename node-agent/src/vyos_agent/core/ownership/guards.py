@@ -205,7 +205,7 @@ def _giving(m: GroupMachine, giving: states.Giving, snap: GroupSnapshot) -> None
         return
     if move.taken_ms is not None and claims:
         # Clients send to this member until they have received the target's announcement.
-        if snap.now - move.taken_ms >= handover.OVERLAP_MS:
+        if snap.now - move.taken_ms >= move.overlap_ms:
             m.release(Reason.HANDED_OVER, snap.now, snap.name(move.target))
     elif claims:
         return  # the target's kernel does not hold the addresses yet

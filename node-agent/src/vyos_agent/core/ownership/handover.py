@@ -39,6 +39,9 @@ PREPARE_LIMIT_MS = 5_000
 GO_DELAY_MS = 20
 """How long the owner waits before it sends GO, so that the kernel has shortened the addresses' lifetimes."""
 
+ADDRESSES_PER_STEP = 64
+"""Each so many addresses of a group add one period to the times in which a busy kernel must add them ([HAND-22])."""
+
 ALWAYS_RELEASED = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.CHECK_FAILED})
 """Reasons for which an owner releases the group even if no member can take it. A check that only demotes the owner
 never causes such a release, because it starts a move only if there is a target."""
@@ -66,6 +69,11 @@ _HARD_REASONS = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, R
 def taker_reason(giver: Standing) -> Reason:
     """Return why this member, the target, gets the group from its owner."""
     return _REASONS.get(giver.entry.cause, Reason.PEER_RELEASED)
+
+
+def slowdown(group: Group) -> int:
+    """Return the factor for the times that depend on adding, renewing or announcing all addresses of a group."""
+    return 1 + len(group.addresses) // ADDRESSES_PER_STEP
 
 
 def timeout_ms(mine_ms: int, theirs_ms: int) -> int:
@@ -98,6 +106,10 @@ class PlannedMove:
     """The handover timeout V for the two members."""
     reply_ms: int
     """How long the reply to ASK may take: the handover timeout, or less if this member leaves."""
+    adding_ms: int
+    """How long the target may take to add the addresses after its claim."""
+    overlap_ms: int
+    """How long the target may take to announce the addresses after it has added them."""
     asked_ms: int
     ack_floor: int
     """This node's sequence number before the pending ASK or GO. A reply must acknowledge a later frame ([HAND-4])."""
@@ -165,7 +177,7 @@ class PlannedMove:
         """Whether the target claims the group with a higher epoch than this owner's.
 
         The target replies READY again when its kernel holds the addresses. Until then, this member keeps them, because
-        otherwise no member would hold them. Without that reply, the wait ends after twice the handover timeout.
+        otherwise no member would hold them. Without that reply, the wait ends after `adding_ms`.
         """
         claims = any(c.owner == self.target and c.epoch > epoch for c in snap.view.claims)
         if claims and self.claimed_ms is None:
@@ -174,7 +186,7 @@ class PlannedMove:
         entry = target.entry if target is not None else None
         # A target that no longer hears this member, or that has begun its own move, reports only `ready`.
         here = entry is not None and entry.state in OWNING and (entry.ready or entry.handover is Handover.READY)
-        over = self.claimed_ms is not None and snap.now >= self.claimed_ms + 2 * self.timeout_ms
+        over = self.claimed_ms is not None and snap.now >= self.claimed_ms + self.adding_ms
         if self.taken_ms is None and claims and (here or over):
             self.taken_ms = snap.now
         return claims
@@ -194,9 +206,9 @@ class PlannedMove:
     def due_ms(self) -> tuple[int, ...]:
         """When the next step is due if no event comes before."""
         if self.taken_ms is not None:
-            return (self.taken_ms + OVERLAP_MS,)
+            return (self.taken_ms + self.overlap_ms,)
         if self.claimed_ms is not None:
-            return (self.claimed_ms + 2 * self.timeout_ms,)
+            return (self.claimed_ms + self.adding_ms,)
         if self.go_ms is not None:
             return (self.go_ms + self.timeout_ms,)
         if self.given_ms is not None:
@@ -204,12 +216,13 @@ class PlannedMove:
         return self.reply_by_ms, self.asked_ms + PREPARE_LIMIT_MS
 
 
-def begin(snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:
+def begin(group: Group, snap: GroupSnapshot, reason: Reason, target: MemberId) -> PlannedMove:
     """Start a move by asking the target."""
     wait_ms = timeout_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
     reply_ms = min(wait_ms, LEAVING_REPLY_MS) if reason is Reason.LEAVING else wait_ms
     hard = reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
-    return PlannedMove(target, reason, hard, wait_ms, reply_ms, snap.now, snap.node.sent.newest)
+    adding_ms, overlap_ms = 2 * wait_ms * slowdown(group), OVERLAP_MS * slowdown(group)
+    return PlannedMove(target, reason, hard, wait_ms, reply_ms, adding_ms, overlap_ms, snap.now, snap.node.sent.newest)
 
 
 # -- the owner's choice of a target
@@ -302,9 +315,9 @@ class AcceptedHandover:
     """The deadline for the previous owner to release the group. Until then, even an urgent move waits."""
 
 
-def accept(snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:
+def accept(group: Group, snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:
     """Return the deadlines of a handover that this member accepts now."""
-    wait_ms = timeout_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms)
+    wait_ms = timeout_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms) * slowdown(group)
     return AcceptedHandover(giver.peer.id, snap.now + 2 * wait_ms, snap.now + wait_ms, snap.now + TIMEOUT_MIN_MS)
 
 

@@ -83,6 +83,10 @@ class Port:
         is_awaited = not self.has_heartbeats and bool(self.next_hops or self.contact.asked)
         return is_awaited and now < self._untested_until_ms
 
+    def is_at_rest(self, now: int) -> bool:
+        """Whether nothing about this port is open to doubt."""
+        return not (self.survey or self.contact.missed or self.is_untested(now))
+
     def ask_for(self, address: Address | None, now: int) -> None:
         """Set the shared address that another member holds on this interface."""
         if address != self._owner:

@@ -22,6 +22,8 @@ MISSED_KEEPALIVES = 2.25
 """A peer is missing after two keepalive intervals, and a margin for the delay of the second frame."""
 REVIEW_MS = 200
 """The shortest time between two reviews of all peers on all links. It bounds the work in a large cluster."""
+PORTS_PER_REVIEW = 16
+"""Each so many ports add one such time, unless something is in doubt. That bounds the work on a trunk."""
 
 
 class Ports:
@@ -75,13 +77,17 @@ class Ports:
 
     def record(self, result: NeighborsReplied, now: int) -> None:
         """Apply the result of a round."""
-        if result.interface in self._ports:
-            self._ports[result.interface].record(result, now)
-            self.review_soon()
+        if (port := self._ports.get(result.interface)) is not None:
+            was_at_rest = port.is_at_rest(now)
+            port.record(result, now)
+            if not (was_at_rest and port.is_at_rest(now)):
+                self.review_soon()
 
     def update(self, config: Config, groups: Summary, now: int) -> bool:
         """Review the ports. Returns whether a result has changed."""
         gap_ms = min(REVIEW_MS, config.keepalive_ms // 2)  # so that `_alone_ms` needs no wake-up at rest
+        if not self.problems:
+            gap_ms *= 1 + len(self._ports) // PORTS_PER_REVIEW
         is_recent = self._reviewed_ms is not None and now < min(self._reviewed_ms + gap_ms, self._alone_ms)
         if is_recent and not any(peer.options.ports for peer in self.heard):
             return False

@@ -63,6 +63,7 @@ class ConnectionComponent(Component):
         self._id = member.desired.core.cluster_id.hex()
         self._owners: dict[str, str | None] = {}
         """The owner of each group whose conntrack entries this member sends or receives."""
+        self._definitions: dict[str, GroupSyncConfig] = {}
         self._in_sync: frozenset[str] = frozenset()
         self._listing = False
         self._lost: frozenset[str] = frozenset()
@@ -74,6 +75,7 @@ class ConnectionComponent(Component):
         process.listeners.add(self._review)
 
     def configure(self) -> list[Event]:
+        self._definitions = {group.name: _definition(group) for group in self._member.desired.core.groups}
         self._listing = self._must_disarm()
         return [Listing(self._listing)]
 
@@ -119,6 +121,8 @@ class ConnectionComponent(Component):
             groups,
             desired.config.interfaces,
             bool(desired.config.fast_takeover_ms),
+            any(group.is_gateway for group in desired.core.my_groups),
+            desired.config.ignored_chains,
         )
         self._process.configure(desired.config.cluster, sync_config)
         before, self._lost = self._lost, frozenset(name for name, group in reports.items() if group.connections_lost)
@@ -127,14 +131,8 @@ class ConnectionComponent(Component):
 
     def _group(self, group: Group, report: CoreGroupReport | None, peers: Sequence[PeerAddress]) -> GroupSyncConfig:
         sync = group.connection_sync
-        sync_config = GroupSyncConfig(
-            group.name,
-            tuple(address.ip for address in group.addresses),
-            sync.networks if sync else (),
-            subnets=subnets(group.addresses),
-            interfaces=tuple(
-                sorted({name for address in group.addresses for name in (address.interface, address.device) if name})
-            ),
+        sync_config = msgspec.structs.replace(
+            self._definitions[group.name],
             held=tuple(address.ip for address in report.addresses) if report else (),
             has_routes=report is not None and bool(group.objects),
         )
@@ -164,7 +162,7 @@ class ConnectionComponent(Component):
         """Return `sync_config` with the addresses that the provider has assigned to the owner ([UPLINK-2])."""
         history = self._histories[group.name]
         held = self._uplinks.addresses(group) if report.state in OWNING else {}
-        owner_profile = profile.decode(report.profiles.get(report.owner or "", b""))
+        owner_profile = profile.Codec(group).decode(report.profiles.get(report.owner or "", b""))
         history.update(group, owner_profile.uplink_addresses if owner_profile else held)
         return msgspec.structs.replace(
             sync_config,
@@ -244,3 +242,15 @@ class ConnectionComponent(Component):
 
     def _log(self, group: str) -> ClusterLogger:
         return ClusterLogger(logger, f"{self._member.desired.config.cluster}/{group}")
+
+
+def _definition(group: Group) -> GroupSyncConfig:
+    """Return the part of a group's configuration for the sync process that does not depend on who owns it."""
+    interfaces = {name for address in group.addresses for name in (address.interface, address.device) if name}
+    return GroupSyncConfig(
+        group.name,
+        tuple(address.ip for address in group.addresses),
+        group.connection_sync.networks if group.connection_sync else (),
+        subnets=subnets(group.addresses),
+        interfaces=tuple(sorted(interfaces)),
+    )

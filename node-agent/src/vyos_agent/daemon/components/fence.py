@@ -31,10 +31,11 @@ from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.hooks import Executor
 from vyos_agent.daemon.kernel.nftables import fence_rules
 from vyos_agent.daemon.kernel.nftables.fence_rules import MARK, PROTOCOL, FenceTable
-from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX, Ruleset, Tables, TableState
+from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset, Tables, TableState
 from vyos_agent.daemon.kernel.rtnetlink import Link, packed
 from vyos_agent.daemon.lan import announcer
 from vyos_agent.daemon.process.clock import now
+from vyos_agent.firewall_summary import OWN_TABLES
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
@@ -136,7 +137,7 @@ class NftablesFence:
         self.problem = ""
         """Why the fence is missing although it is configured; "" if it is not missing."""
         self._name, self._log = name, ClusterLogger(logger, name)
-        self._table = f"{PREFIX}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
+        self._table = f"{OWN_TABLES}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
         self._executor = executor
         self._ruleset = ruleset
         self._open_socket = open_socket

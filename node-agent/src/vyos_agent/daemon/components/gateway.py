@@ -56,6 +56,10 @@ class GatewayComponent(Component):
     def problems(self) -> list[Problem]:
         return self._problems
 
+    def large_sets(self) -> tuple[str, ...]:
+        """Return the sets of the ruleset whose elements are not compared."""
+        return tuple(sorted({name for gateway in self._local_gateways.values() for name in gateway.large_sets}))
+
     async def close(self, *, keep: bool) -> None:
         for local_gateway in self._local_gateways.values():
             local_gateway.close()

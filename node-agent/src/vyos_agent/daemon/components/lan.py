@@ -146,7 +146,7 @@ class LanComponent(Component):
         return self._state.addresses(self._member.desired.core.cluster_id, self._member.desired.uid)
 
     def _unheard(self) -> list[str]:
-        return [peer.name for peer in self._member.node.report().peers if peer.state in AWAY]
+        return [peer.name for peer in self._member.node.peers() if peer.state in AWAY]
 
     def _yields_to(self, address: Address, mac: bytes, by_proxy: bool) -> bool:
         return self._record.yields_to(address, mac, unheard=[] if by_proxy else self._unheard())

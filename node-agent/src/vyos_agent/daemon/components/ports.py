@@ -51,9 +51,10 @@ class PortComponent(Component):
     async def _ask(self, request: AskNeighbors) -> None:
         member = self._member
         shared = [address for address in member.desired.core.addresses if address.interface == request.interface]
-        peers = member.node.report().peers
+        peers = member.node.peers()
+        sources = (source for by_link in member.node.sources().values() for source in by_link.values())
         members = Members(
-            addresses={ipaddress.ip_address(peer.address).packed for peer in member.peer_addresses()},
+            addresses={ipaddress.ip_address(source).packed for source in sources},
             macs={mac for peer in peers for mac in peer.macs},
             are_known=all(0 < len(peer.macs) < MACS_MAX for peer in peers if peer.state not in AWAY),
         )

@@ -132,8 +132,7 @@ class Client:
     def _source(self, link: Link, gateway: Address, gateways: Sequence[Address]) -> IpAddress | None:
         """Return this node's address in the clients' subnet. The owner may drop packets from other sources."""
         shared = ipaddress.ip_address(gateway.ip)
-        on_link = (entry for entry in self._addresses.entries if entry.index == link.index)
-        own = [entry for entry in on_link if entry.ip.version == shared.version]
+        own = [entry for entry in self._addresses.on(link.index) if entry.ip.version == shared.version]
         any_network = all(is_link_local(address.ip) for address in gateways)
         usable = [entry for entry in own if not entry.ip.is_link_local and (any_network or shared in entry.network)]
         return min(usable, key=lambda entry: (entry.deprecated, entry.address.startswith("fd"))).ip if usable else None

@@ -60,7 +60,7 @@ class LocalGateway:
     ) -> None:
         """`on_change` is called when `health` or `problems` may have changed, but not by `update`."""
         self._profile_reader, self._config, self._group, self._on_change = profile_reader, config, group, on_change
-        self._served = served
+        self._served, self._codec = served, profile.Codec(group)
         self._invitations: dict[int, bytes] = {}
         """The next hops that this owner invites its standbys to probe, as in `Profile.invitations`."""
         self._accepted: set[int] = set()
@@ -82,7 +82,7 @@ class LocalGateway:
 
     def configure(self, config: NodeConfig, group: Group) -> None:
         """Apply a new configuration of the same group."""
-        self._config, self._group = config, group
+        self._config, self._group, self._codec = config, group, profile.Codec(group)
         self._peers = {name: peer for name, peer in self._peers.items() if name in group.members}
         self.inspect_soon()
 
@@ -96,7 +96,7 @@ class LocalGateway:
         before, self._report, self._results = self._report, report, results
         known, invitations = dict(self._peers), dict[int, bytes]()
         for name in report.profiles.keys() & self._group.members:
-            if (decoded := profile.decode(report.profiles[name])) is not None:
+            if (decoded := self._codec.decode(report.profiles[name])) is not None:
                 if decoded.invitations:
                     invitations |= decoded.invitations
                     decoded = msgspec.structs.replace(decoded, invitations={})
@@ -128,7 +128,7 @@ class LocalGateway:
         # A standby's rank drops without a grace period, which is harmless and may prevent a bad failback.
         counted = self._lasting() if self._owns else self._problems
         return GatewayHealth(
-            profile=msgspec.msgpack.encode(mine),
+            profile=self._codec.encode(mine),
             unfit=any(problem.effect == FailoverEffect.RANKS_LOWER for problem in counted),
             repairs=self._repairs,
             owner=MemberId(wire_id(owner)),
@@ -136,6 +136,11 @@ class LocalGateway:
             results=exempt | {check.spec.name: check.passes for check in self._tests.running},
             passed_late=any(check.passed_late for check in self._tests.running),
         )
+
+    @property
+    def large_sets(self) -> list[str]:
+        """The sets of the ruleset whose elements are not compared."""
+        return [] if self._mine is None else self._mine.firewall.large_sets
 
     def problems(self) -> Iterator[Problem]:
         """Yield the problems that have outlasted GRACE_MS, and the forwarding checks that fail or cannot run."""

@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import enum
 import fnmatch
-import ipaddress
+import itertools
 import zlib
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 import msgspec
 
-from vyos_agent.daemon.kernel.nftables.firewall import Firewall, digest, ignoring_entry
+from vyos_agent.daemon.kernel.rtnetlink import ip_address
+from vyos_agent.firewall_summary import Firewall, digest, ignoring_entry
+from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.agent.node_config import Address, Group, Route
+from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Macvlan, Route
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
 
-INTERFACES_MAX, INTERFACES_BESIDE_UPLINKS = 40, 24
-"""The maximum number of interfaces in a profile, without and with uplinks. A profile must fit into one datagram."""
+LISTED_MAX = 2 * limits.CHECKS
+"""How many interfaces a frame lists with their MAC addresses: enough for the LANs of all forwarding checks. The others
+take half a byte each, because a profile must fit into one datagram."""
+_FORWARDS, _UNKNOWN = 8, 7
+"""In that half byte: the bit for `Interface.forwards`, and the value of the other bits if the MTU is not stated."""
 INVITATIONS_MAX = 4
 """So many still fit into the largest profile."""
 ROWS, COLUMNS = 6, 16
@@ -52,10 +58,21 @@ class Interface(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RulesetDigest(msgspec.Struct, frozen=True, array_like=True):
-    """The digest of a ruleset, and the `firewall.DIGEST_METHOD` by which it was computed."""
+    """The digest of a ruleset, and the `firewall_summary.DIGEST_METHOD` by which it was computed."""
 
     method: int
     digest: bytes
+
+
+class MoreInterfaces(msgspec.Struct, frozen=True, array_like=True):
+    """The interfaces that a frame does not list, in the order of their keys."""
+
+    keys: int
+    """A hash of their keys. A member with other addresses cannot tell which interface is meant."""
+    mtus: tuple[int, ...]
+    """The most common MTUs."""
+    settings: bytes
+    """Half a byte for each interface: `_FORWARDS`, and the position of its MTU in `mtus`."""
 
 
 class Profile(msgspec.Struct, frozen=True, array_like=True):
@@ -82,6 +99,8 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     None in the profile of a member of 0.2."""
     ruleset: RulesetDigest | None = None
     """The digest of the nftables ruleset, or None if the member cannot read it."""
+    more_interfaces: MoreInterfaces | None = None
+    """The rest of `interfaces`. Only `Codec` uses it."""
 
     def has_other_ruleset(self, other: Profile) -> bool:
         """Return whether two rulesets differ. Digests that were computed in different ways show nothing."""
@@ -126,12 +145,49 @@ def problem(reason: FailoverReason, effect: FailoverEffect, name: str, message: 
     return Problem(ProblemKind.GATEWAY, name, reason, effect=effect, message=message, member=member)
 
 
-def decode(encoded: bytes) -> Profile | None:
-    """Return the profile in another member's frame, or None if it is missing or invalid."""
-    try:
-        return msgspec.msgpack.decode(encoded, type=Profile)
-    except msgspec.DecodeError:
-        return None
+class Codec:
+    """Converts the profiles of one group to and from their form in frames."""
+
+    def __init__(self, group: Group) -> None:
+        uses = interfaces(group)
+        probes = (check.probe for check in group.checks if isinstance(check.probe, ForwardingProbe))
+        checked = {probe.interface or group.addresses[0].interface for probe in probes} if group.addresses else set()
+        ordered = sorted(uses, key=lambda number: (uses[number].interface not in checked, number))
+        self._listed, self._unlisted = ordered[:LISTED_MAX], ordered[LISTED_MAX:]
+        self._unlisted_key = key(*self._unlisted)
+
+    def encode(self, mine: Profile) -> bytes:
+        """Return a profile as it is sent."""
+        if self._unlisted:
+            links = [mine.interfaces.get(number) for number in self._unlisted]
+            counts = collections.Counter(link.mtu for link in links if link)
+            mtus = tuple(mtu for mtu, _ in counts.most_common(_UNKNOWN))
+            digits = "".join(f"{_settings(link, mtus):x}" for link in links)
+            more = MoreInterfaces(self._unlisted_key, mtus, bytes.fromhex(digits + "0" * (len(digits) % 2)))
+            stated = {number: mine.interfaces[number] for number in self._listed if number in mine.interfaces}
+            mine = msgspec.structs.replace(mine, interfaces=stated, more_interfaces=more)
+        return msgspec.msgpack.encode(mine)
+
+    def decode(self, encoded: bytes) -> Profile | None:
+        """Return the profile in another member's frame, or None if it is missing or invalid."""
+        try:
+            theirs = msgspec.msgpack.decode(encoded, type=Profile)
+        except msgspec.DecodeError:
+            return None
+        more = theirs.more_interfaces
+        if more is None or more.keys != self._unlisted_key:
+            return theirs
+        links, mtus = dict(theirs.interfaces), dict(enumerate(more.mtus))
+        for number, digit in zip(self._unlisted, more.settings.hex(), strict=False):
+            if (settings := int(digit, 16)) != _UNKNOWN:
+                links[number] = Interface(bool(settings & _FORWARDS), mtus.get(settings & ~_FORWARDS, 0), b"")
+        return msgspec.structs.replace(theirs, interfaces=links, more_interfaces=None)
+
+
+def _settings(link: Interface | None, mtus: tuple[int, ...]) -> int:
+    if link is None:
+        return _UNKNOWN
+    return _FORWARDS * link.forwards | (mtus.index(link.mtu) if link.mtu in mtus else _UNKNOWN)
 
 
 def key(*names: object) -> int:
@@ -153,12 +209,19 @@ def interfaces(group: Group) -> dict[int, InterfaceUse]:
     keys: dict[InterfaceUse, int] = {}
     for address in (address for address in group.addresses if address.interface):
         keys.setdefault(_use(address), key(address.scoped))
+    with_address = {(use.interface, use.version) for use in keys}
     for route in (route for route in group.objects if isinstance(route, Route)):
         version = 6 if ":" in route.to else 4
-        if route.interface and all((use.interface, use.version) != (route.interface, version) for use in keys):
+        if route.interface and (route.interface, version) not in with_address:
             keys[InterfaceUse(route.interface, route.interface, version)] = key(route.interface, version)
-    most = INTERFACES_BESIDE_UPLINKS if group.uplinks else INTERFACES_MAX
-    return {number: use for use, number in list(keys.items())[:most]}
+    return {number: use for use, number in itertools.islice(keys.items(), limits.SERVICES)}
+
+
+def tested_routes(group: Group) -> dict[int, Route]:
+    """Return a route for each next hop that the members test, by its key. Those of default routes come first."""
+    routes = sorted((obj for obj in group.objects if isinstance(obj, Route)), key=lambda r: not r.to.endswith("/0"))
+    by_key = {key(route.via, route.interface): route for route in routes if route.via}
+    return dict(itertools.islice(by_key.items(), limits.probed_next_hops(len(group.addresses), len(routes))))
 
 
 def uplinks(group: Group) -> dict[int, InterfaceUse]:
@@ -168,17 +231,17 @@ def uplinks(group: Group) -> dict[int, InterfaceUse]:
 
 def has_nat(firewall: Firewall, group: Group) -> bool:
     """Return whether a source NAT rule names one of the group's interfaces, addresses or subnets."""
+    rules = [rule for of_chain in firewall.rules.values() for rule in of_chain if rule.source_nat]
     names = [name for use in (interfaces(group) | uplinks(group)).values() for name in (use.interface, use.device)]
-    shared = [ipaddress.ip_interface((address.ip, address.prefix)) for address in group.addresses]
-    # nft compares only the bytes of a prefix.
-    addresses = {ip.packed.rstrip(b"\0") for address in shared for ip in (address.ip, address.network.network_address)}
-    for rule in (rule for rules in firewall.rules.values() for rule in rules if rule.source_nat):
-        is_hairpin = any(name == "ct" for name, _ in rule.expressions)
-        if any(fnmatch.filter(names, pattern) for pattern in rule.interfaces):
-            return True
-        if not (rule.interfaces or is_hairpin) and any(value.rstrip(b"\0") in addresses for value in rule.constants):
-            return True
-    return False
+    if any(fnmatch.filter(names, pattern) for rule in rules for pattern in rule.interfaces):
+        return True
+    addresses = set()
+    for ip, prefix in ((ip_address(address.ip), address.prefix) for address in group.addresses):
+        subnet = int(ip) >> ip.max_prefixlen - prefix << ip.max_prefixlen - prefix
+        # nft compares only the bytes of a prefix.
+        addresses |= {ip.packed.rstrip(b"\0"), subnet.to_bytes(len(ip.packed)).rstrip(b"\0")}
+    without_hairpin = (rule for rule in rules if not (rule.interfaces or rule.uses_conntrack))
+    return any(value.rstrip(b"\0") in addresses for rule in without_hairpin for value in rule.constants)
 
 
 def sketch(firewall: Firewall) -> bytes:
@@ -257,21 +320,28 @@ def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int)
             yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RISKS_OUTAGE, next_hop, message)
     with_mac = {number for number, link in mine.profile.uplinks.items() if link.mac}
     on_ethernet = {use.interface for number, use in uplinks(group).items() if number in with_mac}
+    by_parent = collections.defaultdict[str, list[Macvlan]](list)
     for macvlan in sorted(other for other in group.macvlans if not other.of_uplink or other.interface in on_ethernet):
-        chains = []
-        for chain, rules in mine.firewall.rules.items():
-            # Rules for heartbeats are skipped, because heartbeats use the parent interface and not the macvlan.
-            for_clients = (rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants)
-            named = {name for rule in for_clients for name in rule.interfaces}
-            siblings = [other.name for other in group.macvlans if other.interface == macvlan.interface]
-            if macvlan.interface in named and not any(fnmatch.filter(siblings, pattern) for pattern in named):
-                chains.append(chain)
+        by_parent[macvlan.interface].append(macvlan)
+    named_in: dict[str, set[str]] = {}
+    for chain, rules in mine.firewall.rules.items() if by_parent else ():
+        # Rules for heartbeats are skipped, because heartbeats use the parent interface and not the macvlan.
+        for_clients = (rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants)
+        named_in[chain] = {name for rule in for_clients for name in rule.interfaces}
+    for parent, (macvlan, *siblings) in by_parent.items():
+        names = [other.name for other in (macvlan, *siblings)]
+        chains = [chain for chain, named in named_in.items() if parent in named and not _matches(names, named)]
         if chains:
             hint = f'write "{macvlan.interface}*" in {_listed(chains)}'
             message = f"the firewall rules for {macvlan.interface} do not match {macvlan.name} on {me}: {hint}"
             yield problem(
                 FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, macvlan.interface, message
             )
+
+
+def _matches(names: list[str], patterns: set[str]) -> bool:
+    prefixes = tuple(pattern[:-1] for pattern in patterns if pattern.endswith("*"))
+    return any(name in patterns or name.startswith(prefixes) for name in names)
 
 
 def _listed(names: list[str]) -> str:

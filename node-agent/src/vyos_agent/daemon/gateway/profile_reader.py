@@ -6,10 +6,10 @@ import asyncio
 import concurrent.futures
 import contextlib
 import ipaddress
+import itertools
 import socket
 import time
 from collections.abc import Callable, Collection, Iterator
-from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from vyos_agent.daemon.gateway import profile
@@ -17,33 +17,22 @@ from vyos_agent.daemon.gateway.client import Client
 from vyos_agent.daemon.gateway.next_hop import NextHopTest, Situation
 from vyos_agent.daemon.gateway.profile import Interface, LocalProfile, NextHop, Profile, RulesetDigest
 from vyos_agent.daemon.gateway.uplinks import Uplinks
+from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.nftables import firewall
-from vyos_agent.daemon.kernel.nftables.firewall import Firewall
 from vyos_agent.daemon.kernel.routing import neighbors
-from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link, ip_address
 from vyos_agent.daemon.lan.listener import NeighborQuery, Sender, own_sender, shared_sender
 from vyos_agent.daemon.process import realtime
-from vyos_agent.netlink import nft_messages
-from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.firewall_summary import DIGEST_METHOD, Firewall
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.agent.node_config import Address, Group, NodeConfig, Route, subnets
+from vyos_api.agent.node_config import Address, Group, NodeConfig, Route
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
-READ_PAUSE = 20
-"""The pause between two reads of the ruleset, as a multiple of the CPU time of the last read."""
 UNUSED_S = 60.0
-"""How long an unused next-hop probe or cached ruleset is kept."""
+"""How long an unused next-hop probe is kept."""
 
 T = TypeVar("T")
-
-
-class _Reading(NamedTuple):
-    firewall: Firewall | None = None
-    generation: bytes = b""
-    pause_until_s: float = 0.0
-    used_s: float = 0.0
 
 
 class GatewayRole(NamedTuple):
@@ -61,16 +50,13 @@ class GatewayRole(NamedTuple):
 class ProfileReader:
     """Inspects this node for all gateways. There is one per daemon, in the event loop's thread."""
 
-    def __init__(self, links: Links, addresses: NodeAddresses) -> None:
-        self._links, self._addresses = links, addresses
+    def __init__(self, links: Links, addresses: NodeAddresses, sync: SyncProcess) -> None:
+        self._links, self._addresses, self._sync = links, addresses, sync
         self._uplinks = Uplinks(links, addresses)
         self._worker = concurrent.futures.ThreadPoolExecutor(1, "profile_reader", realtime.use_worker_priority)
         self._query = NeighborQuery()
         self._tests: dict[str, NextHopTest] = {}
         """The test of each next hop, by its name in `LocalProfile.next_hops`."""
-        self._netlink: NetlinkSocket | None = None
-        self._readings: dict[tuple[str, ...], _Reading] = {}
-        """The cached ruleset for each list of ignored chains. Only the worker thread uses it."""
 
     def client(self) -> Client:
         """Return a client for one forwarding check."""
@@ -80,9 +66,8 @@ class ProfileReader:
         """Inspect this node as a member of a group. The result omits settings that cannot be read."""
         for unused in [name for name, test in self._tests.items() if time.monotonic() > test.used_s + UNUSED_S]:
             self._tests.pop(unused).close()
-        ruleset = await self._in_worker(lambda: self._read_firewall(config.ignored_chains))
-        via_next_hop = (obj for obj in group.objects if isinstance(obj, Route) and obj.via)
-        routes = {profile.key(route.via, route.interface): route for route in via_next_hop}
+        reading = await self._sync.firewall(config.ignored_chains)
+        ruleset, routes = reading.firewall, profile.tested_routes(group)
         results = await asyncio.gather(*(self._next_hop(group, route, role) for route in routes.values()))
         mine = Profile(
             interfaces={
@@ -91,12 +76,15 @@ class ProfileReader:
             next_hops={key: state for key, (state, _) in zip(routes, results, strict=True)},
             configuration=profile.configuration(group),
             nat=None if ruleset is None else profile.has_nat(ruleset, group),
-            ruleset=None if ruleset is None else RulesetDigest(firewall.DIGEST_METHOD, ruleset.digest),
+            ruleset=None if ruleset is None else RulesetDigest(DIGEST_METHOD, ruleset.digest),
             uplinks={key: state for key, use in profile.uplinks(group).items() if (state := self._interface(use))},
             uplink_addresses=self._uplinks.addresses(group) if role.owns else {},
         )
         next_hops = {key: text for key, (_, text) in zip(routes, results, strict=True)}
         problems = list(self._uplinks.problems(group, config.node, owns=role.owns))
+        if reading.has_failed:
+            message = f"{config.node} cannot read its ruleset: see its agent's log"
+            problems.append(profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", message))
         if not role.owns:  # an owner reports the routes that its kernel rejects
             problems += self._missing_route_interfaces(group, config.node)
         return LocalProfile(mine, ruleset or Firewall(), next_hops, tuple(problems))
@@ -112,8 +100,6 @@ class ProfileReader:
             test.close()
         self._query.close()
         self._worker.shutdown()
-        if self._netlink is not None:
-            self._netlink.close()
 
     def _missing_route_interfaces(self, group: Group, me: str) -> Iterator[Problem]:
         """Yield the interfaces without a carrier that only routes name, unless a host service may create them."""
@@ -128,26 +114,14 @@ class ProfileReader:
     async def _in_worker(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)
 
-    def _read_firewall(self, ignored: tuple[str, ...]) -> Firewall | None:
-        """Return the latest ruleset that could be read."""
-        now_s, reading = time.monotonic(), self._readings.get(ignored, _Reading())
-        with contextlib.suppress(OSError):
-            self._netlink = self._netlink or firewall.open_socket()
-            generation, began_s = nft_messages.generation(self._netlink), time.thread_time()
-            if generation != reading.generation and now_s >= reading.pause_until_s:
-                ruleset = firewall.read(self._netlink, ignored)
-                reading = _Reading(ruleset, generation, now_s + READ_PAUSE * (time.thread_time() - began_s))
-        self._readings = {key: other for key, other in self._readings.items() if now_s < other.used_s + UNUSED_S}
-        self._readings[ignored] = reading._replace(used_s=now_s)
-        return reading.firewall
-
     def _interface(self, use: profile.InterfaceUse) -> Interface | None:
         if (parent := self._links.get(use.interface)) is None:
             return None
         device = self._links.get(use.device) or parent
         directory = f"ipv4/conf/{device.name}" if use.version == 4 else "ipv6/conf/all"
         try:  # reading takes no lock in the kernel
-            forwards = Path(f"/proc/sys/net/{directory}/forwarding").read_bytes() != b"0\n"
+            with open(f"/proc/sys/net/{directory}/forwarding", "rb", buffering=0) as setting:
+                forwards = setting.read(2) != b"0\n"
         except OSError:
             return None
         return Interface(forwards, parent.details.mtu, device.mac[:6])
@@ -181,7 +155,7 @@ class ProfileReader:
     def _situation(self, address: IpAddress, link: Link, route: Route, role: GatewayRole) -> Situation:
         def sender() -> Sender | None:
             shared = shared_sender(address, link, role.served(), self._links.get)
-            own = own_sender(address, link, self._addresses.entries, any_subnet=role.owns and shared is None)
+            own = own_sender(address, link, self._addresses.on(link.index), any_subnet=role.owns and shared is None)
             return own or shared
 
         key = profile.key(route.via, route.interface)
@@ -195,14 +169,20 @@ class ProfileReader:
 
     async def _link_to(self, address: IpAddress, route: Route, group: Group) -> Link | None:
         """Return the interface on which to probe a next hop, or None if it is unknown or must not be probed."""
-        networks = [(text, shared.interface) for shared in group.addresses for text in subnets([shared])]
-        networks += [(obj.to, obj.interface) for obj in group.objects if isinstance(obj, Route) and not obj.via]
-        of_group = (device for text, device in networks if device and address in ipaddress.ip_network(text))
+        on_lans = (shared.interface for shared in group.addresses if _is_in_subnet(address, shared))
+        direct = (obj for obj in group.objects if isinstance(obj, Route) and not obj.via)
+        routed = (obj.interface for obj in direct if address in ipaddress.ip_network(obj.to))
+        of_group = filter(None, itertools.chain(on_lans, routed))
         of_node = (socket.if_indextoname(entry.index) for entry in self._addresses.entries if address in entry.network)
         name = route.interface or next(of_group, None) or next(of_node, None)
         if any(uplink.mac and name in uplink.names for uplink in group.uplinks):
             return None  # [UPLINK-1]
         return None if name is None else self._links.get(name) or await self._in_worker(lambda: _read_link(name))
+
+
+def _is_in_subnet(address: IpAddress, shared: Address) -> bool:
+    ip, host_bits = ip_address(shared.ip), address.max_prefixlen - shared.prefix
+    return ip.version == address.version and not ip.is_link_local and int(ip) >> host_bits == int(address) >> host_bits
 
 
 def _read_link(name: str) -> Link | None:

@@ -79,7 +79,7 @@ class Uplinks:
 
     def _on(self, interface: str) -> list[KernelAddress]:
         link = self._links.get(interface)
-        return [entry for entry in self._addresses.entries if link is not None and entry.index == link.index]
+        return list(self._addresses.on(link.index)) if link else []
 
 
 class AddressHistory:

@@ -1,4 +1,4 @@
-"""Run the sync process (`vyos_agent.conntrack`) while a group needs it, and start it again if it ends or hangs.
+"""Run the sync process (`vyos_agent.conntrack`) while there is a gateway, and start it again if it ends or hangs.
 
 The daemon never waits for the sync process. A configuration that has not been sent yet is replaced by a newer one.
 """
@@ -16,7 +16,16 @@ import msgspec
 
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.netlink import socket_buffers
-from vyos_agent.sync_protocol import LINE_MAX, REPORT_S, ClusterSyncConfig, GroupKey, GroupState, SyncConfig, SyncReport
+from vyos_agent.sync_protocol import (
+    LINE_MAX,
+    REPORT_S,
+    ClusterSyncConfig,
+    FirewallReading,
+    GroupKey,
+    GroupState,
+    SyncConfig,
+    SyncReport,
+)
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import SyncError
 
@@ -41,6 +50,7 @@ class SyncProcess:
         """Why the process sends no reports. It is "" while reports arrive, and during the first start."""
         self.listeners: set[Callable[[], None]] = set()
         """Called after each report, and when the process stops reporting."""
+        self._firewalls: dict[tuple[str, ...], FirewallReading] = {}
         self._addresses = addresses
         self._clusters: dict[str, tuple[str, ClusterSyncConfig]] = {}
         self._changed = asyncio.Event()
@@ -65,6 +75,19 @@ class SyncProcess:
         """Whether a sync process may be dumping the conntrack table. An exiting process dumps it without notice."""
         return bool(self._listing or self._ending)
 
+    async def firewall(self, ignored_chains: tuple[str, ...]) -> FirewallReading:
+        """Return the latest reading of the ruleset. Waits for the first one, unless the process does not work."""
+        reported = asyncio.Event()
+        self.listeners.add(reported.set)
+        try:
+            while ignored_chains not in self._firewalls and not self.problem:
+                await reported.wait()
+                reported.clear()
+        finally:
+            self.listeners.discard(reported.set)
+        reading = self._firewalls.get(ignored_chains, FirewallReading(ignored_chains, None))
+        return msgspec.structs.replace(reading, has_failed=True) if self.problem else reading
+
     def configure(self, name: str, cluster: ClusterSyncConfig) -> None:
         """Set the sync configuration of the cluster with this name."""
         if self._clusters.get(cluster.id) != (name, cluster):
@@ -83,6 +106,7 @@ class SyncProcess:
     def _apply(self) -> None:
         groups = (group for _, cluster in self._clusters.values() for group in cluster.groups)
         needed = any(group.members or group.has_routes for group in groups)
+        needed |= any(cluster.has_gateway for _, cluster in self._clusters.values())
         needed |= self._has_copies and bool(self._clusters)
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
@@ -90,7 +114,7 @@ class SyncProcess:
             self._ending.add(self._task)
             self._task.add_done_callback(self._ended)
             self._task.cancel()
-            self._task, self.states, self.problem = None, {}, ""
+            self._task, self.states, self.problem, self._firewalls = None, {}, "", {}
             self._listing, self._announced, self._has_copies = 0, 0, False
             asyncio.get_running_loop().call_soon(self._notify)
         self._changed.set()
@@ -161,6 +185,8 @@ class SyncProcess:
                 return False
             report, limit_s = msgspec.json.decode(line, type=SyncReport), LATE_S
             self._reported_errors, self._listing = report.errors, report.listing
+            if report.firewalls is not None:
+                self._firewalls = {reading.ignored_chains: reading for reading in report.firewalls}
             for sysctl, wanted_bytes in report.capped_buffers.items():
                 socket_buffers.log_capped(sysctl, wanted_bytes)
             self._update({state.key: state for state in report.groups}, "")

@@ -12,17 +12,18 @@ import functools
 import ipaddress
 import os
 import socket
+import struct
 from collections.abc import Iterable, Mapping, Sequence
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
-from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, ifaddrmsg
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_NOARP, IFF_RUNNING, IFF_UP, ifinfmsg
-from pyroute2.netlink.rtnl.rtmsg import rtmsg
+from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, IFA_F_TENTATIVE
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_NOARP, IFF_RUNNING, IFF_UP
 
-from vyos_agent.daemon.kernel.links.link_requests import IPV4_SETTINGS, ipv4_change
+from vyos_agent.daemon.kernel.links import link_requests
+from vyos_agent.daemon.kernel.links.link_requests import IFINFOMSG, IPV4_SETTINGS, LinkAttribute, ipv4_change
 from vyos_agent.daemon.kernel.routing import routes, rules
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, ObjectKind
-from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, attribute, nested, number, request
 from vyos_api.agent import node_config
 from vyos_api.agent.node_config import NAME_BYTES, Address, KernelObject, Macvlan, Route, is_link_local
 
@@ -36,6 +37,12 @@ READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
 RTEXT_FILTER_SKIP_STATS = 8
 ARPHRD_ETHER, ARPHRD_LOOPBACK = 1, 772
+IFADDRMSG = struct.Struct("=BBBBI")
+"""struct ifaddrmsg: family, prefix length, flags, scope, interface index."""
+_PEER_ADDRESS, _LOCAL_ADDRESS, _BROADCAST, _LIFETIMES, _ADDRESS_FLAGS, _ADDRESS_PROTOCOL = 1, 2, 4, 6, 8, 11
+"""IFA_* in linux/if_addr.h."""
+_CACHE_INFO = struct.Struct("=II8x")
+"""struct ifa_cacheinfo: the preferred and the valid lifetime."""
 
 IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -97,6 +104,8 @@ class KernelAddress:
     deprecated: bool = dataclasses.field(default=False, compare=False)
     has_subnet_route: bool = dataclasses.field(default=False, compare=False)
     """Whether the kernel has added a subnet route for the address: it has neither a host prefix nor noprefixroute."""
+    tentative: bool = dataclasses.field(default=False, compare=False)
+    """Whether duplicate address detection is still running, or has failed."""
 
     @property
     def place(self) -> tuple[str, int]:
@@ -106,12 +115,33 @@ class KernelAddress:
     @property
     def ip(self) -> IpAddress:
         """The address without its prefix."""
-        return _ip(self.address)
+        return ip_address(self.address)
 
     @property
     def network(self) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
         """The subnet of the address."""
-        return ipaddress.ip_network(f"{self.address}/{self.prefix}", strict=False)
+        kind = ipaddress.IPv4Network if self.ip.version == 4 else ipaddress.IPv6Network
+        return kind((int(self.ip), self.prefix), strict=False)
+
+
+class SharedSubnets:
+    """The subnets of a cluster's addresses on this node."""
+
+    def __init__(self, entries: Iterable[KernelAddress]) -> None:
+        self._indexes: dict[tuple[int, int], dict[int, set[int]]] = {}
+        """The interfaces of each subnet, by IP version and number of host bits, and then by the subnet's other bits."""
+        for entry in entries:
+            if host_bits := entry.ip.max_prefixlen - entry.prefix:
+                subnets = self._indexes.setdefault((entry.ip.version, host_bits), {})
+                subnets.setdefault(int(entry.ip) >> host_bits, set()).add(entry.index)
+
+    def index_of(self, ip: IpAddress) -> int | None:
+        """Return the interface whose subnet contains an address; None if there is none, or more than one."""
+        indexes: set[int] = set()
+        for (version, host_bits), subnets in self._indexes.items():
+            if version == ip.version:
+                indexes.update(subnets.get(int(ip) >> host_bits, ()))
+        return indexes.pop() if len(indexes) == 1 else None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -184,7 +214,7 @@ class Kernel:
     def addresses(self, index: int = 0) -> list[KernelAddress]:
         """Return the addresses of one interface, or of all interfaces if `index` is 0. Raises OSError."""
         try:
-            replies = self._socket.dump(_addresses_request(index))
+            replies = self._socket.dump(request(rtnl.RTM_GETADDR, NLM_F_DUMP, IFADDRMSG.pack(0, 0, 0, 0, index), {}))
         except OSError as error:
             if error.errno == errno.ENODEV:
                 return []
@@ -194,12 +224,13 @@ class Kernel:
     def route(self, address: str, source: str | None = None) -> Egress | None:
         """Return the path of this node's packets to an address, or None if there is none. Raises OSError."""
         try:
-            reply = self._socket.get(_route_request(address, source))
+            reply = self._socket.get(routes.path_request(address, source))
         except OSError as error:
             if error.errno in routes.NO_ROUTE:
                 return None
             raise
-        return _route(reply)
+        path = routes.decode(reply)
+        return Egress(path.is_local, path.link_index or 0, path.via)
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         """Add or renew addresses in one batch. Returns the kernel's error, or None, for each."""
@@ -213,10 +244,10 @@ class Kernel:
         """Return the routes and rules that a daemon has added. See `ObjectKind.listed`. Raises OSError."""
         return [obj for kind in KINDS.values() for obj in kind.listed(self._socket)]
 
-    def add_object(self, obj: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
+    def add_object(self, obj: KernelObject, shared: SharedSubnets, *, replace: bool) -> OSError | None:
         """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's error, or None.
 
-        `shared` are the cluster's addresses here. A next hop in the subnet of such an address uses its interface.
+        A next hop in one of the `shared` subnets uses that subnet's interface.
         """
         try:
             index = self._index(obj, shared) if isinstance(obj, Route) else None
@@ -224,22 +255,20 @@ class Kernel:
             return error
         return self._socket.change([KINDS[type(obj)].addition(obj, index, replace=replace)])[0]
 
-    def route_state(self, route: Route, shared: Iterable[KernelAddress]) -> routes.RouteState:
+    def route_state(self, route: Route, shared: SharedSubnets) -> routes.RouteState:
         """Compare what `add_object` would add with the kernel's route of the same key. Raises OSError."""
         return routes.state(self._socket, route, self._index(route, shared))
 
     def matching_prefix(self, address: str) -> int:
         """Return the prefix length of the route to an address; 0 if there is none. Raises OSError."""
         used = routes.lookup(self._socket, address)
-        return ipaddress.ip_network(used.route.to).prefixlen if used else 0
+        return used.prefix if used else 0
 
-    def _index(self, route: Route, shared: Iterable[KernelAddress]) -> int | None:
+    def _index(self, route: Route, shared: SharedSubnets) -> int | None:
         """Return the outgoing interface of a route; None if the kernel chooses it."""
         if route.interface is None:
             # The kernel could choose the previous interface of an IPv6 address, whose subnet route expires later.
-            subnets = (entry for entry in shared if entry.prefix < entry.ip.max_prefixlen)
-            indexes = {entry.index for entry in subnets if route.via and _ip(route.via) in entry.network}
-            return indexes.pop() if len(indexes) == 1 else None
+            return shared.index_of(ip_address(route.via)) if route.via else None
         link = self.link(route.interface)
         if link is None:
             raise OSError(errno.ENODEV, f"there is no interface {route.interface}")
@@ -266,61 +295,42 @@ class Kernel:
         self.change([ipv4_change(index, {"promote_secondaries": 1})])
 
 
-_MACVLANS_REQUEST = encode(
-    ifinfmsg(),
+_MACVLANS_REQUEST = request(
     rtnl.RTM_GETLINK,
     NLM_F_DUMP,
-    {"index": 0},
-    [("IFLA_EXT_MASK", RTEXT_FILTER_SKIP_STATS), ("IFLA_LINKINFO", {"attrs": [("IFLA_INFO_KIND", "macvlan")]})],
+    IFINFOMSG.pack(0, 0, 0, 0),
+    {
+        LinkAttribute.EXTENSIONS: RTEXT_FILTER_SKIP_STATS,
+        LinkAttribute.LINK_INFO: attribute(link_requests.INFO_KIND, b"macvlan\0"),
+    },
 )
 
 
 @functools.lru_cache(maxsize=4096)
-def _ip(text: str) -> IpAddress:
+def ip_address(text: str) -> IpAddress:
+    """Parse an IP address. The same few are parsed again and again, and each takes up to 10 µs."""
     return ipaddress.ip_address(text)
 
 
-# A takeover repeats the requests from the cluster's start, mostly with the same replies, so these caches save it 1 ms.
-@functools.lru_cache(maxsize=1024)
 def _link_request(name: str | int) -> bytes:
-    if isinstance(name, int):
-        return encode(ifinfmsg(), rtnl.RTM_GETLINK, 0, {"index": name}, [("IFLA_EXT_MASK", RTEXT_FILTER_SKIP_STATS)])
-    kind = "IFLA_IFNAME" if len(name.encode()) <= NAME_BYTES else "IFLA_ALT_IFNAME"
-    attributes = ((kind, name), ("IFLA_EXT_MASK", RTEXT_FILTER_SKIP_STATS))
-    return encode(ifinfmsg(), rtnl.RTM_GETLINK, 0, {"index": 0}, attributes)
+    attributes: dict[int, bytes | int] = {LinkAttribute.EXTENSIONS: RTEXT_FILTER_SKIP_STATS}
+    if isinstance(name, str):
+        encoded = os.fsencode(name)
+        attributes[LinkAttribute.NAME if len(encoded) <= NAME_BYTES else LinkAttribute.ALTERNATIVE_NAME] = (
+            encoded + b"\0"
+        )
+    return request(rtnl.RTM_GETLINK, 0, IFINFOMSG.pack(0, name if isinstance(name, int) else 0, 0, 0), attributes)
 
 
-@functools.lru_cache(maxsize=1024)
-def _addresses_request(index: int) -> bytes:
-    return encode(ifaddrmsg(), rtnl.RTM_GETADDR, NLM_F_DUMP, {"index": index})
+def _address(kind: int, flags: int, entry: KernelAddress, attributes: Mapping[int, bytes | int]) -> bytes:
+    ip = entry.ip
+    head = IFADDRMSG.pack(FAMILIES[ip.version], entry.prefix, 0, 0, entry.index)
+    return request(kind, flags, head, {_LOCAL_ADDRESS: ip.packed, _PEER_ADDRESS: ip.packed, **attributes})
 
 
-@functools.lru_cache(maxsize=4096)
-def _route_request(address: str, source: str | None) -> bytes:
-    ip = _ip(address)
-    fields = {"family": FAMILIES[ip.version], "dst_len": ip.max_prefixlen, "src_len": ip.max_prefixlen if source else 0}
-    return encode(
-        rtmsg(), rtnl.RTM_GETROUTE, 0, fields, [("RTA_DST", address), *([("RTA_SRC", source)] if source else [])]
-    )
-
-
-@functools.lru_cache(maxsize=4096)
-def _route(reply: bytes) -> Egress:
-    with decoded(rtmsg(), reply) as route:
-        local = route["type"] == rtnl.rt_type["local"]
-        return Egress(local, route.get_attr("RTA_OIF") or 0, route.get_attr("RTA_GATEWAY"))
-
-
-def _address(kind: int, flags: int, entry: KernelAddress, *attributes: tuple[str, object]) -> bytes:
-    fields = {"family": FAMILIES[entry.ip.version], "prefixlen": entry.prefix, "index": entry.index}
-    named = (("IFA_LOCAL", entry.address), ("IFA_ADDRESS", entry.address))
-    return encode(ifaddrmsg(), kind, flags, fields, (*named, *attributes))
-
-
-@functools.lru_cache(maxsize=4096)
 def removal(entry: KernelAddress) -> bytes:
     """Encode the request that removes an address."""
-    return _address(rtnl.RTM_DELADDR, 0, entry)
+    return _address(rtnl.RTM_DELADDR, 0, entry, {})
 
 
 def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
@@ -328,70 +338,73 @@ def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
     return [KINDS[type(obj)].removal(obj) for obj in objects]
 
 
-@functools.lru_cache(maxsize=4096)
 def _put(put: Put) -> bytes:
-    """Encode one request. Cached, because renewals of the same address are equal."""
     entry = put.entry
-    attributes: list[tuple[str, object]] = [
-        ("IFA_CACHEINFO", {"ifa_preferred": 0 if put.deprecated else put.life_s, "ifa_valid": put.life_s}),
-        ("IFA_PROTO", MARK),
-    ]
+    attributes: dict[int, bytes | int] = {
+        _LIFETIMES: _CACHE_INFO.pack(0 if put.deprecated else put.life_s, put.life_s),
+        _ADDRESS_PROTOCOL: bytes([MARK]),
+    }
     if put.broadcast is not None:
-        attributes.append(("IFA_BROADCAST", put.broadcast))
+        attributes[_BROADCAST] = socket.inet_aton(put.broadcast)
     if entry.ip.version == 6:
         # No duplicate address detection (RFC 4862) between members: the protocol decides which of them has the address.
-        attributes.append(("IFA_FLAGS", IFA_F_NODAD | (IFA_F_NOPREFIXROUTE if entry.prefix == 128 else 0)))
-    flags = NLM_F_CREATE | (NLM_F_EXCL if put.new else NLM_F_REPLACE)
-    return _address(rtnl.RTM_NEWADDR, flags, entry, *attributes)
+        attributes[_ADDRESS_FLAGS] = IFA_F_NODAD | (IFA_F_NOPREFIXROUTE if entry.prefix == 128 else 0)
+    return _address(rtnl.RTM_NEWADDR, NLM_F_CREATE | (NLM_F_EXCL if put.new else NLM_F_REPLACE), entry, attributes)
 
 
-@functools.lru_cache(maxsize=256)
+def link_names(message: bytes) -> list[str]:
+    """Return the name and the alternative names in a message about a link."""
+    attributes = dict(nested(message, HEADER.size + IFINFOMSG.size))
+    alternatives = (name for _, name in nested(attributes.get(LinkAttribute.PROPERTIES, b"")))
+    return [os.fsdecode(name.rstrip(b"\0")) for name in (attributes.get(LinkAttribute.NAME, b""), *alternatives)]
+
+
 def _link(reply: bytes) -> Link:
-    with decoded(ifinfmsg(), reply) as link:
-        kind = link["ifi_type"]
-        mac = link.get_attr("IFLA_ADDRESS") if kind in (ARPHRD_ETHER, ARPHRD_LOOPBACK) else None
-        families = link.get_attr("IFLA_AF_SPEC")
-        inet = families.get_attr("AF_INET") if families else None
-        driver, master = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND"), link.get_attr("IFLA_MASTER") or 0
-        return Link(
-            index=link["index"],
-            name=os.fsdecode(link.get_attr("IFLA_IFNAME")),  # bytes, if it is not UTF-8
-            mac=packed(mac) if mac else b"",
-            type=kind,
-            up=link["flags"] & READY == READY,
-            promotes=bool(inet and inet["promote_secondaries"]),
-            in_vrf=bool(master) and link.get_nested("IFLA_LINKINFO", "IFLA_INFO_SLAVE_KIND") == "vrf",
-            uses_arp=not link["flags"] & IFF_NOARP,
-            details=LinkDetails(
-                enabled=bool(link["flags"] & IFF_UP),
-                lower=link.get_attr("IFLA_LINK") if driver == "macvlan" else 0,
-                master=master,
-                group=link.get_attr("IFLA_GROUP") or 0,
-                mtu=link.get_attr("IFLA_MTU") or 0,
-                alias=os.fsdecode(link.get_attr("IFLA_IFALIAS") or ""),
-                ipv4={name: inet[name] for name in IPV4_SETTINGS} if inet else {},
-            ),
-        )
+    kind, index, flags, _ = IFINFOMSG.unpack_from(reply, HEADER.size)
+    attributes = dict(nested(reply, HEADER.size + IFINFOMSG.size))
+    driver = dict(nested(attributes.get(LinkAttribute.LINK_INFO, b"")))
+    families = dict(nested(attributes.get(LinkAttribute.FAMILIES, b"")))
+    settings = memoryview(dict(nested(families.get(socket.AF_INET, b""))).get(link_requests.INET_SETTINGS, b"")).cast(
+        "I"
+    )
+    ipv4 = {name: settings[position - 1] for name, position in IPV4_SETTINGS.items()} if settings else {}
+    is_macvlan = driver.get(link_requests.INFO_KIND) == b"macvlan\0"
+    return Link(
+        index=index,
+        name=os.fsdecode(attributes[LinkAttribute.NAME].rstrip(b"\0")),
+        mac=attributes.get(LinkAttribute.ADDRESS, b"") if kind in (ARPHRD_ETHER, ARPHRD_LOOPBACK) else b"",
+        type=kind,
+        up=flags & READY == READY,
+        promotes=bool(ipv4.get("promote_secondaries")),
+        in_vrf=driver.get(link_requests.INFO_SLAVE_KIND) == b"vrf\0",
+        uses_arp=not flags & IFF_NOARP,
+        details=LinkDetails(
+            enabled=bool(flags & IFF_UP),
+            lower=number(attributes.get(LinkAttribute.LINK)) if is_macvlan else 0,
+            master=number(attributes.get(LinkAttribute.MASTER)),
+            group=number(attributes.get(LinkAttribute.GROUP)),
+            mtu=number(attributes.get(LinkAttribute.MTU)),
+            alias=os.fsdecode(attributes.get(LinkAttribute.ALIAS, b"").rstrip(b"\0")),
+            ipv4=ipv4,
+        ),
+    )
 
 
-@functools.lru_cache(maxsize=8192)
 def _entry(reply: bytes) -> KernelAddress | None:
-    """Decode one address. Returns None if it is not an IP address.
-
-    The result is cached, because kube-proxy in IPVS mode may give a node thousands of permanent addresses.
-    """
-    with decoded(ifaddrmsg(), reply) as address:
-        if address["family"] not in (socket.AF_INET, socket.AF_INET6):
-            return None
-        lifetime = address.get_attr("IFA_CACHEINFO")
-        return KernelAddress(
-            index=address["index"],
-            address=address.get_attr("IFA_LOCAL") or address.get_attr("IFA_ADDRESS"),
-            prefix=address["prefixlen"],
-            marked=address.get_attr("IFA_PROTO") == MARK,
-            left_s=lifetime["ifa_valid"],
-            broadcast=address.get_attr("IFA_BROADCAST") if address["family"] == socket.AF_INET else None,
-            deprecated=bool(address["flags"] & IFA_F_DEPRECATED),
-            has_subnet_route=address["prefixlen"] < (32 if address["family"] == socket.AF_INET else 128)
-            and not (address.get_attr("IFA_FLAGS") or 0) & IFA_F_NOPREFIXROUTE,
-        )
+    """Decode one address. Returns None if it is not an IP address."""
+    family, prefix, flags, _, index = IFADDRMSG.unpack_from(reply, HEADER.size)
+    if family not in (socket.AF_INET, socket.AF_INET6):
+        return None
+    attributes = dict(nested(reply, HEADER.size + IFADDRMSG.size))
+    address = attributes.get(_LOCAL_ADDRESS) or attributes[_PEER_ADDRESS]
+    return KernelAddress(
+        index=index,
+        address=socket.inet_ntop(family, address),
+        prefix=prefix,
+        marked=number(attributes.get(_ADDRESS_PROTOCOL)) == MARK,
+        left_s=_CACHE_INFO.unpack(attributes[_LIFETIMES])[1],
+        broadcast=socket.inet_ntoa(attributes[_BROADCAST]) if _BROADCAST in attributes else None,
+        deprecated=bool(flags & IFA_F_DEPRECATED),
+        has_subnet_route=prefix < 8 * len(address) and not number(attributes.get(_ADDRESS_FLAGS)) & IFA_F_NOPREFIXROUTE,
+        tentative=bool(flags & IFA_F_TENTATIVE),
+    )

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Link, packed
 from vyos_agent.daemon.lan.port_budget import PortBudget, Waiting
 from vyos_agent.guardian.process import CONTROL_PRIORITY
+from vyos_agent.netlink import socket_buffers
 from vyos_api.agent.node_config import Address, Macvlan
 
 logger = logging.getLogger(__name__)
@@ -37,14 +38,23 @@ TARGET_LINK_LAYER_ADDRESS = 2
 HOP_LIMIT = 255
 """Receivers drop packets with any other hop limit (RFC 4861 section 7.1.2)."""
 FORWARDING = "/proc/sys/net/ipv6/conf/{}/forwarding"
+BURST_BYTES = 1 << 20
+"""The send buffer. It holds two frames for each address of a cluster while a slow port sends them."""
+
+
+def sending_socket() -> socket.socket:
+    """Open a packet socket that sends on any interface, and never receives. Raises OSError."""
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
+    socket_buffers.set_size(sock, socket_buffers.SEND, BURST_BYTES)
+    return sock
 
 
 class Announcer:
-    """Announces on all interfaces through one packet socket, which never receives."""
+    """Announces on all interfaces through one packet socket."""
 
     def __init__(self, link_named: Callable[[str | None], Link | None]) -> None:
         self._link_named = link_named
-        self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
+        self._sock = sending_socket()
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
         self._logged: set[str] = set()
         self.budget = PortBudget()

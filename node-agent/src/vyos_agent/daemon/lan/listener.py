@@ -46,9 +46,6 @@ SO_RCVBUF_BYTES = 64 * 1024
 NET_DEV = "/proc/thread-self/net/dev"
 SIOCGIFHWADDR, MAC_AT = 0x8927, 18
 """Request code from linux/sockios.h, and the address's offset in struct ifreq."""
-IF_INET6 = "/proc/thread-self/net/if_inet6"
-LINK_LOCAL, TENTATIVE, PERMANENT = "20", 0x40, 0x80
-"""A scope and two flags in IF_INET6, whose columns are address, interface, prefix length, scope, flags and name."""
 PACKET_OUTGOING = 4
 """Packet type of this host's own frames (linux/if_packet.h)."""
 
@@ -81,6 +78,8 @@ class NeighborListener:
     def __init__(self, link: Link) -> None:
         _closer.submit(_close, ())  # starts the thread now, because starting it later would block the event loop
         self.link = link
+        self.has_backlog = False
+        """Whether the last `receive` may have left replies."""
         self._sockets = {kind: _open(kind, link.index) for kind in KINDS.values()}
         self._wanted: frozenset[IpAddress] = frozenset()
 
@@ -95,9 +94,12 @@ class NeighborListener:
             socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
 
     def receive(self) -> Iterator[NeighborReply]:
-        """Return the replies that have arrived. Never blocks."""
+        """Return the replies that have arrived, without copies. Never blocks."""
+        self.has_backlog = False
         for kind, sock in self._sockets.items():
-            for data in _queued(sock):
+            frames = list(_queued(sock))
+            self.has_backlog |= len(frames) == READS_MAX
+            for data in dict.fromkeys(frames):
                 reply = _arp(data) if kind == announcer.ETH_P_ARP else _na(data)
                 if reply is not None and reply.ip in self._wanted:
                     yield reply
@@ -225,19 +227,19 @@ def own_sender(
 ) -> Sender | None:
     """Return one of this node's own `addresses` from which to ask for `target`, or None if the interface has none.
 
-    For IPv4, it is in the target's subnet, because routers ignore other senders. `any_subnet` only prefers that.
+    For IPv6, it is link-local. For IPv4, it is in the target's subnet, because routers ignore other senders.
+    `any_subnet` only prefers that.
     """
-    if target.version == 6:
-        return _link_local_sender(link)
     # Kernels before 5.18 do not mark shared addresses, but their lifetimes are short.
     own = [
         entry
         for entry in addresses
-        if (entry.index, entry.ip.version) == (link.index, 4) and entry.left_s > PERMANENT_S
+        if (entry.index, entry.ip.version) == (link.index, target.version) and entry.left_s > PERMANENT_S
     ]
-    usable = [entry for entry in own if target in entry.network]
-    if any_subnet:
-        usable += own
+    if target.version == 6:
+        usable = [entry for entry in own if entry.ip.is_link_local and not entry.tentative]
+    else:
+        usable = [entry for entry in own if target in entry.network] or (own if any_subnet else [])
     return Sender(usable[0].ip, link.mac) if usable else None
 
 
@@ -251,17 +253,6 @@ def shared_sender(
     nearest = max(usable, key=lambda shared: target in ipaddress.ip_interface((shared.ip, shared.prefix)).network)
     macvlan = link_named(nearest.device) if nearest.mac else None
     return Sender(ipaddress.ip_address(nearest.ip), macvlan.mac if macvlan and macvlan.up else link.mac)
-
-
-def _link_local_sender(link: Link) -> Sender | None:
-    """Find a link-local address without the kernel's RTNL lock. A shared one is not permanent."""
-    with contextlib.suppress(OSError), open(IF_INET6) as table:
-        for line in table:
-            packed, index, _, scope, flags, _ = line.split()
-            is_usable = int(flags, 16) & (TENTATIVE | PERMANENT) == PERMANENT
-            if int(index, 16) == link.index and scope == LINK_LOCAL and is_usable:
-                return Sender(ipaddress.IPv6Address(bytes.fromhex(packed)), link.mac)
-    return None
 
 
 def own_macs() -> frozenset[bytes]:
@@ -282,7 +273,7 @@ class NeighborQuery:
     """Sends requests on all interfaces through one packet socket."""
 
     def __init__(self) -> None:
-        self._sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
+        self._sock = announcer.sending_socket()
 
     def ask(self, ip: IpAddress, link: Link, sender: Sender | None, *, to: bytes | None = None) -> bool:
         """Send one ARP request or neighbor solicitation for an address. Returns whether it was sent.

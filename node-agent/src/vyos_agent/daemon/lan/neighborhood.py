@@ -119,7 +119,7 @@ class Neighborhood:
             return NeighborsReplied(request.interface, {}, heard=True)  # without ARP, silence means nothing
 
         def send(host: IpAddress) -> bool:
-            sender = own_sender(host, link, self._addresses.entries)
+            sender = own_sender(host, link, self._addresses.on(link.index))
             sender = sender or shared_sender(host, link, served(), self._links.get)
             may_probe = host.packed == request.owner and host.version == 4
             return (sender is not None or may_probe) and self._query.ask(host, link, sender)
@@ -174,7 +174,9 @@ class Neighborhood:
         for address, mac, _ in itertools.islice(candidates, LISTED_MAX):
             ip = ipaddress.ip_address(address)
             is_host = not (ip.is_unspecified or ip.is_multicast or self._addresses.has(str(ip)))
-            is_on_link = any(ip in network for network in networks) or own_sender(ip, link, self._addresses.entries)
+            is_on_link = any(ip in network for network in networks) or own_sender(
+                ip, link, self._addresses.on(link.index)
+            )
             if is_host and is_on_link and excluded.isdisjoint((address, mac)):
                 hosts.setdefault(mac or address, address)
         return tuple(hosts.values())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import dataclasses
 from collections.abc import Callable, Hashable
 
@@ -17,7 +18,7 @@ RESERVED, RESERVED_MS = 3, 10_000
 WINDOW_MS = 1_050
 """A second, and a margin for the jitter between this node and the switch."""
 POLL_S = 0.1
-"""How often the queue is tried again. Room appears only as packets leave the window, which causes no event."""
+"""The shortest time between two passes over the queue."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -38,6 +39,7 @@ class PortBudget:
         self._queue: dict[Hashable, Waiting] = {}
         self._task: asyncio.Task[None] | None = None
         self._reserved_until_ms: dict[int, int] = {}
+        self._enqueued = asyncio.Event()
 
     def record(self, index: int) -> None:
         """Count a packet that an interface has sent, whether or not it has waited."""
@@ -51,6 +53,7 @@ class PortBudget:
     def enqueue(self, key: Hashable, waiting: Waiting) -> None:
         """Send packets when their ports have room. A key that is waiting already keeps its place in the queue."""
         self._queue[key] = waiting
+        self._enqueued.set()
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._drain(), name="announcements")
 
@@ -77,14 +80,24 @@ class PortBudget:
                 continue
             used = collections.Counter(port for _, index in self._sent for port in ports[index])
             used.update({port: RESERVED for index in self._reserved_until_ms for port in ports[index]})
+            self._enqueued.clear()
             for key, waiting in list(self._queue.items()):
                 # Packets that must wait count as well, so that later ones cannot overtake them.
-                used.update(dict.fromkeys(ports[waiting.index], waiting.packets))
+                for port in ports[waiting.index]:
+                    used[port] += waiting.packets
                 if all(used[port] <= PACKETS_MAX for port in ports[waiting.index]):
                     del self._queue[key]
                     waiting.send()
             if self._queue:
-                await asyncio.sleep(POLL_S)
+                await self._await_change()
+
+    async def _await_change(self) -> None:
+        """Wait until the oldest packet leaves the window, or until there are new packets, which may use other ports."""
+        room_ms = self._sent[0][0] + WINDOW_MS if self._sent else now()
+        await asyncio.sleep(POLL_S)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout((room_ms - now()) / 1000):
+                await self._enqueued.wait()
 
 
 def _read_ports(indexes: set[int]) -> dict[int, set[Device]]:

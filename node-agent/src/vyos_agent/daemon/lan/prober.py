@@ -23,6 +23,7 @@ from vyos_agent.core.events import AddressUsed
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link, packed
 from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs, own_sender
 from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process.readers import BatchingReader
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
 
@@ -51,6 +52,8 @@ PROBES, PROBE_GAP_MS = 3, 100
 """Requests before an address is used for the first time, and the time between them and after the last one. RFC 5227
 also sends three, but takes up to 7 s. systemd 258 and Fedora's NetworkManager take 200 ms, because hosts on a LAN
 reply within a few milliseconds."""
+OWN_MACS_MS = 1_000
+"""How often the node's own MAC addresses may be read. That takes milliseconds with hundreds of VLANs or pods."""
 GRAIN_MS = 100
 SHARED_MS = 2_000
 """Routine checks begin at multiples of this time, so that many addresses need few wake-ups."""
@@ -189,9 +192,9 @@ class Prober:
     """Checks the addresses of all clusters, in the event loop's thread. There is one per daemon."""
 
     def __init__(
-        self, link_named: Callable[[str | None], Link | None], own_addresses: Callable[[], Iterable[KernelAddress]]
+        self, link_named: Callable[[str | None], Link | None], own_addresses: Callable[[int], Iterable[KernelAddress]]
     ) -> None:
-        """`link_named(name)` returns an interface, or None if it does not exist."""
+        """`link_named(name)` returns an interface, or None. `own_addresses(index)` returns its own addresses."""
         self._link_named, self._own_addresses = link_named, own_addresses
         self._loop = asyncio.get_running_loop()
         self._query = NeighborQuery()
@@ -200,6 +203,9 @@ class Prober:
         """The probes that wait for replies, by interface and IP address."""
         self._records: dict[Target, ReplyRecord] = {}
         self._listeners: dict[str, NeighborListener] = {}
+        self._readers: dict[str, list[BatchingReader]] = {}
+        self._own_macs: frozenset[bytes] = frozenset()
+        self._own_macs_until_ms = 0
         self._listen_timer: asyncio.TimerHandle | None = None
         self._logged: set[str] = set()
         self._first_jitter = _jitter()
@@ -352,7 +358,7 @@ class Prober:
             probe.reached = probe.mac in probe.heard
             # Only an owner claims the address, and a standby that has no other way to ask for it.
             is_claim = probe.role.mine and probe.ip.version == 4
-            sender = None if is_claim else own_sender(probe.ip, link, self._own_addresses())
+            sender = None if is_claim else own_sender(probe.ip, link, self._own_addresses(link.index))
             self._query.ask(probe.ip, link, sender, to=probe.mac if probe.asked == 1 and not probe.role.mine else None)
             if probe.peer_ip is not None:
                 self._ask_peer(probe.peer_ip, link)
@@ -376,7 +382,7 @@ class Prober:
 
     def _ask_peer(self, ip: IpAddress, link: Link) -> None:
         """Ask for another member's own address, unless that would look like a claim to its network manager."""
-        if (sender := own_sender(ip, link, self._own_addresses(), any_subnet=True)) is not None:
+        if (sender := own_sender(ip, link, self._own_addresses(link.index), any_subnet=True)) is not None:
             self._query.ask(ip, link, sender)
 
     def _begin(self, probe: AddressProbe, at_ms: int) -> None:
@@ -438,35 +444,37 @@ class Prober:
         if link is None:
             return None
         listener = self._listeners[name] = NeighborListener(link)
-        for fd in listener.filenos():
-            self._loop.add_reader(fd, self._receive, name)
+        read = functools.partial(self._receive, name)
+        self._readers[name] = [BatchingReader(descriptor, read) for descriptor in listener.filenos()]
         return listener
 
     def _stop_listening(self, name: str) -> None:
-        listener = self._listeners.pop(name)
-        for fd in listener.filenos():
-            self._loop.remove_reader(fd)
-        listener.close()
+        for reader in self._readers.pop(name):
+            reader.close()
+        self._listeners.pop(name).close()
 
-    def _receive(self, name: str) -> None:
+    def _receive(self, name: str) -> bool:
+        """Process the replies on an interface. Returns whether more are waiting."""
         listener = self._listeners.get(name)
         if listener is None:
-            return
-        # Read the MACs once for all queued replies, because a node can have hundreds of interfaces.
-        ours = functools.cache(own_macs)
+            return False
         for reply in listener.receive():
             if (record := self._records.get((name, reply.ip))) is not None:
                 _add_limited(record.macs, reply.mac, RECORDED_MAX)
             for probe in self._awaited[name].get(reply.ip, ()):
                 if probe.cluster.probes.get(probe.address) is probe:  # the listener may not be updated yet
-                    self._process_reply(probe, reply, listener.link, ours)
+                    self._process_reply(probe, reply, listener.link)
+        return listener.has_backlog
 
-    def _process_reply(
-        self, probe: AddressProbe, reply: NeighborReply, link: Link, ours: Callable[[], Collection[bytes]]
-    ) -> None:
+    def _is_own(self, mac: bytes) -> bool:
+        if now() >= self._own_macs_until_ms:
+            self._own_macs, self._own_macs_until_ms = own_macs(), now() + OWN_MACS_MS
+        return mac in self._own_macs
+
+    def _process_reply(self, probe: AddressProbe, reply: NeighborReply, link: Link) -> None:
         if reply.ip == probe.peer_ip:
             _add_limited(probe.owner_macs, reply.mac)
-        if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and reply.mac in ours()):
+        if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and self._is_own(reply.mac)):
             return
         if reply.asker is None or reply.is_announcement:  # later, because it may change roles
             self._loop.call_soon(probe.cluster.on_used, AddressUsed(probe.address, reply.mac, reply.is_announcement))

@@ -6,11 +6,14 @@ frame is dated before the time at which the sockets were last empty.
 
 from __future__ import annotations
 
+import collections
 import operator
 import select
 import socket
 import struct
 from collections.abc import Callable, Iterable
+
+import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
@@ -20,8 +23,8 @@ from vyos_agent.daemon.process.clock import NS_PER_MS
 from vyos_agent.guardian.process import prepare_sending
 from vyos_agent.netlink import socket_buffers, socket_filter
 
-FRAMES_MAX = 256
-"""Maximum number of frames that are read at once. Any further ones wake the event loop again."""
+FRAMES_MAX, COPIES_MAX = 256, 2_048
+"""Maximum number of frames that are read at once, and of their copies. Any further ones wake the event loop again."""
 RECEIVE_BUFFER = 512 * 1024
 """Space for about 500 small frames of a cluster with 64 members. Any host on the LAN can fill it, so it is limited."""
 STEP_NS = 5 * NS_PER_MS
@@ -43,6 +46,8 @@ class DatagramReader:
     """Reads several sockets together, and timestamps their frames."""
 
     def __init__(self, poll: Callable[[], select.poll] = select.poll) -> None:
+        self.has_backlog = False
+        """Whether the last call of `frames` has reached a limit."""
         self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
         self._poll = poll()
         self._clock = clock.SOURCE.get()
@@ -60,7 +65,7 @@ class DatagramReader:
         self._poll.unregister(sock)
 
     def frames(self, now: int) -> tuple[Datagram, ...]:
-        """Return at most FRAMES_MAX frames, oldest first. Never blocks.
+        """Return at most FRAMES_MAX frames, oldest first, each with the number of its copies. Never blocks.
 
         It takes one datagram from each socket in turn, so that a flood on one interface does not block the others.
         """
@@ -69,21 +74,30 @@ class DatagramReader:
         stepped = abs(self._offset_ns - before_ns) > STEP_NS
         floor = now if stepped or self._drained_ms is None else self._drained_ms
         self._drained_ms = now
-        frames: list[Datagram] = []
-        left = FRAMES_MAX
-        while ready := self._poll.poll(0)[:left]:
-            left -= len(ready)
+        frames: dict[tuple[int, bytes], Datagram] = {}
+        copies: collections.Counter[tuple[int, bytes]] = collections.Counter()
+        frames_left, copies_left = FRAMES_MAX, COPIES_MAX
+        while copies_left > 0 and (ready := self._poll.poll(0)[:frames_left]):
             for descriptor, _ in ready:
                 link, sock = self._sockets[descriptor]
                 try:
                     data, control, _, address = sock.recvmsg(wire.FRAME_MAX + 1, SPACE)
-                except OSError:
-                    continue  # a bad checksum, or the interface is disappearing, which a link event reports
+                except OSError:  # a bad checksum, or the interface is disappearing, which a link event reports
+                    frames_left -= 1
+                    continue
+                if (descriptor, data) in frames:
+                    copies[descriptor, data] += 1
+                    copies_left -= 1
+                    continue
+                frames_left -= 1
                 seconds, nanoseconds = STAMP.unpack_from(control[0][2]) if control else (0, wall_ns)
                 age_ms = (wall_ns - seconds * 1_000_000_000 - nanoseconds) // NS_PER_MS
-                frames.append(Datagram(data, link, min(now, max(floor, now - age_ms)), address[0].partition("%")[0]))
-        frames.sort(key=_ARRIVAL)
-        return tuple(frames)
+                source = address[0].partition("%")[0]
+                frames[descriptor, data] = Datagram(data, link, min(now, max(floor, now - age_ms)), source)
+        self.has_backlog = min(frames_left, copies_left) <= 0
+        for key, count in copies.items():
+            frames[key] = msgspec.structs.replace(frames[key], copies=count)
+        return tuple(sorted(frames.values(), key=_ARRIVAL))
 
 
 def prepare(sock: socket.socket) -> None:

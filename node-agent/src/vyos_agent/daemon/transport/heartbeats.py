@@ -19,6 +19,7 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.process.readers import BatchingReader
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.daemon.transport.multicast import Multicast, OpenSocket, open_socket
 from vyos_agent.daemon.transport.sources import Sources
@@ -64,6 +65,7 @@ class Heartbeats:
         self.unicast_accepted = True
         """Whether the kernel accepted the latest unicast frame for at least one member."""
         self._listening = False
+        self._readers: dict[str, BatchingReader] = {}
         self._opening = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._retry: asyncio.TimerHandle | None = None
@@ -207,12 +209,16 @@ class Heartbeats:
             self._wake()
 
     def _listen(self, interface: str) -> None:
-        self._loop.add_reader(self._multicast.fileno(interface), self._wake)
+        if interface not in self._readers:
+            self._readers[interface] = BatchingReader(self._multicast.fileno(interface), self._read)
+
+    def _read(self) -> bool:
+        self._wake()
+        return self._multicast.has_backlog
 
     def _drop(self, interface: str) -> None:
-        fd = self._multicast.fileno(interface)
-        if fd >= 0:
-            self._loop.remove_reader(fd)
+        if interface in self._readers:
+            self._readers.pop(interface).close()
         sock = self._multicast.detach(interface)
         self._silences.pop(interface, None)
         if sock is not None:

@@ -156,6 +156,11 @@ class Multicast:
             self.failing[interface] = name
             logger.warning("%s: cannot send heartbeats: %s (logged once per change)", interface, error.strerror)
 
+    @property
+    def has_backlog(self) -> bool:
+        """Whether the last `drain` may have left frames."""
+        return self._reader.has_backlog
+
     def drain(self, now: int) -> tuple[Datagram, ...]:
         """Return the queued frames of one turn, oldest first, with their time of arrival. Never blocks."""
         return self._reader.frames(now)

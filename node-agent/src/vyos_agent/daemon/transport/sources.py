@@ -43,8 +43,10 @@ class Sources:
         """Return the source for a multicast group on an interface; None if the node has no suitable address."""
         ip = ipaddress.ip_address(group)
         on_link = ip.version == 6 and ip.packed[1] & 0xF <= 2  # the scope of the group (RFC 4291 section 2.7)
-        usable = (e for e in self._entries if e.index == index or not e.ip.is_link_local)
-        return self._best(ip, usable, lambda e: (e.index == index, e.ip.is_link_local == on_link))
+        on_interface = (e for e in self._entries if e.index == index)
+        elsewhere = (e for e in self._entries if not e.ip.is_link_local)
+        best = self._best(ip, on_interface, lambda e: (e.ip.is_link_local == on_link,))
+        return best or self._best(ip, elsewhere, lambda _: ())
 
     def for_member(self, address: str) -> str | None:
         """Return the source for another member's node address; None if the node has no suitable address."""

@@ -23,8 +23,8 @@ from vyos_operator.kube.resources import Body
 
 GROUP_TEXT = limits.GROUP_NAME + 1 + limits.GROUP_NAME
 """The maximum length of the annotation CLUSTER/GROUP. A cluster's name has the same limit as a group's."""
-ADDRESSES_TEXT = limits.SERVICES * (limits.ADDRESS_TEXT + 2)
-"""The maximum length of the annotation that selects addresses: enough for all addresses of a group."""
+ADDRESSES_TEXT = 32 * (limits.ADDRESS_TEXT + 2)
+"""The maximum length of the annotation that selects addresses: enough for 32 of them. Tenants write it."""
 
 
 class AddressPool(NamedTuple):

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
-import functools
-import ipaddress
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.rtnetlink import KernelAddress, Link, Put
@@ -94,18 +93,18 @@ def place(
     failed: dict[Address, str] = {}
     kept: set[KernelAddress] = set()
     outdated: set[Address] = set()
+    existing = [entry for entries in snapshot.entries.values() for entry in entries]
+    foreign = _by(lambda entry: entry.index, (entry for entry in existing if not _ours(entry, own)))
+    forms = _by(lambda entry: (entry.index, entry.address), existing)
     for address in wanted:
         link, real = snapshot.links.get(address.device or ""), snapshot.links.get(address.interface or "")
         if link is None or real is None:
             failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
             continue
-        entries = snapshot.entries[link.index]
-        same = [entry for entry in entries if entry.address == address.ip]
+        same, others = forms[link.index, address.ip], foreign[link.index]
         ours = [entry for entry in same if _ours(entry, own)]
-        others = [entry for entry in entries if not _ours(entry, own)]
         # A subnet route stays on the parent interface, but each interface needs its own for link-local addresses.
-        on_link = entries if is_link_local(address.ip) else snapshot.entries[real.index]
-        beside = [entry for entry in on_link if not _ours(entry, own)]
+        beside = others if is_link_local(address.ip) else foreign[real.index]
         new = KernelAddress(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
         allowed = (entry for entry in ours if address not in host_only or entry.prefix == new.prefix)
         fit = next((entry for entry in allowed if _fits(entry, address, new)), None)
@@ -117,12 +116,12 @@ def place(
             failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
         else:
             absent[address] = new
-    named = ((address, name) for address in (*scope, *wanted) for name in (address.interface, address.device))
+    named = ((address, name) for address in {*scope, *wanted} for name in (address.interface, address.device))
     places = {rtnetlink.place(address, snapshot.links.get(name or "")) for address, name in named}
     places |= {entry.place for entry in own}
-    existing = [entry for entries in snapshot.entries.values() for entry in entries]
     unwanted = [entry for entry in existing if _ours(entry, own) and entry.place in places and entry not in kept]
-    replaced = {address: tuple(old for old in unwanted if old.place == new.place) for address, new in absent.items()}
+    previous = _by(lambda entry: entry.place, unwanted)
+    replaced = {address: tuple(previous[new.place]) for address, new in absent.items()}
     later = {entry for entries in replaced.values() for entry in entries}
     surplus = tuple(entry for entry in unwanted if entry not in later)
     with_subnet = [
@@ -134,6 +133,13 @@ def place(
     replaced = {address: entries for address, entries in replaced.items() if entries}
     promote = frozenset(entry.index for entry in with_subnet) - promoting
     return AddressDiff(present, absent, surplus, replaced, promote, failed, frozenset(outdated))
+
+
+def _by(key: Callable[[KernelAddress], object], entries: Iterable[KernelAddress]) -> dict[object, list[KernelAddress]]:
+    grouped = collections.defaultdict[object, list[KernelAddress]](list)
+    for entry in entries:
+        grouped[key(entry)].append(entry)
+    return grouped
 
 
 def as_host(entry: KernelAddress) -> KernelAddress:
@@ -168,14 +174,8 @@ def put(address: Address, entry: KernelAddress, life_s: int, *, new: bool) -> Pu
 
 
 def _broadcast(address: Address, entry: KernelAddress) -> str | None:
-    return address.broadcast or _subnet_broadcast(entry.address, entry.prefix)
-
-
-@functools.lru_cache(maxsize=4096)
-def _subnet_broadcast(address: str, prefix: int) -> str | None:
-    """Return the broadcast address of a subnet, if it has one. Cached, because each renewal needs it."""
-    network = ipaddress.ip_network(f"{address}/{prefix}", strict=False)
-    return str(network.broadcast_address) if network.version == 4 and network.num_addresses > 2 else None
+    has_broadcast = entry.ip.version == 4 and entry.prefix < 31
+    return address.broadcast or (str(entry.network.broadcast_address) if has_broadcast else None)
 
 
 def _fits(entry: KernelAddress, address: Address, new: KernelAddress) -> bool:
@@ -198,7 +198,7 @@ def _ours(entry: KernelAddress, own: Collection[KernelAddress]) -> bool:
 
 def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
     """Return a host prefix if the address is in the subnet of one of `others`, and otherwise the configured prefix."""
-    ip = ipaddress.ip_address(address.ip)
+    ip = rtnetlink.ip_address(address.ip)
     return ip.max_prefixlen if any(ip in entry.network for entry in others) else address.prefix
 
 

@@ -5,7 +5,7 @@ cluster replaces the previous one, and includes renewals that were not yet writt
 addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
 program removed, with no more than the rest of their lifetime. Routes and rules are added after the addresses and before
 the result, so a group is announced only with them. A macvlan is set up before its addresses are added, and down before
-the result that they are gone.
+the result that they are gone. Whatever clients do not wait for follows the result.
 """
 
 from __future__ import annotations
@@ -263,8 +263,13 @@ class AddressWorker(threading.Thread):
         renews = scope.applied == revision and not verify
         if not renews:
             scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
+        snapshot = None
         try:
-            failed = self._write(kernel, scope, wanted) if renews else self._apply(kernel, scope, wanted, named)
+            if renews:
+                failed = self._write(kernel, scope, wanted)
+            else:
+                snapshot = self._read(kernel, scope, wanted, named)
+                failed = self._apply(kernel, scope, wanted, named, snapshot)
         except OSError as error:
             scope.log.error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
@@ -292,7 +297,29 @@ class AddressWorker(threading.Thread):
         conflicts = scope.objects.conflicts(kernel, scope.named_objects)
         held = Held(frozenset(scope.placed), failed, left_ms, added, errors or {}, scope.macvlans.errors, conflicts)
         self._call_in_loop(self._deliver, scope, revision, held)
-        scope.macvlans.remove_unwanted(kernel)  # last, because it is slow
+        if snapshot and self._restore_subnet_routes(kernel, scope, wanted, snapshot) and any(held.refused.values()):
+            errors = self._add_objects(kernel, scope, wanted, objects, protected)
+            self._call_in_loop(
+                self._deliver, scope, revision, dataclasses.replace(held, refused=errors or {}, added=frozenset())
+            )
+        scope.macvlans.remove_unwanted(kernel)
+
+    def _restore_subnet_routes(
+        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], snapshot: KernelSnapshot
+    ) -> bool:
+        """Restore the routes to the subnets of the held addresses. Returns whether any was missing."""
+        try:
+            primaries = subnet_routes.missing(kernel, scope.placed, snapshot)
+            for primary in primaries:
+                if subnet_routes.restore(kernel, primary):
+                    scope.log.warning("restored the missing route to the subnet %s", primary.network)
+            # The renewal of an IPv6 address adds its route again.
+            if renewed := {a for a, entry in scope.placed.items() if entry.ip.version == 6 and entry in primaries}:
+                self._write(kernel, scope, wanted, outdated=renewed)
+        except OSError as error:
+            scope.log.error("cannot check the routes to the subnets: %s", error.strerror)
+            return False
+        return bool(primaries)
 
     def _add_objects(
         self,
@@ -313,12 +340,18 @@ class AddressWorker(threading.Thread):
             return {group: dict.fromkeys(of_group, error.strerror or str(error)) for group, of_group in objects.items()}
 
     def _apply(
-        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
+        self,
+        kernel: Kernel,
+        scope: AddressScope,
+        wanted: Mapping[Address, Grant],
+        named: frozenset[Address],
+        snapshot: KernelSnapshot,
     ) -> dict[Address, str]:
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
         host_only = {address for address, entry in scope.placed.items() if entry.ip.version == 4 and entry.prefix == 32}
         scope.host_only = (scope.host_only | host_only) & wanted.keys()
-        diff = self._compare(kernel, scope, wanted, named)
+        diff = address_diff.place(wanted, named, scope.own, snapshot, scope.host_only)
+        self._reject_conflicts(kernel, scope, diff, snapshot)
         for index in diff.promote:
             self._promote(kernel, scope, diff, index)
         replaced = {address: previous for address, previous in diff.replaced.items() if wanted[address].life_ms}
@@ -329,40 +362,38 @@ class AddressWorker(threading.Thread):
         down = {address for address, entry in diff.present.items() if scope.macvlans.is_down(entry.index)}
         return diff.failed | self._write(kernel, scope, wanted, diff.absent, replaced, diff.outdated | down)
 
-    def _compare(
+    def _read(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
-    ) -> AddressDiff:
+    ) -> KernelSnapshot:
+        """Return the cluster's interfaces and their addresses, after creating the macvlans. Raises OSError."""
         names = {address.interface for address in (*wanted, *named, *scope.placed) if address.interface is not None}
         links = {name: kernel.link(name) for name in names}
         macvlans = scope.named_macvlans.union(scope.uplinks, (address.macvlan for address in wanted if address.macvlan))
-        links |= scope.macvlans.prepare(kernel, macvlans)
+        links |= scope.macvlans.prepare(kernel, macvlans, links)
         indexes = {link.index for link in links.values() if link is not None} | {entry.index for entry in scope.own}
         indexes |= scope.macvlans.indexes
-        entries_of = functools.cache(kernel.addresses)
-        snapshot = KernelSnapshot(links, {index: entries_of(index) for index in indexes})
-        diff = address_diff.place(wanted, named, scope.own, snapshot, scope.host_only)
+        return KernelSnapshot(links, {index: kernel.addresses(index) for index in indexes})
+
+    def _reject_conflicts(
+        self, kernel: Kernel, scope: AddressScope, diff: AddressDiff, snapshot: KernelSnapshot
+    ) -> None:
+        """Move the absent addresses that conflict with another interface to `diff.failed`. Raises OSError."""
+        entries_of, surplus = functools.cache(kernel.addresses), set(diff.surplus)
         routable = (address for address in diff.absent if address.scoped == address.ip)
         routes = {address: route for address in routable if (route := kernel.route(address.ip))}
         existing = without_harmless_copies(kernel.addresses()) if any(route.local for route in routes.values()) else []
         for address, route in routes.items():
-            new, link = diff.absent[address], links[address.interface or ""]
+            new, link = diff.absent[address], snapshot.links[address.interface or ""]
             others: Collection[KernelAddress] = ()
             if route.local:
                 others = existing
             elif route.index != new.index and new != address_diff.as_host(new):
                 others = entries_of(route.index)
-            ours = {*diff.surplus, *diff.replaced.get(address, ())}
-            others = [entry for entry in others if entry not in ours]
+            leaving = diff.replaced.get(address, ())
+            others = [entry for entry in others if entry not in leaving and entry not in surplus]
             if problem := address_diff.conflict(new, others, scope.own, in_vrf=link is not None and link.in_vrf):
                 diff.failed[address] = problem
                 del diff.absent[address]
-        for primary in subnet_routes.missing(kernel, (*diff.present, *diff.absent), snapshot):
-            if subnet_routes.restore(kernel, primary):
-                scope.log.warning("restored the missing route to the subnet %s", primary.network)
-            elif primary.ip.version == 6:
-                renewed = {address for address, entry in diff.present.items() if entry == primary}
-                diff = dataclasses.replace(diff, outdated=diff.outdated | renewed)
-        return diff
 
     def _promote(self, kernel: Kernel, scope: AddressScope, diff: AddressDiff, index: int) -> None:
         try:
@@ -374,11 +405,13 @@ class AddressWorker(threading.Thread):
                     diff.absent[address] = address_diff.as_host(entry)
 
     def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[KernelAddress]) -> None:
+        removed = []
         for entry, error in zip(entries, kernel.remove(entries), strict=True):
             if error is None:
-                scope.log.info("removed %s/%d", entry.address, entry.prefix)
+                removed.append(f"removed {entry.address}/{entry.prefix}")
             elif error.errno not in GONE:
                 scope.log.error("cannot remove %s/%d: %s", entry.address, entry.prefix, error.strerror)
+        scope.log.changes(removed)
 
     def _write(
         self,
@@ -390,7 +423,10 @@ class AddressWorker(threading.Thread):
         outdated: Collection[Address] = (),
     ) -> dict[Address, str]:
         """Add absent addresses and renew due or outdated ones, if the gate permits. Then remove the previous forms."""
-        at_ms, releases = self._clock(), scope.release.count
+        with self._lock:  # the grants from before a slow read may have expired
+            if scope.wanted is not None and scope.wanted.keys() == wanted.keys():
+                wanted = scope.wanted
+        at_ms, releases, added = self._clock(), scope.release.count, []
         puts: dict[Address, Put] = {}
         for address, grant in wanted.items():
             new = address in absent
@@ -416,7 +452,8 @@ class AddressWorker(threading.Thread):
                 scope.placed[address] = put.entry
                 scope.added.add(address)
                 device = address.interface if address.macvlan in scope.macvlans.errors else address.device
-                scope.log.info("added %s/%d to %s for %d s", address.ip, put.entry.prefix, device, put.life_s)
+                added.append(f"added {address.ip}/{put.entry.prefix} to {device} for {put.life_s} s")
+        scope.log.changes(added)
         if link_locals := scope.macvlans.link_locals(puts, wanted):
             kernel.put(link_locals)
         if previous:

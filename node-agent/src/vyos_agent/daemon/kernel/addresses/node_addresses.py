@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
 from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
@@ -36,7 +36,7 @@ class NodeAddresses:
         """Called after each change."""
         self._links, self._open_kernel, self._name_of = links, open_kernel, name_of
         self._entries: tuple[KernelAddress, ...] | None = None
-        self._families: dict[int, frozenset[int]] = {}
+        self._by_index: dict[int, list[KernelAddress]] = {}
         self._ips: frozenset[str] = frozenset()
         self._timer: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
@@ -54,9 +54,9 @@ class NodeAddresses:
                 self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
             return
         before, self._entries = self._entries, entries
-        self._families, self._ips = {}, frozenset(entry.address for entry in entries)
+        self._by_index, self._ips = {}, frozenset(entry.address for entry in entries)
         for entry in entries:
-            self._families[entry.index] = self._families.get(entry.index, frozenset()) | {entry.ip.version}
+            self._by_index.setdefault(entry.index, []).append(entry)
         if _comparable(before) != _comparable(entries):
             for listener in tuple(self.listeners):
                 listener()
@@ -72,16 +72,26 @@ class NodeAddresses:
         """The addresses without this project's mark, in the kernel's order."""
         return self._entries or ()
 
+    def on(self, index: int) -> Sequence[KernelAddress]:
+        """Return the `entries` of one interface."""
+        return self._by_index.get(index, ())
+
+    def is_routed(self, index: int) -> bool:
+        """Return whether an interface has an address that is not link-local. A pod's veth has none."""
+        return not all(entry.ip.is_link_local for entry in self.on(index))
+
     def has(self, ip: str) -> bool:
         """Return whether the node has this IP address as its own address on any interface."""
         return ip in self._ips
 
     def families(self, index: int) -> frozenset[int] | None:
         """Return the IP versions that an interface has addresses of, or None if they are not known yet."""
-        return None if self._entries is None else self._families.get(index, frozenset())
+        return None if self._entries is None else frozenset(entry.ip.version for entry in self.on(index))
 
     def permanent_on(self, address: Address) -> str | None:
         """Return the interface on which the administrator has set this address permanently, or None."""
+        if not self.has(address.ip):
+            return None
         wanted = place(address, self._links.get(address.interface))
         entries = [entry for entry in self.entries if entry.place == wanted and entry.left_s > PERMANENT_S]
         return next((name for entry in entries if (name := self._interface(entry)) is not None), None)

@@ -147,7 +147,7 @@ class PreparedRelease:
             *rtnetlink.object_removals(obj for group in self._groups for obj in self._objects.get(group, ())),
             *(rtnetlink.removal(entry) for entry in self._entries if entry.place not in self._kept),
             *(link_requests.up_or_down(index, up=False) for index in down),
-            *(link_requests.deletion(frozenset(unused - down)) if unused - down else ()),
+            *(link_requests.deletion(unused - down) if unused - down else ()),
         )
 
     def _write(self) -> None:

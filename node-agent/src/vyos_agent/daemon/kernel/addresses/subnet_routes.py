@@ -35,7 +35,7 @@ def missing(kernel: Kernel, addresses: Iterable[Address], snapshot: KernelSnapsh
         lost += (
             primary
             for subnet, primary in primaries.items()
-            if _lacks_route(kernel, primary) and any(entry.ip in subnet for entry in shared)
+            if any(entry.ip in subnet for entry in shared) and _lacks_route(kernel, primary)
         )
     return lost
 

@@ -2,7 +2,7 @@
 
 The event loop reads only the fixed header of each netlink event: its flags show a lost carrier immediately. Everything
 else about a link is requested in a worker thread, which may wait for the kernel's RTNL lock. Events about addresses,
-routes and rules are passed on as hints.
+routes and rules are passed on as hints, unless they concern only other programs, such as the interfaces of pods.
 """
 
 from __future__ import annotations
@@ -15,16 +15,17 @@ import errno
 import logging
 import socket
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TypeVar
 
 from pyroute2.netlink import rtnl
 
 from vyos_agent.daemon.kernel.routing import routes
-from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
+from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link, link_names
 from vyos_agent.daemon.process import realtime
 from vyos_agent.netlink import socket_buffers, socket_filter
-from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, split
+from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, attribute, split
 
 logger = logging.getLogger(__name__)
 
@@ -32,8 +33,13 @@ T = TypeVar("T")
 
 LINK = struct.Struct("=20xiI")
 """Index and flags in a message about a link (struct ifinfomsg, after the 16 bytes of the header)."""
-ADDRESS = struct.Struct("=20xI")
-"""Index in a message about an address (struct ifaddrmsg)."""
+ADDRESS = struct.Struct("=19xBI")
+"""Scope and index in a message about an address (struct ifaddrmsg)."""
+SETTING = struct.Struct("=24xi")
+"""Index in a message about a sysctl (NETCONFA_IFINDEX, the first attribute). It is negative for `all` and `default`."""
+RTM_NEWNETCONF, RTM_DELNETCONF, SCOPE_LINK = 80, 81, 253
+OUR_RULE = attribute(21, bytes([PROTOCOL]))
+"""The attribute FRA_PROTOCOL of the rules that a daemon has added."""
 MARKED = struct.pack("=HHB3x", 5, 11, MARK)
 """The end of a message about an IPv6 address that a daemon has set: the attribute IFA_PROTO. These events have no port
 ID, so `ignore` cannot drop them."""
@@ -54,12 +60,13 @@ class Links:
     def __init__(
         self,
         *,
-        on_link: Callable[[str, Link | None], None],
+        on_links: Callable[[Mapping[str, Link | None]], None],
         on_address: Callable[[int | None, int], None],
         on_routing: Callable[[], None] = lambda: None,
         on_subnet_route: Callable[[int], None] = lambda index: None,
+        is_routed: Callable[[int], bool] = lambda index: True,
     ) -> None:
-        """Create the table. `on_link(name, link)` is called for each change of a link.
+        """Create the table. `on_links(links)` is called with the links that have changed together, by name.
 
         `on_address(index, port)` is called when an address of interface `index` was removed or set by the
         socket with that port ID. `index` is None after lost events: any address may have changed.
@@ -68,12 +75,19 @@ class Links:
         routes disappear without an event of their own when their interface goes down or loses an address.
 
         `on_subnet_route(index)` is called when the route to a subnet of interface `index` was removed.
+
+        `is_routed(index)` returns whether a route of ours could use an interface that no configuration names.
         """
-        self._on_link = on_link
+        self._on_links = on_links
+        self._is_routed = is_routed
         self._on_address = on_address
         self._on_routing = on_routing
         self._on_subnet_route = on_subnet_route
         self._table: dict[str, Link | None] = {}
+        self._names: dict[int, list[str]] = {}
+        """The keys of `_table`, by interface index."""
+        self._changed: dict[str, Link | None] = {}
+        """The changes for the next call of `on_links`."""
         self._wanted: frozenset[str] = frozenset()
         self._worker = concurrent.futures.ThreadPoolExecutor(1, "links", realtime.use_worker_priority)
         self._kernel: Kernel | None = None
@@ -81,7 +95,8 @@ class Links:
         self._reopen: asyncio.TimerHandle | None = None
         self._refresh_timer: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
-        self._stale = False
+        self._stale: set[str] = set()
+        """The interfaces whose state must be requested."""
 
     def start(self) -> None:
         """Listen for events. Raises OSError."""
@@ -116,11 +131,12 @@ class Links:
         self._table = {name: link for name, link in self._table.items() if name in self._wanted}
         while new := self._wanted - self._table.keys():
             try:
-                await self._refresh()
+                await self._refresh(self._wanted)
             except OSError as error:
                 logger.error("cannot read links from the kernel: %s", error)
                 self._table |= dict.fromkeys(new)
-                self._refresh_soon()
+                self._refresh_soon(new)
+        self._index_names()
 
     def ignore(self, port: int) -> None:
         """Let the kernel drop the events that the socket with this port ID causes, so that they cost no CPU time."""
@@ -144,6 +160,10 @@ class Links:
     # -- events
 
     def _readable(self) -> None:
+        self._read_events()
+        self._report()
+
+    def _read_events(self) -> None:
         assert self._sock is not None
         for _ in range(READS_MAX):
             try:
@@ -154,9 +174,11 @@ class Links:
                 if error.errno != errno.ENOBUFS:
                     self._lose(error)
                     return
-                self._on_address(None, 0)  # events were lost: check everything
-                self._refresh_soon()
-                continue
+                with contextlib.suppress(OSError):  # the kernel drops all events until the queue is empty
+                    while self._sock.recv(RECEIVE_BYTES):
+                        pass
+                self._check_everything()
+                return
             for message in split(data):
                 self._event(message)
 
@@ -177,35 +199,58 @@ class Links:
         except OSError as error:
             logger.error("cannot listen for link events: %s; retrying in %g s", error, RETRY_S)
             self._reopen = asyncio.get_running_loop().call_later(RETRY_S, self._listen_again)
-        self._on_address(None, 0)  # events in the meantime were missed
-        self._refresh_soon()
+        self._check_everything()
+
+    def _check_everything(self) -> None:
+        """React as if any event had been missed."""
+        self._on_routing()
+        self._on_address(None, 0)
+        self._refresh_soon(self._wanted)
 
     def _event(self, message: NetlinkMessage) -> None:
-        if message.kind == rtnl.RTM_NEWADDR and message.data.endswith(MARKED):
-            return
-        self._on_routing()
-        if message.kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
-            (index,) = ADDRESS.unpack_from(message.data)
-            self._on_address(index, message.port)
-        elif message.kind == rtnl.RTM_DELROUTE and (subnet_index := routes.subnet_interface(message.data)):
-            self._on_subnet_route(subnet_index)
-        elif message.kind in (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK):
-            index, flags = LINK.unpack_from(message.data)
-            known = [(name, link) for name, link in self._table.items() if link is not None and link.index == index]
-            for name, link in known:
-                up = message.kind == rtnl.RTM_NEWLINK and flags & READY == READY
-                self._set(name, dataclasses.replace(link, up=up))
-            if known or None in self._table.values():
-                self._refresh_soon()
+        kind, data = message.kind, message.data
+        if kind in (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK):
+            self._link_event(message)
+        elif kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
+            scope, index = ADDRESS.unpack_from(data)
+            is_renewal = kind == rtnl.RTM_NEWADDR and data.endswith(MARKED)
+            if not is_renewal and (scope != SCOPE_LINK or self._matters(index)):
+                self._on_routing()
+                self._on_address(index, message.port)
+        elif kind in (RTM_NEWNETCONF, RTM_DELNETCONF):
+            (index,) = SETTING.unpack_from(data)
+            if index < 0 or index in self._names:
+                self._on_routing()
+        elif kind == rtnl.RTM_DELROUTE and (subnet_index := routes.subnet_interface(data)):
+            if self._matters(subnet_index):
+                self._on_routing()
+                self._on_subnet_route(subnet_index)
+        elif kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE) or OUR_RULE in data:
+            self._on_routing()
 
-    def _refresh_soon(self) -> None:
-        self._stale = True
+    def _matters(self, index: int) -> bool:
+        return index in self._names or self._is_routed(index)
+
+    def _link_event(self, message: NetlinkMessage) -> None:
+        index, flags = LINK.unpack_from(message.data)
+        up = message.kind == rtnl.RTM_NEWLINK and flags & READY == READY
+        known = self._names.get(index, [])
+        for name in known:
+            if (link := self._table.get(name)) is not None:
+                self._set(name, dataclasses.replace(link, up=up))
+        if stale := [*known, *self._wanted.intersection(link_names(message.data))]:
+            self._refresh_soon(stale)
+        if stale or self._is_routed(index):
+            self._on_routing()
+
+    def _refresh_soon(self, names: Iterable[str]) -> None:
+        self._stale.update(names)
         if self._refresh_timer is None and self._task is None:
             self._refresh_timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
 
     def _begin(self) -> None:
         self._refresh_timer = None
-        self._task = asyncio.create_task(self._refresh(), name="links")
+        self._task = asyncio.create_task(self._refresh(self._stale & self._wanted), name="links")
         self._task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
@@ -213,27 +258,45 @@ class Links:
         error = task.exception()
         if error is not None:
             logger.error("cannot read links from the kernel: %s", error)
+            self._stale.update(self._wanted)
             self._refresh_timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
-        elif self._stale and self._sock is not None and self._sock.fileno() >= 0:
-            self._refresh_soon()
+        elif self._stale & self._wanted and self._sock is not None and self._sock.fileno() >= 0:
+            self._refresh_soon(())
 
-    async def _refresh(self) -> None:
-        """Request the state of every tracked interface. Events that arrive in the meantime cause another request."""
-        self._stale = False
-        names = self._wanted
+    async def _refresh(self, names: Collection[str]) -> None:
+        """Request the state of these interfaces. Events that arrive in the meantime cause another request."""
+        self._stale.difference_update(names)
         links = await asyncio.get_running_loop().run_in_executor(self._worker, self._ask, names)
         for name, link in links.items():
-            if name in self._wanted and not (self._stale and name in self._table):
-                self._set(name, link)
+            if name not in self._wanted or (name in self._stale and name in self._table):
+                continue
+            is_new = link is not None and name in self._table and name not in self._names.get(link.index, ())
+            self._set(name, link)
+            if is_new:  # the events about its link-local addresses were ignored
+                self._on_address(None, 0)
+        self._index_names()
+        self._report()
 
-    def _ask(self, names: frozenset[str]) -> dict[str, Link | None]:
+    def _ask(self, names: Iterable[str]) -> dict[str, Link | None]:
         if self._kernel is None:
             self._kernel = Kernel()
         return {name: self._kernel.link(name) for name in names}
 
+    def _index_names(self) -> None:
+        self._names = {}
+        for name, link in self._table.items():
+            if link is not None:
+                self._names.setdefault(link.index, []).append(name)
+
     def _set(self, name: str, link: Link | None) -> None:
-        known = name in self._table
-        before = self._table.get(name)
+        is_change = name not in self._table or self._table[name] != link
+        if is_change and name in self._changed:  # a short loss of the carrier must not go unnoticed
+            self._report()
         self._table[name] = link
-        if not known or before != link:
-            self._on_link(name, link)
+        if is_change:
+            self._changed[name] = link
+
+    def _report(self) -> None:
+        changed, self._changed = self._changed, {}
+        if changed:
+            self._on_links(changed)

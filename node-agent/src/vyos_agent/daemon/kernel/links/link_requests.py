@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import functools
+import enum
 import socket
-from collections.abc import Mapping
+import struct
+from collections.abc import Iterable, Mapping
 
-from pyroute2.netlink import NLA_F_NESTED, nla, nlmsg, rtnl
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
+from pyroute2.netlink import rtnl
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP
 
-from vyos_agent.netlink.netlink_socket import encode
+from vyos_agent.netlink.netlink_socket import attribute, request
 
 IPV4_SETTINGS = {
     "forwarding": 1,
@@ -24,54 +25,57 @@ DOWN_MAX = 8
 """The most macvlans that are set down instead of deleted. Setting one down takes 13 ms, and deleting 64 takes 60 ms."""
 DELETION_GROUP = 0x76796F73
 """The link group ("vyos") in which macvlans are deleted together."""
+IFINFOMSG = struct.Struct("=xxHiII")
+"""struct ifinfomsg: hardware type, index, flags, and the flags to change."""
+
+
+class LinkAttribute(enum.IntEnum):
+    """IFLA_* in linux/if_link.h."""
+
+    ADDRESS = 1
+    NAME = 3
+    MTU = 4
+    LINK = 5
+    MASTER = 10
+    LINK_INFO = 18
+    ALIAS = 20
+    FAMILIES = 26
+    GROUP = 27
+    EXTENSIONS = 29
+    LINK_NAMESPACE = 37
+    PROPERTIES = 52
+    ALTERNATIVE_NAME = 53
+
+
+INFO_KIND, INFO_DATA, INFO_SLAVE_KIND = 1, 2, 4
+"""The attributes in LINK_INFO."""
+INET_SETTINGS, _ADDRESS_GENERATION = 1, 8
+"""The attributes for IPv4 and for IPv6 in FAMILIES."""
+
+
+def change(index: int, attributes: Mapping[int, bytes | int | None]) -> bytes:
+    """Encode the request that sets attributes of an interface."""
+    return request(rtnl.RTM_SETLINK, 0, IFINFOMSG.pack(0, index, 0, 0), attributes)
 
 
 def ipv4_change(index: int, values: Mapping[str, int]) -> bytes:
     """Encode the request that changes IPV4_SETTINGS of an interface. A container's /proc/sys is read-only."""
-    inet = {"attrs": [("IFLA_INET_CONF", {"attrs": [(name.upper(), value) for name, value in values.items()]})]}
-    return encode(
-        _Settings(), rtnl.RTM_NEWLINK, 0, {"index": index}, [("IFLA_AF_SPEC", {"attrs": [("AF_INET", inet)]})]
-    )
+    settings = b"".join(attribute(IPV4_SETTINGS[name], struct.pack("=I", value)) for name, value in values.items())
+    return change(index, {LinkAttribute.FAMILIES: attribute(socket.AF_INET, attribute(INET_SETTINGS, settings))})
 
 
 def no_link_local(index: int) -> bytes:
     """Encode the request that stops the kernel from giving an interface a link-local address (addrgenmode none)."""
-    families = {"attrs": [("AF_INET6", {"attrs": [("IFLA_INET6_ADDR_GEN_MODE", 1)]})]}
-    return encode(_Settings(), rtnl.RTM_NEWLINK, 0, {"index": index}, [("IFLA_AF_SPEC", families)])
+    return change(index, {LinkAttribute.FAMILIES: attribute(socket.AF_INET6, attribute(_ADDRESS_GENERATION, b"\1"))})
 
 
-@functools.lru_cache(maxsize=1024)
 def up_or_down(index: int, *, up: bool) -> bytes:
     """Encode the request that sets an interface up or down."""
-    return encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index, "flags": IFF_UP * up, "change": IFF_UP})
+    return request(rtnl.RTM_SETLINK, 0, IFINFOMSG.pack(0, index, IFF_UP * up, IFF_UP), {})
 
 
-@functools.lru_cache(maxsize=256)
-def deletion(indexes: frozenset[int]) -> tuple[bytes, ...]:
+def deletion(indexes: Iterable[int]) -> tuple[bytes, ...]:
     """Encode the requests that delete interfaces together."""
-    group = [("IFLA_GROUP", DELETION_GROUP)]
-    joins = [encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index}, group) for index in indexes]
-    return (*joins, encode(ifinfmsg(), rtnl.RTM_DELLINK, 0, {"index": 0}, group))
-
-
-class _Settings(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
-    """RTM_NEWLINK with IP settings. pyroute2's `ifinfmsg` supports them only in the form of the kernel's replies."""
-
-    fields = ifinfmsg.fields
-    nla_map = ((26, "IFLA_AF_SPEC", "families"),)
-
-    class families(nla):  # type: ignore[misc]
-        nla_flags = NLA_F_NESTED
-        nla_map = ((socket.AF_INET, "AF_INET", "inet"), (socket.AF_INET6, "AF_INET6", "inet6"))
-
-        class inet6(nla):  # type: ignore[misc]
-            nla_flags = NLA_F_NESTED
-            nla_map = ((8, "IFLA_INET6_ADDR_GEN_MODE", "uint8"),)
-
-        class inet(nla):  # type: ignore[misc]
-            nla_flags = NLA_F_NESTED
-            nla_map = ((1, "IFLA_INET_CONF", "settings"),)
-
-            class settings(nla):  # type: ignore[misc]
-                nla_flags = NLA_F_NESTED
-                nla_map = tuple((number, name.upper(), "uint32") for name, number in IPV4_SETTINGS.items())
+    group: dict[int, int] = {LinkAttribute.GROUP: DELETION_GROUP}
+    joins = (change(index, group) for index in indexes)
+    return (*joins, request(rtnl.RTM_DELLINK, 0, IFINFOMSG.pack(0, 0, 0, 0), group))

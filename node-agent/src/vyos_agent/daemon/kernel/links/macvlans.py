@@ -7,24 +7,26 @@ switches send the owner's traffic to this node. An uplink's macvlan is up while 
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import errno
 import functools
 import ipaddress
 import logging
 import re
+import struct
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
-from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
 from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links import link_requests
+from vyos_agent.daemon.kernel.links.link_requests import IFINFOMSG, LinkAttribute
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
-from vyos_agent.netlink.netlink_socket import encode
+from vyos_agent.netlink.netlink_socket import attribute, request
 from vyos_api.agent.node_config import VRRP_MACS, Address, Macvlan, is_link_local
 from vyos_api.runtime.log_format import ClusterLogger
 
@@ -41,6 +43,8 @@ OURS = ON_PARENT | {"rp_filter": LOOSE}
 ALL = "/proc/sys/net/ipv4/conf/all/{}"
 TOLERATED = {"arp_filter": 0, "arp_ignore": 1}
 """The highest values of net.ipv4.conf.all.* with which a macvlan still replies to the clients' ARP requests."""
+_BRIDGE_MODE = attribute(1, struct.pack("=I", 4))
+"""IFLA_MACVLAN_MODE. Private mode would hide the frames of a second owner from the parent interface."""
 
 _lock = threading.Lock()
 """Protects the sysctls of the parent interfaces, which all clusters and `sweep` change."""
@@ -71,6 +75,8 @@ class Macvlans:
     def __init__(self, name: str, release: PreparedRelease) -> None:
         self.errors: dict[Macvlan, str] = {}
         """The error of each macvlan that cannot be used."""
+        self.indexes: frozenset[int] = frozenset()
+        """The indexes of the macvlans that the kernel has."""
         self._log = ClusterLogger(logger, name)
         self._release = release
         self._links: dict[str, Link] = {}
@@ -78,8 +84,10 @@ class Macvlans:
         self._wanted: set[str] = set()
         self._up: set[int] = set()
 
-    def prepare(self, kernel: Kernel, wanted: Collection[Macvlan]) -> dict[str, Link | None]:
-        """Create or correct these macvlans. Raises OSError.
+    def prepare(
+        self, kernel: Kernel, wanted: Collection[Macvlan], known: Mapping[str, Link | None]
+    ) -> dict[str, Link | None]:
+        """Create or correct these macvlans. `known` are interfaces that have just been read. Raises OSError.
 
         Returns the interface that gets the addresses of each macvlan, by the macvlan's name. That is the macvlan
         itself, its parent if the macvlan is rejected, or None if the parent is missing.
@@ -89,34 +97,41 @@ class Macvlans:
             return {}
         devices: dict[str, Link | None] = {}
         with _lock:
-            existing, known = kernel.macvlans(), self.indexes
-            if renamed := [link for link in existing if link.index in known and link.name not in self._links]:
+            existing = kernel.macvlans()
+            if renamed := [link for link in existing if link.index in self.indexes and link.name not in self._links]:
                 _delete(kernel, renamed)
                 existing = kernel.macvlans()
-            parents = {name: kernel.link(name) for name in {macvlan.interface for macvlan in wanted}}
-            if updates := [request for link in parents.values() if link for request in _mark_updates(link, existing)]:
+            names = {macvlan.interface for macvlan in wanted}
+            parents = {name: known[name] if name in known else kernel.link(name) for name in names}
+            if updates := _mark_updates(filter(None, parents.values()), existing):
                 kernel.attempt(updates)
                 existing = kernel.macvlans()
             names = self._wanted | self._links.keys()
             self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
-            of_all = functools.cache(_of_all)
+            on_device = collections.defaultdict[int, list[Link]](list)
+            for link in existing:
+                on_device[link.details.lower].append(link)
+            of_all, before = functools.cache(_of_all), dict(self._links)
             for macvlan in sorted(wanted):
                 parent = devices[macvlan.name] = parents[macvlan.interface]
-                if macvlan.of_uplink and parent and parent.type != rtnetlink.ARPHRD_ETHER:
+                if parent is None or (macvlan.of_uplink and parent.type != rtnetlink.ARPHRD_ETHER):
                     continue
                 try:
-                    devices[macvlan.name] = parent and self._prepare(kernel, macvlan, parent, existing, of_all)
+                    siblings = on_device[parent.details.lower or parent.index]
+                    devices[macvlan.name] = self._prepare(kernel, macvlan, parent, siblings, of_all)
                 except OSError as error:
                     self.errors[macvlan] = error.strerror or str(error)
+        created = (
+            macvlan
+            for macvlan in sorted(wanted)
+            if self._links.get(macvlan.name) not in (None, before.get(macvlan.name))
+        )
+        self._log.changes([f"created the {macvlan.text}" for macvlan in created])
+        self.indexes = frozenset(link.index for link in self._links.values())
         self._up = {link.index for link in self._links.values() if link.details.enabled}
         marks = {link.index: _mark(link) for link in self._links.values()}
         self._release.cover_macvlans({index: mark.parent for index, mark in marks.items() if mark})
         return devices
-
-    @property
-    def indexes(self) -> frozenset[int]:
-        """The indexes of the macvlans that the kernel has."""
-        return frozenset(link.index for link in self._links.values())
 
     def is_down(self, index: int) -> bool:
         """Return whether an interface is a macvlan of this cluster that is down."""
@@ -184,15 +199,14 @@ class Macvlans:
         except OSError as error:
             self._log.error("cannot remove macvlans: %s", error.strerror)
             return False
-        if links:
-            self._log.info("removed %s", ", ".join(self._links.pop(link.name).name for link in links))
+        self._log.changes([f"removed {self._links.pop(link.name).name}" for link in links])
+        self.indexes = self.indexes.difference(indexes)
         return True
 
     def _prepare(
-        self, kernel: Kernel, wanted: Macvlan, parent: Link, existing: list[Link], of_all: Callable[[str], int]
+        self, kernel: Kernel, wanted: Macvlan, parent: Link, siblings: list[Link], of_all: Callable[[str], int]
     ) -> Link:
         mac, link = rtnetlink.packed(wanted.mac), self._links.get(wanted.name)
-        siblings = [macvlan for macvlan in existing if macvlan.details.lower == (parent.details.lower or parent.index)]
         for other in (parent, *(other for other in siblings if other.details.enabled and other.name != wanted.name)):
             if other.mac == mac and _mark(other) is None:
                 problem = f"{other.name} has this MAC address, and does not belong to VyosCluster"
@@ -204,9 +218,8 @@ class Macvlans:
             _delete(kernel, [self._links.pop(link.name)])
             link = None
         if link is None:
-            link = self._links[wanted.name] = _create(kernel, wanted, parent, existing)
-            existing.append(link)
-            self._log.info("created the %s", wanted.text)
+            link = self._links[wanted.name] = _create(kernel, wanted, parent, siblings)
+            siblings.append(link)
         # Check the sysctls on every call, because udev overwrites them shortly after an interface is created.
         forwarding = {"forwarding": parent.details.ipv4.get("forwarding", 0)}
         on_parent = ON_PARENT | ({"arp_ignore": 2} if parent.details.ipv4.get("arp_ignore") == 2 else {})  # stricter
@@ -214,7 +227,7 @@ class Macvlans:
             on_parent["rp_filter"] = LOOSE  # the route back uses the macvlan if the macvlan has the subnet
         changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
         if link.details.mtu != (mtu := parent.details.mtu):  # the kernel propagates only a lower MTU
-            changes.append(encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_MTU", mtu)]))
+            changes.append(link_requests.change(link.index, {LinkAttribute.MTU: mtu}))
         kernel.change(changes)
         return link
 
@@ -227,13 +240,16 @@ def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
     return [link.name for link in leftovers]
 
 
-def _mark_updates(parent: Link, existing: Iterable[Link]) -> list[bytes]:
-    """Return the requests that save the administrator's changes of the parent's sysctls in the macvlans' aliases."""
-    later = {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
+def _mark_updates(parents: Iterable[Link], existing: Iterable[Link]) -> list[bytes]:
+    """Return the requests that save the administrator's changes of the parents' sysctls in the macvlans' aliases."""
+    changed = {
+        parent.index: {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
+        for parent in parents
+    }
     return [
-        encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": link.index}, [("IFLA_IFALIAS", updated.alias)])
+        link_requests.change(link.index, {LinkAttribute.ALIAS: updated.alias.encode()})
         for link in existing
-        if (mark := _mark(link)) and mark.parent == parent.index and (updated := mark._replace(**later)) != mark
+        if (mark := _mark(link)) and (updated := mark._replace(**changed.get(mark.parent, {}))) != mark
     ]
 
 
@@ -242,14 +258,18 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
         raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
     first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
     mark = next((other for link in existing if (other := _mark(link)) and other.parent == parent.index), first)
-    # Use bridge mode, because private mode would hide the frames of a second owner from the parent interface.
-    kind = [("IFLA_INFO_KIND", "macvlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_MACVLAN_MODE", "bridge")]})]
-    name = ("IFLA_IFNAME", wanted.name)
-    attributes: list[tuple[str, object]] = [name, ("IFLA_LINK", parent.index), ("IFLA_ADDRESS", wanted.mac)]
-    attributes += [("IFLA_GROUP", parent.details.group), ("IFLA_LINKINFO", {"attrs": kind})]
-    attributes += [("IFLA_MASTER", parent.details.master)] * parent.in_vrf
-    creation = encode(ifinfmsg(), rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"index": 0}, attributes)
-    marking = encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": 0}, [name, ("IFLA_IFALIAS", mark.alias)])
+    name = wanted.name.encode() + b"\0"
+    attributes: dict[int, bytes | int | None] = {
+        LinkAttribute.NAME: name,
+        LinkAttribute.LINK: parent.index,
+        LinkAttribute.ADDRESS: rtnetlink.packed(wanted.mac),
+        LinkAttribute.GROUP: parent.details.group,
+        LinkAttribute.MASTER: parent.details.master if parent.in_vrf else None,
+        LinkAttribute.LINK_INFO: attribute(link_requests.INFO_KIND, b"macvlan\0")
+        + attribute(link_requests.INFO_DATA, _BRIDGE_MODE),
+    }
+    creation = request(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, IFINFOMSG.pack(0, 0, 0, 0), attributes)
+    marking = link_requests.change(0, {LinkAttribute.NAME: name, LinkAttribute.ALIAS: mark.alias.encode()})
     kernel.change([creation, marking])  # together, so that a killed daemon leaves no macvlan without its mark
     link = kernel.link(wanted.name)
     if link is None:
@@ -264,7 +284,7 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     if not links:
         return
     try:
-        kernel.change(link_requests.deletion(frozenset(link.index for link in links)))
+        kernel.change(link_requests.deletion(link.index for link in links))
     except OSError as error:
         if error.errno != errno.ENODEV:  # ENODEV means that one macvlan was already gone; the rest are deleted
             raise

@@ -32,14 +32,13 @@ from typing import Any, NamedTuple
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_DUMP
 
 from vyos_agent.core.wire import MAGIC
+from vyos_agent.firewall_summary import OWN_TABLES
 from vyos_agent.netlink import nft_messages as nft
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_agent.netlink.nft_messages import message, unpack
 
 logger = logging.getLogger(__name__)
 
-PREFIX = "vyos-"
-"""The name prefix of this daemon's heartbeat tables and fence tables."""
 PAUSE_S = 0.05
 """The shortest time between two checks of the tables. kube-proxy may change the ruleset all the time."""
 READS_MAX = 64
@@ -61,7 +60,7 @@ class TableState(NamedTuple):
 
 
 Tables = Mapping[str, TableState]
-"""The tables whose names begin with PREFIX, by name."""
+"""The tables whose names begin with OWN_TABLES, by name."""
 
 
 class Ruleset:
@@ -156,7 +155,7 @@ class Ruleset:
         dump, tables = self._netlink().dump, {}
         for table in [dict(unpack(reply)) for reply in dump(message(nft.GET_TABLE, NLM_F_DUMP, family=0))]:
             name = table[_NAME].rstrip(b"\0").decode(errors="replace")
-            if name.startswith(PREFIX):
+            if name.startswith(OWN_TABLES):
                 rules = list(dump(message(nft.GET_RULE, NLM_F_DUMP, {_NAME: table[_NAME]}, family=0)))
                 tables[name] = TableState(int.from_bytes(table.get(_HANDLE, b"")), len(rules))
         return tables
@@ -176,7 +175,7 @@ def _discard(events: socket.socket) -> None:
 
 
 def _table(port: int) -> str:
-    return f"{PREFIX}heartbeats-{port}"
+    return f"{OWN_TABLES}heartbeats-{port}"
 
 
 def _removal(port: int) -> list[bytes]:

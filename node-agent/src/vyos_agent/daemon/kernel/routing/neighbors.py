@@ -24,8 +24,7 @@ from pyroute2.netlink.rtnl.ndmsg import (
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
-from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode
-from vyos_agent.netlink.nft_messages import nested
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode, nested
 
 _STATE = struct.Struct("=24xH2x")
 """The state in struct ndmsg, after the 16 bytes of the header. pyroute2 would need 0.1 ms for each of thousands."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import ipaddress
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
@@ -18,7 +17,7 @@ from vyos_agent.core.effects import Objects
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links import macvlans
 from vyos_agent.daemon.kernel.routing.routes import RouteState
-from vyos_agent.daemon.kernel.rtnetlink import KINDS, Kernel, KernelAddress
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, Kernel, KernelAddress, SharedSubnets, ip_address
 from vyos_agent.guardian.process import GONE
 from vyos_api.agent.node_config import KernelObject, Route
 from vyos_api.runtime.log_format import ClusterLogger
@@ -47,6 +46,7 @@ class GroupObjects:
         """The routes and rules of this cluster that the kernel may have, by key."""
         self._overridden: set[object] = set()
         """The keys of our routes that another program's route overrides."""
+        self._added: list[KernelObject] = []
         self._first = True
         self._protected: frozenset[MemberPath] = frozenset()
 
@@ -78,10 +78,13 @@ class GroupObjects:
         # Objects that may divert the traffic to a newly known member are removed, so that `_add` checks them again.
         detours = [peer for peer in new if self._present and not _is_direct(kernel, peer)]
         self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
-        return {
-            group: {obj: error for obj in objects if (error := self._add(kernel, obj, protected, shared))}
+        subnets, self._added = SharedSubnets(shared), []
+        errors = {
+            group: {obj: error for obj in objects if (error := self._add(kernel, obj, protected, subnets))}
             for group, objects in wanted.items()
         }
+        self._log.changes([f"added {obj.text}" for obj in self._added])
+        return errors
 
     def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
         """Return the objects that conflict with an object of another program, each with a message naming the fix."""
@@ -90,9 +93,7 @@ class GroupObjects:
         except OSError:  # a takeover tries them anyway
             return {}
 
-    def _add(
-        self, kernel: Kernel, obj: KernelObject, protected: Iterable[MemberPath], shared: Collection[KernelAddress]
-    ) -> str:
+    def _add(self, kernel: Kernel, obj: KernelObject, protected: Iterable[MemberPath], shared: SharedSubnets) -> str:
         """Add one object. Returns why it is rejected, or ""."""
         previous = self._present.get(obj.key)
         before = {peer: kernel.route(peer.address, peer.source) for peer in _concerned(obj, protected)}
@@ -119,7 +120,7 @@ class GroupObjects:
             if path is not None and kernel.route(peer.address, peer.source) != path:
                 kernel.remove_objects([self._forget(obj)])
                 return f"it would divert the traffic to {peer.member} at {peer.address}"
-        self._log.info("added %s", obj.text)
+        self._added.append(obj)
         return ""
 
     def _remove(self, kernel: Kernel, objects: Collection[KernelObject]) -> None:
@@ -128,8 +129,7 @@ class GroupObjects:
         for error in kernel.remove_objects(objects):
             if error.errno not in GONE:
                 raise error
-        for obj in objects:
-            self._log.info("removed %s", self._forget(obj).text)
+        self._log.changes([f"removed {self._forget(obj).text}" for obj in objects])
 
     def _forget(self, gone: KernelObject) -> KernelObject:
         self._overridden.discard(gone.key)
@@ -156,7 +156,7 @@ def _conflict(obj: KernelObject) -> str:
 
 def _concerned(obj: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPath]:
     may_divert = KINDS[type(obj)].may_divert
-    return [peer for peer in sorted(paths, key=str) if may_divert(obj, ipaddress.ip_address(peer.address))]
+    return [peer for peer in sorted(paths, key=str) if may_divert(obj, ip_address(peer.address))]
 
 
 def _is_direct(kernel: Kernel, peer: MemberPath) -> bool:

@@ -6,17 +6,14 @@ import contextlib
 import fcntl
 import socket
 import struct
-import sys
 from typing import NamedTuple
 
+from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
-from vyos_agent.daemon.kernel.routing.routes import EVENT_GROUPS, PROTOCOL_AT, RTMSG, lookup_request
+from vyos_agent.daemon.kernel.routing.routes import EVENT_GROUPS, PROTOCOL_AT
 from vyos_agent.netlink import socket_filter
-from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket
-from vyos_agent.netlink.nft_messages import unpack
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
 
-_LOCAL = 2
-_INTERFACE, _NEXT_HOP = 4, 5
 _FLAGS_REQUEST, _SIOCGIFFLAGS, _IFF_UP = struct.Struct("16sH22x"), 0x8913, 1
 """struct ifreq, from netdevice(7)."""
 
@@ -35,16 +32,17 @@ class RouteMatch(NamedTuple):
 
 
 def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
-    """Look up the route to a packed address. Unlike `routes.lookup`, this avoids pyroute2, which takes 0.1 ms."""
+    """Look up the route to a packed address. A route with several next hops has neither interface nor next hop."""
     try:
-        reply = netlink.get(lookup_request(address))
+        route = routes.decode(netlink.get(routes.lookup_request(address)))
     except OSError:  # the address is unreachable
         return RouteMatch()
-    _, prefix, protocol, kind, _ = RTMSG.unpack_from(reply, HEADER.size)
-    attributes, interface = dict(unpack(reply, RTMSG.size)), ""
-    with contextlib.suppress(KeyError, OSError):  # the route has several next hops, or the interface is gone
-        interface = socket.if_indextoname(int.from_bytes(attributes[_INTERFACE], sys.byteorder))
-    return RouteMatch(interface, attributes.get(_NEXT_HOP, b""), prefix > 0, kind == _LOCAL, protocol == PROTOCOL)
+    interface, next_hop = "", b""
+    if not route.multipath:
+        next_hop = routes.packed(route.via)
+        with contextlib.suppress(OSError):  # the interface is gone
+            interface = socket.if_indextoname(route.link_index or 0)
+    return RouteMatch(interface, next_hop, route.prefix > 0, route.is_local, route.protocol == PROTOCOL)
 
 
 def is_up(interface: str) -> bool:

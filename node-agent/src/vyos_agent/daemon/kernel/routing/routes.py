@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import enum
 import errno
-import functools
 import ipaddress
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, rtnl
-from pyroute2.netlink.rtnl.rtmsg import RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RTNH_F_ONLINK, rtmsg
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
+from pyroute2.netlink.rtnl.rtmsg import RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RTNH_F_ONLINK
 
-from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, PROTOCOL, network_text
-from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, decoded, encode
-from vyos_agent.netlink.nft_messages import pack
+from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, PROTOCOL
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, nested, number, request
 from vyos_agent.netlink.socket_filter import JEQ, JNE, LD_B, LD_H
 from vyos_api.agent.node_config import IPV6_METRIC, MAIN_TABLE, Route
 
@@ -24,9 +22,13 @@ _KIND_AT, _PREFIX_AT, PROTOCOL_AT, _TYPE_AT = 4, 17, 21, 23
 """The positions of nlmsg_type, rtm_dst_len, rtm_protocol and rtm_type in a message."""
 _ADDED, _REMOVED = (((LD_H, _KIND_AT), (JEQ, socket.htons(kind))) for kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE))
 _NEITHER_DEFAULT_NOR_OURS = ((LD_B, _PREFIX_AT), (JNE, 0), (LD_B, PROTOCOL_AT), (JNE, PROTOCOL))
-_KERNEL, _UNICAST, _RTA_DST = rtnl.rt_proto["kernel"], rtnl.rt_type["unicast"], 1
-RTMSG = struct.Struct("=BBxxxBxBI")
-"""struct rtmsg: family, prefix length, protocol, type, flags."""
+_KERNEL, _UNICAST, _LOCAL = rtnl.rt_proto["kernel"], rtnl.rt_type["unicast"], rtnl.rt_type["local"]
+_RTMSG = struct.Struct("=BBBxxBBBI")
+"""struct rtmsg: family, the prefix lengths of destination and source, protocol, scope, type, flags."""
+_TO, _FROM, _INTERFACE, _VIA, _METRIC, _SOURCE, _NEXT_HOPS, _TABLE = 1, 2, 4, 5, 6, 7, 9, 15
+"""RTA_* in linux/rtnetlink.h."""
+_NEXT_HOP = struct.Struct("=HxxI")
+"""struct rtnexthop: length, interface index."""
 RTM_F_LOOKUP_TABLE, RTM_F_FIB_MATCH = 0x1000, 0x2000
 """With these flags, a lookup returns the matching route and its table (linux/rtnetlink.h)."""
 NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
@@ -59,27 +61,40 @@ class RouteState(enum.Enum):
 class InstalledRoute(NamedTuple):
     """A route in the kernel. For a multipath route, only the first next hop is included."""
 
-    route: Route
-    """The destination, table, metric and next hop. The other fields have their defaults."""
+    destination: bytes
+    prefix: int
+    table: int
+    metric: int
+    via: str | None
     protocol: int
+    is_local: bool
+    """Whether the packets are delivered to this node itself."""
     link_index: int | None
     """The outgoing interface."""
     multipath: bool
 
+    @property
+    def route(self) -> Route:
+        """The destination, table, metric and next hop. The other fields have their defaults."""
+        to = f"{ipaddress.ip_address(self.destination)}/{self.prefix}"
+        return Route(to, self.via, table=self.table, metric=self.metric)
 
-@functools.lru_cache(maxsize=1024)
+    def leads_to(self, route: Route) -> bool:
+        """Return whether this route has the destination and the table of `route`."""
+        return (self.destination, self.prefix, self.table) == (*_destination(route), route.table)
+
+
 def addition(route: Route, index: int | None, *, replace: bool) -> bytes:
     """Encode the request that adds a route. Without `replace`, it fails if a route with the same key exists."""
     return _new_route(route, index, NLM_F_CREATE | (NLM_F_REPLACE if replace else NLM_F_EXCL))
 
 
-@functools.lru_cache(maxsize=1024)
 def removal(route: Route) -> bytes:
     """Encode the request that removes our route with this key and next hop, of any type and scope.
 
     Without the next hop, the request would also remove next hops that other programs have added to an IPv6 route.
     """
-    return _request(rtnl.RTM_DELROUTE, 0, route, {"scope": RT_SCOPE_NOWHERE}, {"RTA_GATEWAY": route.via})
+    return _request(rtnl.RTM_DELROUTE, 0, route, {_VIA: packed(route.via)}, scope=RT_SCOPE_NOWHERE)
 
 
 def subnet_addition(subnet: str, index: int, address: str) -> bytes:
@@ -90,7 +105,7 @@ def subnet_addition(subnet: str, index: int, address: str) -> bytes:
 
 def subnet_interface(event: bytes) -> int | None:
     """Return the interface's index if an event is about one of the kernel's own routes."""
-    return _installed(event).link_index if event[PROTOCOL_AT] == _KERNEL else None
+    return decode(event).link_index if event[PROTOCOL_AT] == _KERNEL else None
 
 
 def state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
@@ -110,40 +125,48 @@ def _ipv4_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
 
 
 def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
-    ours = next(_ours(netlink, socket.AF_INET6, route), None)
+    # A lookup finds a route that is in use. Only for the others must the kernel search its table.
+    used = _used_ipv6(netlink, route)
+    if used is None and route.type != "unicast":
+        return RouteState.CURRENT
+    is_used = used is not None and used.leads_to(route) and (used.protocol, used.metric) == (PROTOCOL, route.metric)
+    ours = used if is_used else next(_ours(netlink, socket.AF_INET6, route), None)
     if ours is None:
         return RouteState.REPLACED
     if ours.multipath:
         return RouteState.OVERRIDDEN
     if index is None and route.via and (subnet := lookup(netlink, route.via)):
         index = subnet.link_index if subnet.protocol == _KERNEL else None
-    if ours.route.via != route.via or index not in (None, ours.link_index):
+    if ours.via != route.via or index not in (None, ours.link_index):
         return RouteState.OUTDATED
     # Routes from router advertisements are never merged with ours, and often have less than the default metric.
     # A route with a configured metric, or one that drops packets, may be meant as a fallback.
-    other = _foreign_ipv6(netlink, route)
     if (
-        other
-        and other.link_index != ours.link_index
+        used
+        and _is_foreign(used, route)
+        and used.link_index != ours.link_index
         and route.type == "unicast"
-        and route.metric in (other.route.metric, IPV6_METRIC)
+        and route.metric in (used.metric, IPV6_METRIC)
     ):
         return RouteState.OVERRIDDEN
     return RouteState.CURRENT
 
 
-def _foreign_ipv6(netlink: NetlinkSocket, route: Route) -> InstalledRoute | None:
-    """Return another program's route with this destination and table, if this node's own packets use it."""
-    to = ipaddress.ip_network(route.to)
-    used = lookup(netlink, str(to[-1]) if to.prefixlen else _ANY_IPV6_HOST)
-    is_foreign = used and used.protocol != PROTOCOL and (used.route.to, used.route.table) == (route.to, route.table)
-    return used if is_foreign else None
+def _used_ipv6(netlink: NetlinkSocket, route: Route) -> InstalledRoute | None:
+    """Return the route that this node's own packets to the destination of an IPv6 route use."""
+    destination, prefix = _destination(route)
+    last = int.from_bytes(destination) | (1 << 128 - prefix) - 1
+    return lookup(netlink, socket.inet_ntop(socket.AF_INET6, last.to_bytes(16)) if prefix else _ANY_IPV6_HOST)
+
+
+def _is_foreign(installed: InstalledRoute, route: Route) -> bool:
+    return installed.protocol != PROTOCOL and installed.leads_to(route)
 
 
 def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
     """Return the route that this node's packets to an address match; None if they are dropped. Raises OSError."""
     try:
-        return _installed(netlink.get(lookup_request(ipaddress.ip_address(address).packed)))
+        return decode(netlink.get(lookup_request(packed(address))))
     except OSError as error:
         if error.errno in NO_ROUTE:
             return None
@@ -153,8 +176,15 @@ def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
 def lookup_request(address: bytes) -> bytes:
     """Encode a lookup of the route to a packed address, like `ip route get fibmatch`."""
     family, flags = (socket.AF_INET, RTM_F_LOOKUP_TABLE) if len(address) == 4 else (socket.AF_INET6, 0)
-    body = RTMSG.pack(family, 8 * len(address), 0, 0, flags | RTM_F_FIB_MATCH) + pack({_RTA_DST: address})
-    return HEADER.pack(HEADER.size + len(body), rtnl.RTM_GETROUTE, NLM_F_REQUEST, 0, 0) + body
+    head = _RTMSG.pack(family, 8 * len(address), 0, 0, 0, 0, flags | RTM_F_FIB_MATCH)
+    return request(rtnl.RTM_GETROUTE, 0, head, {_TO: address})
+
+
+def path_request(address: str, source: str | None) -> bytes:
+    """Encode a lookup of the path to an address, like `ip route get`."""
+    destination, origin = packed(address), packed(source)
+    head = _RTMSG.pack(_family(address), 8 * len(destination), 8 * len(origin), 0, 0, 0, 0)
+    return request(rtnl.RTM_GETROUTE, 0, head, {_TO: destination, _FROM: origin or None})
 
 
 def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
@@ -164,9 +194,9 @@ def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
     same request would add an IPv6 route, so IPv6 uses a lookup, which finds only a route that is in use.
     """
     if ":" in route.to:
-        other = _foreign_ipv6(netlink, route)
-        return other is not None and other.route.key == route.key
-    return _exists(netlink, _request(rtnl.RTM_NEWROUTE, NLM_F_EXCL, route, {"type": rtnl.rt_type["blackhole"]}, {}))
+        used = _used_ipv6(netlink, route)
+        return used is not None and _is_foreign(used, route) and used.metric == route.metric
+    return _exists(netlink, _request(rtnl.RTM_NEWROUTE, NLM_F_EXCL, route, {}, kind=rtnl.rt_type["blackhole"]))
 
 
 def listed(netlink: NetlinkSocket) -> Iterator[Route]:
@@ -176,52 +206,92 @@ def listed(netlink: NetlinkSocket) -> Iterator[Route]:
 
 def _ours(netlink: NetlinkSocket, family: int, like: Route | None = None) -> Iterator[InstalledRoute]:
     """Yield our routes, limited to the key of `like` if it is given. The kernel scans all routes to find them."""
-    # Decoding takes 0.1 ms for each message, so those that lack the destination's bytes are skipped.
-    to = ipaddress.ip_network(like.to).network_address.packed.rstrip(b"\0") if like else b""
-    for reply in netlink.dump(encode(rtmsg(), rtnl.RTM_GETROUTE, NLM_F_DUMP, {"family": family, "proto": PROTOCOL})):
-        if (reply[HEADER.size], reply[PROTOCOL_AT]) == (family, PROTOCOL) and to in reply:
-            installed = _installed(reply)
-            if like is None or like.key == installed.route.key:
-                yield installed
+    head = _RTMSG.pack(family, 0, 0, PROTOCOL, 0, 0, 0)
+    try:
+        replies = netlink.dump(request(rtnl.RTM_GETROUTE, NLM_F_DUMP, head, {_TABLE: like.table if like else None}))
+    except FileNotFoundError:  # there is no such table
+        return
+    for installed in (
+        decode(reply) for reply in replies if (reply[HEADER.size], reply[PROTOCOL_AT]) == (family, PROTOCOL)
+    ):
+        if like is None or (installed.leads_to(like) and installed.metric == like.metric):
+            yield installed
 
 
-def _installed(reply: bytes) -> InstalledRoute:
-    with decoded(rtmsg(), reply) as message:
-        hops = message.get_attr("RTA_MULTIPATH")
-        route = Route(
-            network_text(message["family"], message.get_attr("RTA_DST"), message["dst_len"]),
-            (hops[0] if hops else message).get_attr("RTA_GATEWAY"),
-            table=message.get_attr("RTA_TABLE"),
-            metric=message.get_attr("RTA_PRIORITY") or 0,
-        )
-        index = hops[0]["oif"] if hops else message.get_attr("RTA_OIF")
-        return InstalledRoute(route, message["proto"], index, bool(hops))
+def decode(reply: bytes) -> InstalledRoute:
+    """Decode the kernel's message about a route."""
+    family, prefix, _, protocol, _, kind, _ = _RTMSG.unpack_from(reply, HEADER.size)
+    attributes = dict(nested(reply, HEADER.size + _RTMSG.size))
+    via, index = attributes.get(_VIA), number(attributes.get(_INTERFACE))
+    if next_hops := attributes.get(_NEXT_HOPS):
+        length, index = _NEXT_HOP.unpack_from(next_hops)
+        via = dict(nested(next_hops[:length], _NEXT_HOP.size)).get(_VIA)
+    return InstalledRoute(
+        destination=attributes.get(_TO) or bytes(4 if family == socket.AF_INET else 16),
+        prefix=prefix,
+        table=number(attributes.get(_TABLE)),
+        metric=number(attributes.get(_METRIC)),
+        via=socket.inet_ntop(family, via) if via else None,
+        protocol=protocol,
+        is_local=kind == _LOCAL,
+        link_index=index or None,
+        multipath=bool(next_hops),
+    )
 
 
-def _exists(netlink: NetlinkSocket, request: bytes) -> bool:
-    (error,) = netlink.change([request])
+def _exists(netlink: NetlinkSocket, addition: bytes) -> bool:
+    (error,) = netlink.change([addition])
     return error is not None and error.errno == errno.EEXIST
 
 
 def may_divert(route: Route, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
     """Return whether the route covers the address, unless it is the main table's default route."""
-    to = ipaddress.ip_network(route.to)
-    return ip in to and (to.prefixlen > 0 or route.table != MAIN_TABLE)
+    destination, prefix = _destination(route)
+    host_bits = ip.max_prefixlen - prefix
+    covers = len(destination) == len(ip.packed) and int.from_bytes(destination) >> host_bits == int(ip) >> host_bits
+    return covers and (prefix > 0 or route.table != MAIN_TABLE)
 
 
 def _new_route(route: Route, index: int | None, flags: int, protocol: int = PROTOCOL) -> bytes:
-    fields = {
-        "proto": protocol,
-        "type": rtnl.rt_type[route.type],
-        "scope": RT_SCOPE_LINK if route.type == "unicast" and route.via is None else 0,
-        "flags": RTNH_F_ONLINK * route.on_link,
-    }
-    more = {"RTA_GATEWAY": route.via, "RTA_OIF": index, "RTA_PREFSRC": route.source}
-    return _request(rtnl.RTM_NEWROUTE, flags, route, fields, more)
+    return _request(
+        rtnl.RTM_NEWROUTE,
+        flags,
+        route,
+        {_VIA: packed(route.via), _INTERFACE: index, _SOURCE: packed(route.source)},
+        protocol=protocol,
+        scope=RT_SCOPE_LINK if route.type == "unicast" and route.via is None else 0,
+        kind=rtnl.rt_type[route.type],
+        on_link=route.on_link,
+    )
 
 
-def _request(kind: int, flags: int, route: Route, fields: dict[str, int], more: dict[str, str | int | None]) -> bytes:
-    to = ipaddress.ip_network(route.to)
-    key = {"RTA_DST": str(to.network_address), "RTA_TABLE": route.table, "RTA_PRIORITY": route.metric}
-    header = {"family": FAMILIES[to.version], "dst_len": to.prefixlen, "proto": PROTOCOL}
-    return encode(rtmsg(), kind, flags, header | fields, [pair for pair in (key | more).items() if pair[1]])
+def _request(
+    operation: int,
+    flags: int,
+    route: Route,
+    more: Mapping[int, bytes | int | None],
+    *,
+    protocol: int = PROTOCOL,
+    scope: int = 0,
+    kind: int = 0,
+    on_link: bool = False,
+) -> bytes:
+    destination, prefix = _destination(route)
+    head = _RTMSG.pack(_family(route.to), prefix, 0, protocol, scope, kind, RTNH_F_ONLINK * on_link)
+    attributes = {_TO: destination, _TABLE: route.table, _METRIC: route.metric, **more}
+    return request(operation, flags, head, {name: value for name, value in attributes.items() if value})
+
+
+def _destination(route: Route) -> tuple[bytes, int]:
+    address, _, prefix = route.to.partition("/")
+    destination = packed(address)
+    return destination, int(prefix or 8 * len(destination))
+
+
+def _family(address: str) -> int:
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
+
+
+def packed(address: str | None) -> bytes:
+    """Return the bytes of an IP address; none for None."""
+    return socket.inet_pton(_family(address), address) if address else b""

@@ -6,24 +6,23 @@ kube-proxy cost little. The numbers of attributes are those of linux/netfilter/n
 
 from __future__ import annotations
 
-import dataclasses
+import contextlib
 import fnmatch
-import glob
-import hashlib
+import itertools
 import re
 from collections.abc import Callable, Iterable, Iterator
 
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
-from vyos_agent.daemon.kernel.nftables import nft_rule
-from vyos_agent.daemon.kernel.nftables.nft_rule import Elements, NftRule
-from vyos_agent.daemon.kernel.nftables.ruleset import PREFIX
+from vyos_agent.conntrack import nft_rule
+from vyos_agent.conntrack.nft_rule import Elements, NftRule
+from vyos_agent.firewall_summary import OWN_TABLES, Firewall, RuleSummary, digest
 from vyos_agent.netlink import nft_messages as nft
-from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket
-from vyos_agent.netlink.nft_messages import message, nested, text, unpack
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, nested
+from vyos_agent.netlink.nft_messages import message, text, unpack
 
 IGNORED = (
-    f"{PREFIX}*",
+    f"{OWN_TABLES}*",
     *("KUBE-*", "kube-proxy", "kube-router*", "kube-network-policies", "IP-MASQ*", "KIND-*", "kindnet*"),
     *("CNI-*", "cni_*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*", "ANTREA-*"),
     *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER", "DOCKER-[!U]*", "docker-bridges", "NETAVARK*", "netavark"),
@@ -34,9 +33,9 @@ IGNORED = (
 plugins, container runtimes, ban lists, UPnP, VPN clients and hypervisors."""
 _DOCKER_USER = "DOCKER-USER"
 """Docker creates this chain and the jump to it, but its rules are the administrator's."""
-DIGEST_METHOD = 1
-"""Increase this with any change that gives the same ruleset another digest, such as a new entry in IGNORED. Members
-compare only digests of the same method."""
+ELEMENTS_MAX = 2_048
+"""The most elements of a set that are compared. A network counts twice. A blocklist of 100,000 would take 3 s."""
+_LARGE = Elements(b"large")
 _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
 """Matches the rules that network plugins and Docker add to the built-in chains of iptables."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
@@ -57,25 +56,6 @@ _IN_TABLE, _IN_CHAIN_OR_SET = 1, 2
 _ATTRIBUTE_HEADER_BYTES = 4
 
 Attributes = dict[int, bytes]
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Firewall:
-    """A ruleset. The keys are names as `nft list` takes them, such as "chain inet gateway forward"."""
-
-    digests: dict[str, bytes] = dataclasses.field(default_factory=dict)
-    rules: dict[str, list[NftRule]] = dataclasses.field(default_factory=dict)
-    """The rules that name an interface or do source NAT, for each IP chain."""
-
-    @property
-    def digest(self) -> bytes:
-        """The digest of the whole ruleset."""
-        return digest(sorted(self.digests.values()))
-
-
-def open_socket() -> NetlinkSocket:
-    """Return a socket for `read`. Raises OSError."""
-    return NetlinkSocket(NETLINK_NETFILTER)
 
 
 def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
@@ -101,15 +81,9 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
     return firewall
 
 
-def ignoring_entry(title: str) -> str:
-    """Return the entry of `spec.ignoredChains` that ignores only this key of `Firewall.digests`: TABLE/NAME."""
-    _, _, table, name = title.split(" ", 3)
-    return glob.escape(f"{table}/{name}")
-
-
-def digest(value: object) -> bytes:
-    """Return an 8-byte hash of a value made of lists, tuples, dictionaries, strings, bytes and numbers."""
-    return hashlib.blake2b(ascii(value).encode(), digest_size=8).digest()
+def _summary(rule: NftRule) -> RuleSummary:
+    uses_conntrack = any(name == "ct" for name, _ in rule.expressions)
+    return RuleSummary(frozenset(rule.interfaces), frozenset(rule.constants), rule.source_nat, uses_conntrack)
 
 
 class _Table:
@@ -150,12 +124,14 @@ class _Table:
             ]
             firewall.digests[title] = digest((title, firewall.digests.get(title), hook_policy_type, content))
             if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
-                firewall.rules[title] = [rule for rule in rules if rule.interfaces or rule.source_nat]
+                firewall.rules[title] = [_summary(rule) for rule in rules if rule.interfaces or rule.source_nat]
 
     def add_sets(self, firewall: Firewall) -> None:
         for name, kind in self._compared_sets.items():
             title = f"{kind} {self._title} {name}"
             firewall.digests[title] = digest((title, self._sets[name].digest))
+        large = (name for name, elements in self._sets.items() if elements is _LARGE)
+        firewall.large_sets.extend(f"{self._compared_sets.get(name, 'set')} {self._title} {name}" for name in large)
 
     def _uses_ignored(self, rule: NftRule) -> bool:
         return rule.calls == _DOCKER_USER or any(map(self._ignores, filter(None, (rule.calls, *rule.ipsets))))
@@ -171,8 +147,15 @@ class _Table:
     def _elements(self, name: str, key_type: int) -> Elements:
         parts = [key_type >> shift & (1 << _TYPE_BITS) - 1 for shift in range(0, key_type.bit_length(), _TYPE_BITS)]
         total, interfaces = 0, set()  # a sum, because each kernel lists a hash table in another order
-        lists = (reply.get(_LIST_ELEMENTS, b"") for reply in self._dump(nft.GET_ELEMENTS, name))
-        for element in (dict(nested(item)) for items in lists for _, item in nested(items)):
+        request = message(
+            nft.GET_ELEMENTS, NLM_F_DUMP, {_IN_TABLE: self._name, _IN_CHAIN_OR_SET: name}, family=self._family
+        )
+        with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:  # closing it ends the kernel's dump
+            lists = (dict(unpack(reply)).get(_LIST_ELEMENTS, b"") for reply in netlink.stream(request))
+            encoded = list(itertools.islice((item for items in lists for _, item in nested(items)), ELEMENTS_MAX + 1))
+        if len(encoded) > ELEMENTS_MAX:
+            return _LARGE
+        for element in (dict(nested(item)) for item in encoded):
             key, key_end = element.get(_ELEMENT_KEY, b"")[_ATTRIBUTE_HEADER_BYTES:], element.get(_ELEMENT_KEY_END)
             if _INTERFACE_INDEX in parts:
                 key, key_end = nft_rule.interface_name(key).encode() if len(parts) == 1 else b"", None

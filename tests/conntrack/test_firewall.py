@@ -8,14 +8,17 @@ import re
 
 import msgspec
 import pytest
+from pyroute2.netlink import NETLINK_NETFILTER
 
 from sim.build import group
 from testbed import netns
 from testbed.programs import packages
 from testbed.shell import run
+from vyos_agent.conntrack import firewall
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import LocalProfile, Profile, RulesetDigest
-from vyos_agent.daemon.kernel.nftables import firewall
+from vyos_agent.firewall_summary import DIGEST_METHOD
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_api.agent.node_config import Address
 
 pytestmark = pytest.mark.netns
@@ -34,11 +37,11 @@ def rule(text: str, before: str = "") -> str:
 def inspect(script: str, *, second: bool = False) -> LocalProfile:
     """Run a script in a new namespace. Of each <A|B> in it, the `second` router gets B, and it has other indexes."""
     packages.install(["ipset", "iptables", "nftables"])
-    with netns.private(), contextlib.closing(firewall.open_socket()) as netlink:
+    with netns.private(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         links = f"ip link add eth{int(second)} type veth peer name eth{int(not second)}; "
         run("sh", "-ec", links + re.sub(r"<(.*?)\|(.*?)>", r"\2" if second else r"\1", script))
         ruleset = firewall.read(netlink, ["t/local*"])
-    whole = RulesetDigest(firewall.DIGEST_METHOD, ruleset.digest)
+    whole = RulesetDigest(DIGEST_METHOD, ruleset.digest)
     return LocalProfile(Profile(ruleset=whole, sketch=profile.sketch(ruleset)), ruleset)
 
 
@@ -88,6 +91,15 @@ def test_difference_names_only_its_chain(script: str, name: str) -> None:
     received = msgspec.msgpack.decode(msgspec.msgpack.encode(inspect(script, second=True).profile), type=Profile)
     (problem,) = profile.compare_rulesets("r1", inspect(script), "r2", received, owns=False)
     assert re.findall(r"(?:chain|map) \w+ \w+ [\w-]+", problem.message) == [name]
+
+
+def test_elements_of_a_large_set_are_not_compared() -> None:
+    elements = ", ".join(f"10.{n >> 8}.{n & 255}.<1|2>" for n in range(firewall.ELEMENTS_MAX + 1))
+    script = rule("ip saddr @bad drop", f"set bad {{ type ipv4_addr; elements = {{ {elements} }}; }};")
+    one, other = inspect(script).firewall, inspect(script, second=True).firewall
+    assert (one.digests, one.large_sets) == (other.digests, ["set inet t bad"])
+    empty = inspect(rule("ip saddr @bad drop", "set bad { type ipv4_addr; };")).firewall
+    assert empty.digests != one.digests
 
 
 def test_digests_of_different_methods_are_not_compared() -> None:

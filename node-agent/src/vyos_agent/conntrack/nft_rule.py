@@ -15,7 +15,8 @@ import sys
 from collections.abc import Callable
 from typing import NamedTuple
 
-from vyos_agent.netlink.nft_messages import nested, pack, text
+from vyos_agent.netlink.netlink_socket import nested
+from vyos_agent.netlink.nft_messages import pack, text
 
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
 """The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""

@@ -1,0 +1,84 @@
+"""Read the nftables ruleset again after each change: its NAT for this process, and its summary for the daemon."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+import traceback
+from collections.abc import Collection
+
+from pyroute2.netlink import NETLINK_NETFILTER
+
+from vyos_agent.conntrack import firewall, nat
+from vyos_agent.netlink import nft_messages
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.sync_protocol import FirewallReading, SyncConfig
+
+POLL_S = 0.5
+"""How often the kernel is asked whether the ruleset has changed."""
+READ_PAUSE = 20
+"""The pause after a read, as a multiple of its CPU time. kube-proxy may change the ruleset all the time."""
+
+
+class Rulesets:
+    """The latest reading of the ruleset."""
+
+    def __init__(self, changed: asyncio.Event) -> None:
+        """Setting the event `changed` makes this process send a report to the daemon."""
+        self.nat = nat.read()
+        self.unreported: tuple[FirewallReading, ...] | None = None
+        """The summaries, if the daemon does not have them yet."""
+        self._changed = changed
+        self._wanted: set[tuple[str, ...]] = set()
+        self._readings: dict[tuple[str, ...], FirewallReading] = {}
+        self._generation = b""
+        self._wake = asyncio.Event()
+
+    def apply_config(self, config: SyncConfig) -> None:
+        """Apply a new configuration."""
+        self._wanted = {cluster.ignored_chains for cluster in config.clusters if cluster.has_gateway}
+        if self._wanted - self._readings.keys():
+            self._wake.set()
+
+    async def run(self) -> None:
+        """Follow the ruleset until cancelled."""
+        while True:
+            self._wake.clear()
+            pause_s, generation = POLL_S, _generation()
+            if generation != self._generation or self._wanted != self._readings.keys():
+                self.nat, readings, cpu_s = await asyncio.to_thread(self._read, self._wanted)
+                if not any(reading.is_outdated for reading in readings.values()):
+                    self._generation = generation
+                if readings != self._readings:
+                    self._readings, self.unreported = readings, tuple(readings.values())
+                    self._changed.set()
+                pause_s = max(POLL_S, READ_PAUSE * cpu_s)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(pause_s):
+                    await self._wake.wait()
+
+    def _read(
+        self, wanted: Collection[tuple[str, ...]]
+    ) -> tuple[nat.Nat, dict[tuple[str, ...], FirewallReading], float]:
+        """Return the NAT, a reading for each list of ignored chains, and the CPU time in seconds. Blocks."""
+        began_s, readings = time.thread_time(), {}
+        for ignored in wanted:
+            try:
+                with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+                    readings[ignored] = FirewallReading(ignored, firewall.read(netlink, ignored))
+            except OSError:  # a table was replaced meanwhile, or the kernel lacks nftables
+                previous = self._readings.get(ignored)
+                readings[ignored] = FirewallReading(ignored, previous.firewall if previous else None, is_outdated=True)
+            except Exception:  # an unforeseen rule must not end the connection sync
+                traceback.print_exc()
+                readings[ignored] = FirewallReading(ignored, None, has_failed=True)
+        return nat.read(), readings, time.thread_time() - began_s
+
+
+def _generation() -> bytes:
+    """Return a value that changes with the ruleset of nftables, and when iptables-legacy gets a NAT table."""
+    generation = bytes([nat.has_legacy_table()])
+    with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        generation += nft_messages.generation(netlink)
+    return generation
