@@ -239,7 +239,7 @@ def find_the_subnet() -> None:
 
 
 @pytest.mark.parametrize(
-    ("step", "cause"), [("link_changed", unplug), ("addresses_changed", find_the_subnet), ("update", find_the_subnet)]
+    ("step", "cause"), [("links_changed", unplug), ("addresses_changed", find_the_subnet), ("update", find_the_subnet)]
 )
 async def test_error_after_an_event_of_the_kernel_affects_no_other_cluster(
     desk: Desk, started: list[Cluster], step: str, cause: Callable[[], None]

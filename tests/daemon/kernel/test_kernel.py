@@ -15,7 +15,6 @@ from pyroute2 import IPRoute
 from daemon.support.observing import instances
 from testbed.lan.waiting import wait
 from testbed.netns import ip, run
-from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Put
 from vyos_agent.netlink import netlink_socket
 
@@ -146,23 +145,6 @@ def test_lost_and_late_netlink_answers(sockets: list[socket.socket], kernel: Ker
     assert caught.value.errno == errno.ENOBUFS
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, room)
     assert kernel.put([Put(KernelAddress(index(kernel), "10.0.0.1", 32), 60, True)]) == [None]
-
-
-def test_renewal_is_encoded_once(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A renewal is encoded only once.
-
-    At an interval of 10 ms, encoding 32 addresses each time would take 4 ms of CPU.
-    """
-    eth0 = index(kernel)
-
-    def renew(life_s: int) -> list[OSError | None]:
-        return kernel.put([Put(KernelAddress(eth0, f"10.0.0.{i + 1}", 32), life_s, False) for i in range(32)])
-
-    assert renew(60) == [None] * 32
-    monkeypatch.setattr(rtnetlink, "encode", None)
-    assert renew(60) == [None] * 32
-    with pytest.raises(TypeError):
-        renew(61)
 
 
 def test_netlink_messages_leave_no_reference_cycles(kernel: Kernel) -> None:

@@ -28,11 +28,11 @@ def test_removal_restores_the_settings_of_the_real_interface(
     wanted = [Macvlan("eth0", f"00:00:5e:00:01:{vrid:02x}") for vrid in range(1, up + 2)]
     macvlans, original = Macvlans("edge", PreparedRelease(ReleasePlans(), "edge")), run(*ARP_SETTINGS)
     with contextlib.closing(Kernel()) as kernel:
-        macvlans.prepare(kernel, wanted)
+        macvlans.prepare(kernel, wanted, {})
         assert macvlans.set_up(kernel, sorted(macvlans.indexes)[:up]) == {}
         assert run(*ARP_SETTINGS).split() == ["1", "2"]
 
-        macvlans.prepare(kernel, ())
+        macvlans.prepare(kernel, (), {})
         for macvlan in wanted[:deleted_by_others]:
             ip("link", "del", macvlan.name)
         macvlans.set_down_unless(kernel, (), ())
@@ -49,10 +49,10 @@ def test_later_setting_of_the_administrator_outlasts_the_macvlans(setting: str, 
     wanted = [Macvlan("eth0", f"00:00:5e:00:01:0{vrid}") for vrid in (1, 2)]
     macvlans = Macvlans("edge", PreparedRelease(ReleasePlans(), "edge"))
     with contextlib.closing(Kernel()) as kernel:
-        macvlans.prepare(kernel, wanted)
+        macvlans.prepare(kernel, wanted, {})
         run("sysctl", "-qw", f"net.ipv4.conf.eth0.{setting}")
         if noticed:
-            macvlans.prepare(kernel, wanted)
+            macvlans.prepare(kernel, wanted, {})
         assert len(sweep(kernel, lambda name: False)) == 2, "as after a restart"
     name, value = setting.split("=")
     assert run("sysctl", "-n", f"net.ipv4.conf.eth0.{name}").strip() == value

@@ -99,7 +99,7 @@ class Desk:
         self.peer_ips: dict[str, str] = {"r2": OWNER}
         self.other_links: dict[str | None, Link | None] = {}
         self.prober = Prober(
-            lambda name: lan.link if name == "eth0" else self.other_links.get(name), lambda: lan.addresses
+            lambda name: lan.link if name == "eth0" else self.other_links.get(name), lambda _: lan.addresses
         )
         self.cluster = ClusterProbes(
             self.prober,

@@ -55,8 +55,8 @@ def test_cluster_without_a_heartbeat_link_is_not_ready(tmp_path: Path) -> None:
         for router in routers.routers:
             routers.start(router)
         status = Status(routers)
-        wait(lambda: status.failover_ready().status == "False", "the condition")
-        assert "eht0 does not exist on r2" in status.failover_ready().message
+        wait(lambda: "eht0 does not exist on r2" in status.failover_ready().message, "the condition")
+        assert status.failover_ready().status == "False"
 
 
 @long

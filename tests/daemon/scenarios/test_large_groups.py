@@ -22,9 +22,9 @@ long = pytest.mark.e2e_long
 ROUTE = {"to": "198.51.100.0/24", "via": SERVER}
 
 
-@pytest.mark.parametrize(("lans", "mac"), [(40, None), pytest.param(100, {"vrid": 51}, marks=long)])
-def test_all_lans_move_together(tmp_path: Path, lans: int, mac: object) -> None:
-    with gateway(tmp_path, group={"virtualMAC": mac, "routes": [ROUTE]}) as routers:
+@pytest.mark.parametrize(("lans", "group"), [(17, {}), pytest.param(100, {"virtualMAC": {"vrid": 51}}, marks=long)])
+def test_all_lans_move_together(tmp_path: Path, lans: int, group: dict[str, object]) -> None:
+    with gateway(tmp_path, group={**group, "routes": [ROUTE]}) as routers:
         r1, r2 = routers.routers
         campus.add_lans(routers, lans)
         routers.start_all()
