@@ -2,7 +2,7 @@
 #
 # set: the change to the valid object of tests/api/objects.py.
 # fields: the fields that the Python models reject; [] for a change of the status, which only the API server checks.
-# api_fields: the fields that the API server rejects, if they differ.
+# api_fields: the fields that the API server rejects, if they differ; [] if only the operator rejects the object.
 # same_message: false if the API server uses its own wording, as it does for schema keywords.
 
 - set:
@@ -276,7 +276,6 @@
 - set:
     spec.groups[0].services[1]: ssh daemon
   fields: ['spec.groups[0].services[1]']
-  same_message: false
 
 - set:
     spec.groups[0].services[1]: 192.168.0.123
@@ -285,22 +284,18 @@
 - set:
     spec.groups[0].services[0]: router.lan/24
   fields: ['spec.groups[0].services[0]']
-  same_message: false
 
 - set:
     spec.groups[0].services[0]: 192.168.0.123/33
   fields: ['spec.groups[0].services[0]']
-  same_message: false
 
 - set:
     spec.groups[0].services[0]: 192.168.0.123/24/
   fields: ['spec.groups[0].services[0]']
-  same_message: false
 
 - set:
     spec.groups[0].services[0]: 2001:db8::5/64/eth0/192.168.0.255
   fields: ['spec.groups[0].services[0]']
-  same_message: false
 
 - set:
     spec.groups[0].checks:

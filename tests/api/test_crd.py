@@ -50,14 +50,15 @@ ONLY_THE_MODEL_REFUSES: dict[str, dict[str, Any]] = {
 """Invalid specs that the API server accepts. The operator reports them with the condition Accepted=False."""
 
 
-@pytest.mark.parametrize("case", REFUSED + TRAPS, ids=str)
+@pytest.mark.parametrize("case", [case for case in REFUSED + TRAPS if case.api_fields != []], ids=str)
 def test_invalid_objects_are_refused(client: Client, with_status: dict[str, Any], case: Case) -> None:
     send, good = (client.replace_status, with_status) if case.about_status else (client.create, objects.cluster("edge"))
     with pytest.raises(Refused) as answer:
         send(case.object(good), dry=True)
     assert answer.value.code == 422
-    assert answer.value.fields == sorted(case.api_fields or case.fields)
-    for _, message in case.model_errors() if case.same_message else ():
+    assert set(answer.value.fields) == set(case.api_fields or case.fields)
+    is_of_pattern = any("services[" in field for field in case.fields)  # the API server then quotes the pattern
+    for _, message in case.model_errors() if case.same_message and not is_of_pattern else ():
         assert any(line.endswith(message) for line in answer.value.lines)
 
 

@@ -28,6 +28,7 @@
 - set:
     spec.groups[0].services[1]: fe80:::1
   fields: ['spec.groups[0].services[1]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: /etc/init.d/ssh
@@ -48,6 +49,7 @@
 - set:
     spec.groups[0].services[0]: ::ffff:192.168.0.1/120
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: 10.0.0.1/8/eth0/10.255.255.255/x
@@ -80,30 +82,37 @@
 - set:
     spec.groups[0].services[0]: 0.0.0.0/0
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: ::/64
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: 127.0.0.1/8
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: ::1/128
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: 255.255.255.255/32
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: ff02::12/64
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: 10.0.0.1/8/..
   fields: ['spec.groups[0].services[0]']
+  api_fields: []
 
 - set:
     spec.groups[0].services[0]: 10.0.0.1/8/eth 0

@@ -22,7 +22,7 @@ LARGEST = Group(
     failback_delay_ms=0,
     addresses=tuple(Address(f"10.{n >> 8}.{n & 255}.1", 24, f"lan{n}") for n in range(limits.SERVICES)),
     checks=(Check("c", ForwardingProbe(("192.0.2.1",), "lan500"), 1_000, 1_000, 1, 1),),
-    objects=tuple(Route(f"11.0.{n}.0/24", f"10.0.{n}.2") for n in range(limits.ROUTES)),
+    objects=tuple(Route(f"11.0.{n}.0/24", f"10.0.{n}.2", f"tunnel{n}") for n in range(limits.ROUTES)),
     uplinks=tuple(Uplink(f"wan{n}") for n in range(limits.UPLINKS)),
 )
 KEYS = list(profile.interfaces(LARGEST))
@@ -41,22 +41,38 @@ def test_interfaces_of_another_configuration_are_not_confused() -> None:
     received = profile.Codec(other).decode(profile.Codec(LARGEST).encode(MINE))
     assert received is not None
     assert received.interfaces.items() <= MINE.interfaces.items()
+    problems = profile.compare(other, "r2", profile.LocalProfile(MINE), "r1", received)
+    assert [problem.state for problem in problems] == ["ConfigurationDiffers"]
+
+
+def test_member_of_0_2_gets_all_interfaces_of_its_groups() -> None:
+    group = msgspec.structs.replace(LARGEST, addresses=LARGEST.addresses[:32], objects=(), uplinks=())
+    mine = Profile({key: MINE.interfaces[key] for key in profile.interfaces(group)})
+    listed, *_ = msgspec.msgpack.decode(profile.Codec(group).encode(mine))
+    assert listed.keys() == mine.interfaces.keys()
 
 
 @pytest.mark.parametrize("is_owner", [True, False])
-@pytest.mark.parametrize(("addresses", "routes"), [(limits.SERVICES, limits.ROUTES), (224, 32)])
-def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, routes: int) -> None:
-    group = msgspec.structs.replace(LARGEST, addresses=LARGEST.addresses[:addresses], objects=LARGEST.objects[:routes])
+@pytest.mark.parametrize(("addresses", "routes"), [(limits.SERVICES, limits.ROUTES), (224, 32), (32, 32)])
+@pytest.mark.parametrize("has_uplinks", [True, False])
+def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, routes: int, has_uplinks: bool) -> None:
+    group = msgspec.structs.replace(
+        LARGEST,
+        addresses=LARGEST.addresses[:addresses],
+        objects=LARGEST.objects[:routes],
+        uplinks=LARGEST.uplinks * has_uplinks,
+    )
     next_hops = dict.fromkeys(profile.tested_routes(group), 1)
     uplinks = dict.fromkeys(profile.uplinks(group), Interface(forwards=True, mtu=9_000, mac=MAC))
     mine = msgspec.structs.replace(
         MINE,
+        interfaces=dict(zip(profile.interfaces(group), MINE.interfaces.values(), strict=False)),
         next_hops=next_hops,
         nat=True,
         sketch=profile.sketch(Firewall()),
         configuration=2**32 - 1,
         uplinks=uplinks,
-        uplink_addresses={2**32 - 1 - n: (bytes(16),) for n in range(limits.UPLINK_ADDRESSES * is_owner)},
+        uplink_addresses={2**32 - 1 - n: (bytes(16),) for n in range(limits.UPLINK_ADDRESSES * is_owner * has_uplinks)},
         invitations=dict.fromkeys(list(next_hops)[: profile.INVITATIONS_MAX * is_owner], MAC),
         ruleset=RulesetDigest(1, bytes(8)),
     )

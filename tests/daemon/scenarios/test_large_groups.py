@@ -95,3 +95,23 @@ def test_slow_port_announces_every_address(tmp_path: Path) -> None:
                     break
         assert not unannounced
         assert "cannot send" not in r2.log
+
+
+@long
+def test_own_routes_are_watched_wherever_they_lead(tmp_path: Path) -> None:
+    """The periodic check would need up to 10 s for each flap."""
+    routes = [{"to": "198.51.100.0/24", "via": "169.254.10.1"}, {"to": "::/0", "type": "blackhole", "table": 100}]
+    with gateway(tmp_path, group={"routes": routes}) as routers:
+        for router in routers.routers:
+            router.ip("link", "add", "vpn0", "up", "type", "veth", "peer", "name", "far0")
+            router.ip("link", "set", "far0", "up")
+            router.ip("address", "add", "169.254.10.2/30", "dev", "vpn0")
+        routers.start_all()
+        for _ in range(3):
+            for router in routers.routers:
+                (router.directory / "flap").write_text("link set vpn0 down\nlink set vpn0 up\n")
+                router.ip("-batch", str(router.directory / "flap"))
+            wait(lambda: any(r.ip("route", "show", "198.51.100.0/24") for r in routers.routers), "the route", 4)
+        (owner,) = (router for router in routers.routers if router.ip("route", "show", "198.51.100.0/24"))
+        owner.ip("-6", "route", "replace", "default", "dev", "eth1", "table", "100")
+        wait(owner.problems, "the report", REPORT_S)

@@ -33,10 +33,12 @@ GRACE_MS: Mapping[str, int] = {
     FailoverReason.NOT_FORWARDING: 5_000,
     FailoverReason.VIRTUAL_MAC_UNMATCHED: 5_000,
     FailoverReason.UPLINK_DOWN: 5_000,
+    FailoverReason.OTHER: 5_000,  # the sync process, which reads the ruleset, may be busy or restarting
     FailoverReason.UPLINK_IN_USE: 12_000,  # the client of a previous owner may still be stopping
     FailoverReason.NO_UPLINK_ADDRESS: 15_000,
     FailoverReason.NEXT_HOP_UNREACHABLE: 12_000,  # each member probes twice meanwhile
     # An administrator has 15 s to change all routers.
+    FailoverReason.CONFIGURATION_DIFFERS: 17_000,
     FailoverReason.NO_NAT: 17_000,
     FailoverReason.MTU_DIFFERS: 17_000,
     FailoverReason.RULESET_DIFFERS: 17_000,

@@ -21,8 +21,8 @@ from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Macvlan,
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
 
 LISTED_MAX = 2 * limits.CHECKS
-"""How many interfaces a frame lists with their MAC addresses: enough for the LANs of all forwarding checks. The others
-take half a byte each, because a profile must fit into one datagram."""
+"""How many interfaces of a large group a frame lists with their MAC addresses: enough for the LANs of all forwarding
+checks. The others take half a byte each, because a profile must fit into one datagram."""
 _FORWARDS, _UNKNOWN = 8, 7
 """In that half byte: the bit for `Interface.forwards`, and the value of the other bits if the MTU is not stated."""
 INVITATIONS_MAX = 4
@@ -100,7 +100,7 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     ruleset: RulesetDigest | None = None
     """The digest of the nftables ruleset, or None if the member cannot read it."""
     more_interfaces: MoreInterfaces | None = None
-    """The rest of `interfaces`. Only `Codec` uses it."""
+    """The rest of `interfaces`. It remains after `Codec.decode` only if the receiver has other interfaces."""
 
     def has_other_ruleset(self, other: Profile) -> bool:
         """Return whether two rulesets differ. Digests that were computed in different ways show nothing."""
@@ -152,8 +152,8 @@ class Codec:
         uses = interfaces(group)
         probes = (check.probe for check in group.checks if isinstance(check.probe, ForwardingProbe))
         checked = {probe.interface or group.addresses[0].interface for probe in probes} if group.addresses else set()
-        ordered = sorted(uses, key=lambda number: (uses[number].interface not in checked, number))
-        self._listed, self._unlisted = ordered[:LISTED_MAX], ordered[LISTED_MAX:]
+        ordered, count = sorted(uses, key=lambda number: uses[number].interface not in checked), _listed_count(group)
+        self._listed, self._unlisted = ordered[:count], sorted(ordered[count:])
         self._unlisted_key = key(*self._unlisted)
 
     def encode(self, mine: Profile) -> bytes:
@@ -182,6 +182,13 @@ class Codec:
             if (settings := int(digit, 16)) != _UNKNOWN:
                 links[number] = Interface(bool(settings & _FORWARDS), mtus.get(settings & ~_FORWARDS, 0), b"")
         return msgspec.structs.replace(theirs, interfaces=links, more_interfaces=None)
+
+
+def _listed_count(group: Group) -> int:
+    """Return how many interfaces a frame lists. A member of 0.2 reads only these, so its groups keep its limits."""
+    if len(group.addresses) <= 32 and sum(isinstance(obj, Route) for obj in group.objects) <= 32:
+        return 24 if group.uplinks else 40
+    return LISTED_MAX
 
 
 def _settings(link: Interface | None, mtus: tuple[int, ...]) -> int:
@@ -267,6 +274,9 @@ def _cells(name: str) -> list[int]:
 
 def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profile) -> Iterator[Problem]:
     """Yield what this member lacks, and a peer has."""
+    if theirs.more_interfaces is not None:
+        message = f"{me} and {peer} have the addresses on different interfaces, so these cannot be compared: name them"
+        yield problem(FailoverReason.CONFIGURATION_DIFFERS, FailoverEffect.RISKS_OUTAGE, peer, message)
     for number, use in uplinks(group).items():
         other = theirs.uplinks.get(number)
         if other and other.mac and use.device != use.interface and number not in mine.profile.uplinks:

@@ -16,7 +16,7 @@ from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
 from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, place
-from vyos_api.agent.node_config import Address
+from vyos_api.agent.node_config import Address, is_link_local
 
 logger = logging.getLogger(__name__)
 
@@ -77,8 +77,8 @@ class NodeAddresses:
         return self._by_index.get(index, ())
 
     def is_routed(self, index: int) -> bool:
-        """Return whether an interface has an address that is not link-local. A pod's veth has none."""
-        return not all(entry.ip.is_link_local for entry in self.on(index))
+        """Return whether an interface has an address besides those in fe80::/10. A pod's veth has none."""
+        return not all(is_link_local(entry.address) for entry in self.on(index))
 
     def has(self, ip: str) -> bool:
         """Return whether the node has this IP address as its own address on any interface."""

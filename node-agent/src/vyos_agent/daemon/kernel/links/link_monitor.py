@@ -20,6 +20,7 @@ from typing import TypeVar
 
 from pyroute2.netlink import rtnl
 
+from vyos_agent.daemon.kernel.links.link_requests import INFO_KIND
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link, link_names
@@ -52,6 +53,8 @@ RECEIVE_BUFFER = 1 << 20
 SETTLE_S = 0.02
 """A new link causes several events. Wait for all of them, then request its state once."""
 RETRY_S = 1.0
+_POD_KINDS = [attribute(INFO_KIND, kind) for kind in (b"veth\0", b"netkit\0")]
+"""The kinds of pods' interfaces. A route may use any other, such as a tunnel, even if it has no address."""
 
 
 class Links:
@@ -240,7 +243,7 @@ class Links:
                 self._set(name, dataclasses.replace(link, up=up))
         if stale := [*known, *self._wanted.intersection(link_names(message.data))]:
             self._refresh_soon(stale)
-        if stale or self._is_routed(index):
+        if stale or self._is_routed(index) or not any(kind in message.data for kind in _POD_KINDS):
             self._on_routing()
 
     def _refresh_soon(self, names: Iterable[str]) -> None:

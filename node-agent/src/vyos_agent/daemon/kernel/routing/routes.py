@@ -127,8 +127,6 @@ def _ipv4_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
 def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
     # A lookup finds a route that is in use. Only for the others must the kernel search its table.
     used = _used_ipv6(netlink, route)
-    if used is None and route.type != "unicast":
-        return RouteState.CURRENT
     is_used = used is not None and used.leads_to(route) and (used.protocol, used.metric) == (PROTOCOL, route.metric)
     ours = used if is_used else next(_ours(netlink, socket.AF_INET6, route), None)
     if ours is None:
