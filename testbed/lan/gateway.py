@@ -227,8 +227,7 @@ class Gateway:
         if router.process is not None:
             router.process.wait()
             router.process = None
-        for link in ("eth0", "eth1"):
-            router.ip("address", "flush", "dev", link, "dynamic")
+        router.ip("address", "flush", "dynamic")
         for name in router.macvlans():
             router.ip("link", "del", name)
         router.ip("route", "flush", "table", "all", "protocol", str(PROTOCOL))

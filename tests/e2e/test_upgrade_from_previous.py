@@ -16,7 +16,7 @@ from testbed import gateway, layout
 from testbed.containers.images import IMAGES, VERSION
 from testbed.gateway import NAME, PUBLIC, ROUTERS
 from testbed.machines import network
-from testbed.product import AGENT, AGENTS_NAMESPACE, Product
+from testbed.product import AGENT, AGENTS_NAMESPACE, Product, secret_for
 from testbed.shell import run
 from vyos_api import names
 from vyos_cluster.lab.traffic import Connections
@@ -34,8 +34,8 @@ def connections(product: Product, tmp_path: Path) -> Iterator[Connections]:
     product.uninstall()
     product.testbed.kubectl("delete", "crd", f"{names.PLURAL}.{names.GROUP}")
     product.install(chart=tmp_path / "charts/vyos-cluster")
-    secret, cluster = yaml.safe_load_all((tmp_path / gateway.EXAMPLE).read_text())
-    product.apply(secret)
+    cluster = yaml.safe_load((tmp_path / gateway.EXAMPLE).read_text())
+    product.apply(secret_for(cluster))
     with gateway.prepared() as traffic:
         for router in ROUTERS:
             run(*network.inside(layout.netns(router), "nft", "-f", str(tmp_path / gateway.FIREWALL)))
@@ -61,7 +61,7 @@ def wait_ready(product: Product, versions: dict[str, str]) -> None:
 
 def test_helm_upgrade_loses_no_connection(product: Product, connections: Connections, holders: Holders) -> None:
     holders.watch(PUBLIC)
-    product.upgrade()
+    product.upgrade("--wait")
     wait_ready(product, dict.fromkeys(ROUTERS, VERSION))
     for router in ROUTERS:  # as the changelog advises
         gateway.load_firewall(router)

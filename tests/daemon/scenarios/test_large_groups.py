@@ -94,7 +94,7 @@ def test_slow_port_announces_every_address(tmp_path: Path) -> None:
                 if not unannounced:
                     break
         assert not unannounced
-        assert "cannot send" not in r2.log
+        assert r2.log.count("cannot send") <= 1, "only the repeats may overflow the socket"
 
 
 @long

@@ -56,7 +56,8 @@ class Announcer:
         self._link_named = link_named
         self._sock = sending_socket()
         self._sock.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, CONTROL_PRIORITY)
-        self._logged: set[str] = set()
+        self._logged: dict[str, int | None] = {}
+        """The error that was logged for each interface."""
         self.budget = PortBudget()
 
     def close(self) -> None:
@@ -92,12 +93,13 @@ class Announcer:
         try:
             self._sock.sendto(frame, (link.name, 0))
         except OSError as error:
-            if link.name not in self._logged:
-                self._logged.add(link.name)
+            if self._logged.get(link.name) != error.errno:
+                self._logged[link.name] = error.errno
                 name = errno.errorcode.get(error.errno or 0, "EIO")
                 logger.warning("%s: cannot send announcements: %s (logged once)", link.name, name)
             return False
-        self._logged.discard(link.name)
+        if self._logged.get(link.name) != errno.EAGAIN:  # a slow port accepts a frame now and then
+            self._logged.pop(link.name, None)
         return True
 
 
