@@ -16,24 +16,25 @@ from testbed import gateway, layout
 from testbed.containers.images import IMAGES, VERSION
 from testbed.gateway import NAME, PUBLIC, ROUTERS
 from testbed.machines import network
-from testbed.product import AGENT, AGENTS_NAMESPACE, Product, secret_for
+from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, secret_for
 from testbed.shell import run
 from vyos_api import names
 from vyos_cluster.lab.traffic import Connections
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
-PREVIOUS, PREVIOUS_COMMIT = "0.2.0", "e61c0042"
+PREVIOUS = "e61c0042"
+"""The commit of 0.2.0, and the tag of its images. Until the next release, these sources have the same version."""
 
 
 @pytest.fixture
 def connections(product: Product, tmp_path: Path) -> Iterator[Connections]:
     """Run the previous release's gateway, and open 1,000 connections through it."""
-    extract(PREVIOUS_COMMIT, tmp_path)
+    extract(PREVIOUS, tmp_path)
     load_images(tmp_path, PREVIOUS)
     product.uninstall()
     product.testbed.kubectl("delete", "crd", f"{names.PLURAL}.{names.GROUP}")
-    product.install(chart=tmp_path / "charts/vyos-cluster")
+    product.install(chart=tmp_path / "charts/vyos-cluster", tag=PREVIOUS)
     cluster = yaml.safe_load((tmp_path / gateway.EXAMPLE).read_text())
     product.apply(secret_for(cluster))
     with gateway.prepared() as traffic:
@@ -49,10 +50,18 @@ def connections(product: Product, tmp_path: Path) -> Iterator[Connections]:
 
 
 def wait_ready(product: Product, versions: dict[str, str]) -> None:
-    """Wait until each router reports its version, and all conditions are good."""
+    """Wait until each router's agent has this image tag and is ready, and all conditions are good."""
+
+    def is_ready(pod: Manifest) -> bool:
+        return any((c["type"], c["status"]) == ("Ready", "True") for c in pod["status"].get("conditions", ()))
 
     def reported() -> dict[str, str]:
-        return {node["name"]: node.get("agentVersion") for node in product.status(NAME)["nodes"]}
+        pods = product.testbed.read(f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods")["items"]
+        return {
+            pod["spec"]["nodeName"]: pod["spec"]["containers"][0]["image"].rpartition(":")[2]
+            for pod in pods
+            if pod["spec"].get("nodeName") in ROUTERS and is_ready(pod)
+        }
 
     product.testbed.wait(lambda: reported() == versions, 90, f"the versions {versions}")
     for kind, status in GREEN.items():
