@@ -115,3 +115,17 @@ def test_own_routes_are_watched_wherever_they_lead(tmp_path: Path) -> None:
         (owner,) = (router for router in routers.routers if router.ip("route", "show", "198.51.100.0/24"))
         owner.ip("-6", "route", "replace", "default", "dev", "eth1", "table", "100")
         wait(owner.problems, "the report", REPORT_S)
+
+
+@long
+def test_vlan_that_the_switch_does_not_deliver_moves_the_group(tmp_path: Path) -> None:
+    """The requests that find the broken port must not wait for the announcements of the other LANs."""
+    with gateway(tmp_path, group={"routes": [ROUTE]}, ignoredChains=["switch"]) as routers:
+        r1, r2 = routers.routers
+        campus.add_lans(routers, 100)
+        routers.start_all()
+        pinger = campus.pinger(routers, 100)
+        time.sleep(15)  # until the standby has reached the owner in every LAN
+        hook = "type filter hook ingress device lan90 priority 0"
+        r1.exec("nft", f"table netdev switch {{ chain c {{ {hook}; policy drop; }}; }}")
+        wait(lambda: r2.state() == "Owner" and not pinger.unreachable(), "the move", 60)

@@ -113,6 +113,8 @@ class AskNeighbors:
     hosts: tuple[bytes, ...] = ()
     search: bool = False
     """Whether the result must list other neighbors that could be asked."""
+    urgent: bool = False
+    """Whether the port is in doubt, so that clients may be waiting for the result."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

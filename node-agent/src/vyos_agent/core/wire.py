@@ -58,11 +58,9 @@ _OPTION = struct.Struct("!BB")
 """The type of an option, and the length of the value that follows."""
 _HEADER_BYTES, _PEER_BYTES, _GROUP_BYTES = _HEADER.size, _PEER.size, _GROUP.size
 FRAME_MIN = _HEADER_BYTES + TAG_BYTES
-CACHED_ENTRIES = 4096
-"""How many encoded and decoded group entries are cached, because members repeat them in every frame. The largest
-cluster has 2,048. Only authentic frames reach the cache."""
-CACHED_FRAMES = 512
-"""How many complete lists of group entries, and how many keys, are cached: two for each of 256 clusters."""
+CACHED_FRAMES, CACHED_OWN_FRAMES = 512, 256
+"""How many complete lists of group entries, and how many keys, are cached, because members repeat them in every frame.
+Each of 256 clusters has room for two of its peers, and for one of this node."""
 
 MACS_MAX = 9
 """How many MAC addresses a frame states. Seven still fit into one datagram with 8 members and 32 groups."""
@@ -341,7 +339,7 @@ def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
     return body + _tag(key, body)
 
 
-@functools.lru_cache(CACHED_FRAMES)
+@functools.lru_cache(CACHED_OWN_FRAMES)
 def _released(data: bytes, group_count: int, option_count: int, released: frozenset[GroupId]) -> tuple[bytes, int]:
     unpacked = _unpack_groups(data, group_count, _GROUP_BYTES, option_count)
     assert unpacked is not None
@@ -419,7 +417,7 @@ def _decode(body: bytes) -> Frame | Drop:
     )
 
 
-@functools.lru_cache(CACHED_FRAMES)
+@functools.lru_cache(CACHED_OWN_FRAMES)
 def _pack_groups(groups: tuple[GroupEntry, ...], node: NodeOptions) -> tuple[bytes, int]:
     """Return the entries followed by all options, and the number of options."""
     options = [option for g in groups for option in _pack_options(g)] + _pack_node_options(node)
@@ -542,7 +540,6 @@ def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
     return options
 
 
-@functools.lru_cache(CACHED_ENTRIES)
 def _pack_group(g: GroupEntry) -> bytes:
     flags = g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED
     flags |= g.occupied * _OCCUPIED | g.hard * _HARD | g.in_sync * _IN_SYNC
@@ -565,7 +562,6 @@ def _pack_group(g: GroupEntry) -> bytes:
     )
 
 
-@functools.lru_cache(CACHED_ENTRIES)
 def _unpack_group(data: bytes) -> GroupEntry | None:
     fields = _GROUP.unpack(data)
     group, epoch7, state, rank, flags, checks, monitors, list_hash = fields[:8]

@@ -117,9 +117,10 @@ class Port:
     def take_round(self, now: int) -> AskNeighbors:
         """Return the requests to send now. The next round waits for `record`."""
         self._asked_ms, self._awaits_result = now, True
+        urgent = self.is_urgent and bool(self.survey or self.contact.missed)
         if self.survey is None:
-            return AskNeighbors(self.name, self.contact.address)
-        return AskNeighbors(self.name, self.contact.address, self.survey.hosts, search=self.survey.searches)
+            return AskNeighbors(self.name, self.contact.address, urgent=urgent)
+        return AskNeighbors(self.name, self.contact.address, self.survey.hosts, self.survey.searches, urgent)
 
     def record(self, result: NeighborsReplied, now: int) -> None:
         """Apply the result of a round."""

@@ -133,7 +133,8 @@ class Neighborhood:
                 virtual = {packed(address.mac) for address in shared if address.mac}
                 macs = members.macs | virtual if members.are_known else set()
                 port.owner_macs[ipaddress.ip_address(request.owner)] = macs
-            results = await asyncio.gather(*(self._join(port, ipaddress.ip_address(host), send) for host in hosts))
+            asked = (self._join(port, ipaddress.ip_address(host), send, urgent=request.urgent) for host in hosts)
+            results = await asyncio.gather(*asked)
             devices = {link.index, *(device.index for address in shared if (device := self._links.get(address.device)))}
             known = await asyncio.to_thread(neighbors.on_interfaces, devices) if request.search else []
             requests = port.requests() if request.hosts or request.search else []
@@ -181,14 +182,19 @@ class Neighborhood:
                 hosts.setdefault(mac or address, address)
         return tuple(hosts.values())
 
-    def _join(self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool]) -> asyncio.Future[bool | None]:
+    def _join(
+        self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], *, urgent: bool
+    ) -> asyncio.Future[bool | None]:
         """Start a request, or wait for that of another cluster."""
         if host not in port.pending:
-            task = port.pending[host] = asyncio.get_running_loop().create_task(self._request(port, host, send))
+            request = self._request(port, host, send, urgent=urgent)
+            task = port.pending[host] = asyncio.get_running_loop().create_task(request)
             task.add_done_callback(lambda _: port.pending.pop(host))
         return asyncio.shield(port.pending[host])
 
-    async def _request(self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool]) -> bool | None:
+    async def _request(
+        self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], *, urgent: bool
+    ) -> bool | None:
         """Return whether a host replies to a broadcast request; None if none could be sent."""
         link = port.replies.link
         sent: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
@@ -209,7 +215,7 @@ class Neighborhood:
             port.asked_ms = {other: at_ms for other, at_ms in port.asked_ms.items() if other in port.replied}
             port.asked_ms[host] = now()
             port.owner_macs = {other: macs for other, macs in port.owner_macs.items() if other in port.replied}
-            self._budget.enqueue(sent, Waiting(link.index, 1, send_now))
+            self._budget.enqueue(sent, Waiting(link.index, 1, send_now, urgent))
             if not await sent:
                 return None
             for wait_s in WAITS_S:

@@ -17,6 +17,8 @@ RESERVED, RESERVED_MS = 3, 10_000
 """On a port in doubt, so many packets are left to probes and to the kernel, which cannot wait."""
 WINDOW_MS = 1_050
 """A second, and a margin for the jitter between this node and the switch."""
+AHEAD_MAX = 4
+"""How many ordinary entries stay ahead of an urgent one. The refresh of 100 LANs alone fills the queue for 30 s."""
 POLL_S = 0.1
 """The shortest time between two passes over the queue."""
 
@@ -28,6 +30,7 @@ class Waiting:
     index: int
     packets: int
     send: Callable[[], object]
+    urgent: bool = False
 
 
 class PortBudget:
@@ -52,7 +55,13 @@ class PortBudget:
 
     def enqueue(self, key: Hashable, waiting: Waiting) -> None:
         """Send packets when their ports have room. A key that is waiting already keeps its place in the queue."""
-        self._queue[key] = waiting
+        if waiting.urgent:
+            entries = list(self._queue.items())
+            after_urgent = (position for position, (_, other) in enumerate(entries, 1) if other.urgent)
+            entries.insert(max([AHEAD_MAX, *after_urgent]), (key, waiting))
+            self._queue = dict(entries)
+        else:
+            self._queue[key] = waiting
         self._enqueued.set()
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._drain(), name="announcements")
