@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import errno
 import functools
@@ -29,6 +30,7 @@ from vyos_agent.daemon.components import fence as module
 from vyos_agent.daemon.components.fence import NftablesFence, life_ms
 from vyos_agent.daemon.health.icmp import ECHO_REPLY, ECHO_REQUEST
 from vyos_agent.daemon.host.child_process import ChildProcesses
+from vyos_agent.daemon.kernel.nftables import fence_rules
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
 from vyos_api.agent.node_config import Address
@@ -385,3 +387,28 @@ async def test_renewal_needs_little_cpu_time(desk: Desk) -> None:
     each_us = (time.process_time() - before) * 1e6 / 1000
     print(f"a renewal costs {each_us:.1f} us")
     assert each_us < 60
+
+
+async def test_table_may_be_longer_than_one_argument_of_a_program(desk: Desk) -> None:
+    names = [f"lan{number}" for number in range(130)]
+    netns.run("ip", "-batch", "-", stdin="".join(f"link add {name} link eth0 type macvlan\n" for name in names))
+    with contextlib.closing(Kernel()) as kernel:
+        desk.other_links = {name: kernel.link(name) for name in names}
+    await desk.up(SHARED, *(Address("fe80::1", 64, name) for name in names))
+    assert await desk.silent(SHARED.ip)
+    assert await desk.answers(SHARED.ip, SHARED)
+
+
+@pytest.mark.parametrize("is_removable", [True, False])
+async def test_saved_table_that_cannot_be_replaced_is_removed_or_reported(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, is_removable: bool
+) -> None:
+    await desk.up()
+    if is_removable:
+        monkeypatch.setattr(fence_rules, "IS_IPV6", "what nft rejects")
+    else:
+        monkeypatch.setattr(module, "NFT", "/missing/nft")
+    netns.run("nft", f"flush ruleset\n{netns.run('nft', 'list', 'ruleset')}")
+    await until(lambda: desk.fence.problem)
+    monkeypatch.undo()
+    assert await desk.silent(SHARED.ip) == desk.fence.is_stuck == (not is_removable)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from e2e.test_fence import fences
 from testbed.product import Product, group, manifest
 from vyos_api import limits
 
@@ -23,8 +24,9 @@ def test_all_addresses_fail_over(product: Product) -> None:
         is_recorded = (record["owner"], record["addresses"]) == (node, ADDRESSES)
         return is_recorded and {text.removesuffix("/eth0") for text in ADDRESSES} <= set(held)
 
-    with product.cluster(manifest("large", group("g", ("node1", "node2"), *ADDRESSES))) as name:
+    with product.cluster(manifest("large", group("g", ("node1", "node2"), *ADDRESSES), fence="Nftables")) as name:
         testbed.wait(lambda: serves("node1", name), 30, "all addresses on node1")
         product.wait_condition(name, "FailoverReady")
+        testbed.wait(lambda: fences(product, "node1"), 20, "the fence")
         testbed.fault.power_off("node1")
         testbed.wait(lambda: serves("node2", name), 60, "all addresses on node2")

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import socket
 
 import pytest
 
-from testbed.netns import ip, run
+from testbed.netns import ip, run, veth
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.link_requests import DOWN_MAX
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans, sweep
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
+from vyos_agent.guardian import process
 from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent.node_config import Macvlan
 
@@ -56,3 +58,21 @@ def test_later_setting_of_the_administrator_outlasts_the_macvlans(setting: str, 
         assert len(sweep(kernel, lambda name: False)) == 2, "as after a restart"
     name, value = setting.split("=")
     assert run("sysctl", "-n", f"net.ipv4.conf.eth0.{name}").strip() == value
+
+
+def test_guardian_deletes_the_macvlans_of_many_lans_together() -> None:
+    """Setting them down one after another would delay its leave frame by 13 ms for each. lan0 has two clusters."""
+    for number in range(DOWN_MAX):
+        veth(f"lan{number}", f"far{number}")
+    wanted = [Macvlan(name, "00:00:5e:00:01:01") for name in ("eth0", *(f"lan{n}" for n in range(DOWN_MAX)))]
+    plans, original = ReleasePlans(), run(*ARP_SETTINGS)
+    release = PreparedRelease(plans, "edge")
+    with contextlib.closing(Kernel()) as kernel:
+        Macvlans("other", PreparedRelease(plans, "other")).prepare(kernel, [Macvlan("lan0", "00:00:5e:00:01:02")], {})
+        Macvlans("edge", release).prepare(kernel, wanted, {})
+        release.prepare([(int(socket.AF_INET), 694, (), (), b"")], kept=())
+        requests, _, _ = plans.read(0)
+        assert process.remove(requests)
+        assert {link.details.lower for link in kernel.macvlans()} == {socket.if_nametoindex("lan0")}
+    assert run(*ARP_SETTINGS) == original
+    assert run("sysctl", "-n", "net.ipv4.conf.lan0.arp_ignore") == "1\n"

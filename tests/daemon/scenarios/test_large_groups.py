@@ -70,6 +70,10 @@ def test_pods_cost_less_than_a_change_of_our_own_interfaces(tmp_path: Path) -> N
         pods = cpu_ns("link add cali1 up type veth peer name pod1", "link set pod1 up", "link del cali1")
         ours = cpu_ns(*(f"link set lan1 mtu {mtu}" for mtu in (1400, 1410, 1420)))
         assert pods < ours / 2
+        r1.ip("link", "add", "kube-ipvs0", "type", "bridge")
+        r1.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=1")  # kube-proxy's strictARP
+        services = cpu_ns(*(f"address {verb} 10.250.0.9/32 dev kube-ipvs0" for verb in ("add", "replace", "del")))
+        assert services < ours / 2
 
 
 @long

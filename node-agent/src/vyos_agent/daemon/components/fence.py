@@ -112,7 +112,7 @@ class FenceComponent(Component):
                 name="",
                 state="Failed",
                 reason=DegradedReason.FENCE_FAILED,
-                effect=FailoverEffect.NONE,
+                effect=FailoverEffect.IMPAIRS_SERVICE if self._fence.is_stuck else FailoverEffect.NONE,
                 message=f"{me} cannot set up the nftables fence ({error}): correct this there, or change spec.fence",
                 cause=error,
             )
@@ -154,6 +154,11 @@ class NftablesFence:
         self._task: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         ruleset.listeners.add(self._tables_changed)
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether the kernel has a table that this daemon does not renew, and that therefore blocks the addresses."""
+        return self._loaded is FOREIGN and self._table in self._ruleset.latest
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
@@ -218,6 +223,8 @@ class NftablesFence:
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
                 self._log.info("fence %s", "is up" if wanted else "is removed")
+            elif wanted is not None and self.is_stuck and not await self._load(None):
+                self._loaded = None
             self._set_problem(f"nft: {problem}" if problem and wanted is not None else "")
             if problem and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
@@ -232,7 +239,8 @@ class NftablesFence:
         try:
             if self._sock is None:  # the socket is needed to renew the addresses in the table
                 self._sock = self._open_socket()
-            problem = await self._executor.run([NFT, self._text(wanted)], {"PATH": hooks.PATH}, NFT_S)
+            arguments = fence_rules.arguments(self._text(wanted))
+            problem = await self._executor.run([NFT, *arguments], {"PATH": hooks.PATH}, NFT_S)
             if problem:
                 return problem
             self._known = (await self._ruleset.tables()).get(self._table)
@@ -241,10 +249,10 @@ class NftablesFence:
             return error.strerror or str(error)
 
     def _set_problem(self, problem: str) -> None:
-        if problem != self.problem:
-            if problem:
-                self._log.error("no fence: %s; trying again", problem)
-            self.problem = problem
+        before, self.problem = self.problem, problem
+        if problem and problem != before:
+            self._log.error("no fence: %s; trying again", problem)
+        if problem or before:  # the same problem may have another effect now
             self._on_change()
 
     def _send(self, address: Address) -> None:

@@ -73,7 +73,7 @@ async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:
 
 def _properties(argv: list[str], environment: dict[str, str], limit_s: float) -> dict[str, Variant]:
     return {
-        "Description": Variant("s", f"Hook of the heartbeat daemon: {' '.join(argv)}"),
+        "Description": Variant("s", f"Hook of the heartbeat daemon: {' '.join(argv):.200}"),
         "Type": Variant("s", "oneshot"),
         "ExecStartEx": Variant("a(sasas)", [[argv[0], argv, ["no-env-expand"]]]),
         "Environment": Variant("as", [f"{name}={value}" for name, value in environment.items()]),

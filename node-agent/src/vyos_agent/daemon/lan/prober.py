@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import dataclasses
 import enum
+import errno
 import functools
 import ipaddress
 import itertools
@@ -432,7 +433,8 @@ class Prober:
             except OSError as error:
                 if name in self._listeners:
                     self._stop_listening(name)
-                if name not in self._logged:
+                is_removed = error.errno in (errno.ENXIO, errno.ENODEV)  # that is reported as a problem
+                if name not in self._logged and not is_removed:
                     self._logged.add(name)
                     logger.warning("%s: cannot probe the shared addresses: %s (logged once)", name, error.strerror)
 

@@ -18,6 +18,14 @@ _STRICT = ("1", "2")
 """Values of `arp_ignore` that limit replies to the addresses of the receiving interface (ip-sysctl.rst)."""
 
 
+def is_its_interface(index: int) -> bool:
+    """Return whether an interface is kube-proxy's. The lookup does not wait for the RTNL lock."""
+    try:
+        return socket.if_indextoname(index) == INTERFACE
+    except OSError:  # it has been removed
+        return False
+
+
 def without_harmless_copies(entries: list[KernelAddress]) -> list[KernelAddress]:
     """Return the addresses, except kube-proxy's copies for which this node does not reply on the LAN."""
     try:

@@ -37,6 +37,7 @@ class PreparedRelease:
         self._objects: Objects = {}
         self._groups: Collection[str] = ()
         self._macvlans: Mapping[int, int] = {}
+        self._restorations: Mapping[int, bytes] = {}
         self._kept_uplinks: Set[int] = frozenset()
         self._requests: tuple[bytes, ...] = ()
         self._datagrams: tuple[PreparedDatagram, ...] = ()
@@ -114,11 +115,14 @@ class PreparedRelease:
             if self._choose(self._entries, self._kept, objects, self._groups):
                 self._write()
 
-    def cover_macvlans(self, parents: Mapping[int, int]) -> None:
-        """Set the macvlans that the kernel may have. `parents` maps the index of each to the index of its parent."""
+    def cover_macvlans(self, parents: Mapping[int, int], restorations: Mapping[int, bytes]) -> None:
+        """Set the macvlans that the kernel may have. `parents` maps the index of each to the index of its parent.
+
+        `restorations` has the request that restores a parent's sysctls, by index, unless another cluster needs them.
+        """
         with self._lock:
-            if parents != self._macvlans:
-                self._macvlans = parents
+            if (parents, restorations) != (self._macvlans, self._restorations):
+                self._macvlans, self._restorations = parents, restorations
                 self._encode()
                 self._write()
 
@@ -140,14 +144,18 @@ class PreparedRelease:
         # The macvlans without a kept address are set down, or deleted if there are more than DOWN_MAX.
         used = {entry.index for entry in self._entries if entry.place in self._kept}.union(self._kept_uplinks)
         down = unused = self._macvlans.keys() - used
+        restored: set[int] = set()
         if len(unused) > link_requests.DOWN_MAX:
-            # One macvlan remains on each parent, because its alias stores the sysctls that a later run restores.
-            down = set({self._macvlans[index]: index for index in unused}.values())
+            restored = self._restorations.keys() - {self._macvlans.get(index) for index in used}
+            # One macvlan remains on each other parent, because its alias stores the sysctls that a later run restores.
+            one_by_parent = {self._macvlans[index]: index for index in unused}
+            down = {index for parent, index in one_by_parent.items() if parent not in restored}
         self._requests = (
             *rtnetlink.object_removals(obj for group in self._groups for obj in self._objects.get(group, ())),
             *(rtnetlink.removal(entry) for entry in self._entries if entry.place not in self._kept),
             *(link_requests.up_or_down(index, up=False) for index in down),
             *(link_requests.deletion(unused - down) if unused - down else ()),
+            *(self._restorations[parent] for parent in restored),
         )
 
     def _write(self) -> None:

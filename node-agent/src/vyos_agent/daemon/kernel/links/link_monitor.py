@@ -20,6 +20,7 @@ from typing import TypeVar
 
 from pyroute2.netlink import rtnl
 
+from vyos_agent.daemon.kernel.addresses import kube_proxy
 from vyos_agent.daemon.kernel.links.link_requests import INFO_KIND
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
@@ -218,7 +219,8 @@ class Links:
             scope, index = ADDRESS.unpack_from(data)
             is_renewal = kind == rtnl.RTM_NEWADDR and data.endswith(MARKED)
             if not is_renewal and (scope != SCOPE_LINK or self._matters(index)):
-                self._on_routing()
+                if index in self._names or not kube_proxy.is_its_interface(index):  # no route leads over that
+                    self._on_routing()
                 self._on_address(index, message.port)
         elif kind in (RTM_NEWNETCONF, RTM_DELNETCONF):
             (index,) = SETTING.unpack_from(data)

@@ -63,6 +63,11 @@ class Mark(NamedTuple):
         """The text that `ip link` shows."""
         return "vyos-cluster: interface {} had arp_ignore={} arp_announce={} rp_filter={}".format(*self)
 
+    def originals(self, rp_filter_of_all: int) -> dict[str, int]:
+        """Return the previous values of the sysctls that this daemon changes on the parent interface."""
+        changed = OURS if max(rp_filter_of_all, self.rp_filter) == STRICT else ON_PARENT
+        return {name: getattr(self, name) for name in changed}
+
 
 def _mark(link: Link) -> Mark | None:
     match = re.fullmatch(r"vyos-cluster: interface (\d+) had \w+=(\d+) \w+=(\d+) \w+=(\d+)", link.details.alias)
@@ -129,8 +134,14 @@ class Macvlans:
         self._log.changes([f"created the {macvlan.text}" for macvlan in created])
         self.indexes = frozenset(link.index for link in self._links.values())
         self._up = {link.index for link in self._links.values() if link.details.enabled}
-        marks = {link.index: _mark(link) for link in self._links.values()}
-        self._release.cover_macvlans({index: mark.parent for index, mark in marks.items() if mark})
+        marks = {link.index: mark for link in self._links.values() if (mark := _mark(link))}
+        shared = {mark.parent for link in existing if link.name not in self._links and (mark := _mark(link))}
+        restorations = {
+            mark.parent: link_requests.ipv4_change(mark.parent, mark.originals(of_all("rp_filter")))
+            for mark in set(marks.values())
+            if mark.parent not in shared
+        }
+        self._release.cover_macvlans({index: mark.parent for index, mark in marks.items()}, restorations)
         return devices
 
     def is_down(self, index: int) -> bool:
@@ -291,9 +302,9 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     in_use = {mark.parent for link in kernel.macvlans() if (mark := _mark(link))}
     for mark in {mark for link in links if (mark := _mark(link)) and mark.parent not in in_use}:
         if (parent := kernel.link(mark.parent)) is not None:
-            ours = OURS if max(_of_all("rp_filter"), mark.rp_filter) == STRICT else ON_PARENT
-            unchanged = (name for name, value in ours.items() if parent.details.ipv4.get(name) == value)
-            kernel.change(_changes(parent, {name: getattr(mark, name) for name in unchanged}))
+            originals = mark.originals(_of_all("rp_filter"))
+            unchanged = (name for name in originals if parent.details.ipv4.get(name) == OURS[name])
+            kernel.change(_changes(parent, {name: originals[name] for name in unchanged}))
 
 
 def _of_all(name: str) -> int:

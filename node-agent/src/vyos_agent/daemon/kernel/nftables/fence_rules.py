@@ -56,6 +56,11 @@ def replacement(
     return f"{removal(table)}; table netdev {table} {{ {body} }}"
 
 
+def arguments(transaction: str) -> list[str]:
+    """Split a transaction before each set and chain, because Linux limits one argument to 128 KiB. nft joins them."""
+    return re.split("(?<=;) (?=set |chain )", transaction)
+
+
 def unquotable(wanted: FenceTable | None) -> str:
     """Return an error if nft cannot quote the kernel's name of an interface, or else ""."""
     names = sorted(name for _, name in wanted.links) if wanted is not None else []
