@@ -111,6 +111,26 @@ scenario 578076864/2/fast
 quiet settled
 """
 """a misses one frame of b in the cut and the next one in its suspension, and the dead interval allows for only one."""
+FROZEN_BEFORE_A_UNIT_STARTS = """\
+scenario 336954685/8/fast
++2000 reorder-members g0 1993200009
+quiet settled
++37 toggle-failback g0
+quiet placed
++40 power a 5969
+quiet none
++3981 toggle-failback g0
++883 power b 1632
+quiet placed
++2323 kill-forget a 502
++2263 cut-one-way b a 2960
+quiet none
++0 freeze-before a Serve 3912
++0 cut-one-way a b 1377
+quiet none
+quiet placed
+"""
+"""a claims in a partition, and freezes until after its end. Its unit then starts while that of b stops."""
 RENAMED_DURING_A_BLACKOUT = """\
 scenario 549901254/0/any
 +414 edit-group g1 units 30343 88552

@@ -82,7 +82,8 @@ def for_services(world: World, unit: str, x: Host, y: Host, since: int) -> Excus
     limits = bounds.of(world)
     stop_ms = limits.contact_ms + 6 * limits.job_ms
     excuses = [_service_lease(world, host, limits) for host in (x, y)]
-    excuses += [_back(world, host, since, limits.dead_ms + stop_ms) for host in (x, y)]
+    requested_ms = since - limits.job_ms  # a unit runs only when its start job has ended
+    excuses += [_back(world, host, requested_ms, limits.dead_ms + stop_ms) for host in (x, y)]
     excuses.append(_unit_edited(world, unit, since, stop_ms))
     if x.runs and y.runs:
         excuses.append(_apart(world, x, y, stop_ms))
