@@ -191,6 +191,7 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(OWNER_HEARD_ONLY_AFTER_ITS_RESTART, id="owner heard only after its restart"),
         pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
         pytest.param(SUSPENDED_AFTER_A_CUT, id="suspended after a cut"),
+        pytest.param(FROZEN_BEFORE_A_UNIT_STARTS, id="frozen before a unit starts"),
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
         pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
         pytest.param(SUCCESSOR_SKIPS_A_RENAME, id="target skips a rename"),
