@@ -85,7 +85,7 @@ class Programs:
             before = host.kernel.answers()
             await asyncio.sleep(host.rng.randint(*NFT_MS) / 1000)
             host.kernel.newer_than_fence = host.kernel.answers() - before
-            host.kernel.load_fence(argv[1])
+            host.kernel.load_fence(" ".join(argv[1:]))
             host.kernel.newer_than_fence = frozenset()
             return ""
         _, event, _, group = argv
