@@ -141,6 +141,7 @@ class FakeApi:
         """Every successful apply: cluster, manager, entry."""
         self.requests = 0
         self.renewals = 0
+        self.conflicts = 0
         self.version = "1"
         """The resource version of lists."""
         self.counts = Counts()
@@ -230,6 +231,7 @@ class FakeApi:
             raise self.refuse[manager]
         metadata = self.clusters[name]["metadata"]
         if document["metadata"].get("resourceVersion", metadata["resourceVersion"]) != metadata["resourceVersion"]:
+            self.conflicts += 1
             raise ApiProblem("the object has been modified", 409)
         metadata["resourceVersion"] = str(next(_versions))
         ((field, (entry,)),) = copy.deepcopy(document["status"]).items()

@@ -259,6 +259,15 @@ class TestPublish:
             await until(lambda: group(api).get("owner") == "node2")
             assert len(api.entries(GROUP_MANAGER)) == 1
 
+    async def test_write_of_another_member_does_not_delay_a_new_owner(self, api: FakeApi, daemon: Daemon) -> None:
+        api.add(config())
+        async with daemon.life(), running(api, daemon):
+            await until(lambda: daemon.requests and group(api).get("state") == "Standby")
+            api.clusters["edge"]["metadata"]["resourceVersion"] += "0"
+            await daemon.own("edge", "g1", epoch=1)
+            await until(lambda: api.entries(GROUP_MANAGER))
+            assert api.conflicts == 0
+
     @pytest.mark.e2e_long
     async def test_status_is_updated_within_5_s_after_an_outage(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())

@@ -372,3 +372,9 @@ def test_backoff_grows_to_its_maximum_and_is_reset() -> None:
     )
     backoff.worked()
     assert backoff.failed() <= 100
+
+
+def test_models_of_the_api_are_not_loaded() -> None:
+    """pydantic would cost 6 MiB on each node."""
+    code = "import sys, vyos_agent.kube_sync.__main__; print(*sys.modules)"
+    assert "pydantic" not in subprocess.check_output([sys.executable, "-c", code], text=True).split()

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import msgspec
 
 from vyos_api import service_checks
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.models.status import NodeStatus
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, FailoverReason, ProblemKind
+
+if TYPE_CHECKING:  # kube-sync imports this module, and would load pydantic only for it
+    from vyos_api.models.status import NodeStatus
 
 _OF_RELEASE_0_2: dict[tuple[str, str], tuple[str, FailoverEffect]] = {
     (ProblemKind.PEER, ""): (DegradedReason.PEER_UNHEARD, FailoverEffect.NONE),

@@ -145,6 +145,9 @@ class Publisher:
             if not different:
                 self._rejected.pop((name, names.node_manager(self._node)), None)
                 return self._review_ms
+            if age_ms != FRESH_MS and any(entry.field == "groups" for entry in different):
+                # That write needs the current resourceVersion, and in a move, other members have just written.
+                self._clusters.invalidate([name])
         soonest_ms = self._review_ms
         for entry in different:
             rejected = self._rejected.get((name, entry.manager))
