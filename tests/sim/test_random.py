@@ -131,6 +131,15 @@ quiet none
 quiet placed
 """
 """a claims in a partition, and freezes until after its end. Its unit then starts while that of b stops."""
+ADDRESS_AND_PORT_MOVE_TOGETHER = """\
+scenario 375117069/8/forwarding/gateway/fast
++56 edit announcements 63122 14412
++21 extra-group 32348
++47 move-port 695 d 2212
++29 move-address g0 g1
+quiet placed
+"""
+"""The only announcement precedes the old holder's removal, and each peer on the new port causes a repeat ([ARP-5])."""
 RENAMED_DURING_A_BLACKOUT = """\
 scenario 549901254/0/any
 +414 edit-group g1 units 30343 88552
@@ -192,6 +201,7 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
         pytest.param(SUSPENDED_AFTER_A_CUT, id="suspended after a cut"),
         pytest.param(FROZEN_BEFORE_A_UNIT_STARTS, id="frozen before a unit starts"),
+        pytest.param(ADDRESS_AND_PORT_MOVE_TOGETHER, id="address and port move together"),
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
         pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
         pytest.param(SUCCESSOR_SKIPS_A_RENAME, id="target skips a rename"),

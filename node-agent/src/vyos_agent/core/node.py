@@ -379,8 +379,8 @@ class Node:
                 machine.addresses_added(now, self.config.announce_count)
                 # What caused a takeover, or broke a port, may also have disturbed the switches.
                 if machine.accepted is None or machine.reason is Reason.PORT_FAILED:
-                    interfaces = (address.interface for address in machine.announced)
-                    self._address_plan.repeats.begin(interfaces, self.config, now)
+                    interfaces = [address.interface for address in machine.announced]
+                    self._address_plan.repeats.restart(interfaces, self.config, now)
 
     def _record_carrier(self, now: int) -> None:
         up = [link for link in self.config.interfaces if self._health.up(link)]

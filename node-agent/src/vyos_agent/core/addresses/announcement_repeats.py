@@ -7,7 +7,7 @@ a link without heartbeats, so the announcements are repeated throughout.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from vyos_agent.core.election.reachability import PORT_LATE_MS
 from vyos_agent.core.membership.peers import Peers
@@ -21,9 +21,9 @@ SPANNING_TREE_MS = 30_000
 
 @dataclasses.dataclass(slots=True)
 class _Series:
+    began_ms: int
     due_ms: int
     until_ms: int
-    gap_ms: int = GAP_MS
 
 
 class AnnouncementRepeats:
@@ -37,8 +37,14 @@ class AnnouncementRepeats:
         """Begin a series on these interfaces. One that is running keeps its gap, because a link may flap."""
         until_ms = now + max(SPANNING_TREE_MS, config.init_dead_ms) + PORT_LATE_MS
         for interface in interfaces:
-            series = self._series.setdefault(interface, _Series(now, until_ms))
+            series = self._series.setdefault(interface, _Series(now, now, until_ms))
             series.due_ms, series.until_ms = now, until_ms
+
+    def restart(self, interfaces: Collection[LinkName | None], config: Config, now: int) -> None:
+        """Begin a series with the shortest gap, for a new address whose previous holder may still reply."""
+        for interface in interfaces:
+            self._series.pop(interface, None)
+        self.begin(interfaces, config, now)
 
     def track_peers(self, peers: Peers, config: Config, now: int) -> None:
         """Begin a series on all interfaces if a peer is heard again on any link, or hears this member again.
@@ -59,7 +65,8 @@ class AnnouncementRepeats:
         due = {interface for interface, series in self._series.items() if series.due_ms <= now}
         for interface in due:
             series = self._series[interface]
-            series.due_ms, series.gap_ms = now + series.gap_ms, min(2 * series.gap_ms, GAP_MAX_MS)
+            # The gap grows with the series' age, not with its repeats: one disturbance may cause several at once.
+            series.due_ms = now + min(GAP_MS + now - series.began_ms, GAP_MAX_MS)
             if now >= series.until_ms:
                 del self._series[interface]
         return due
