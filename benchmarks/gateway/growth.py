@@ -30,8 +30,8 @@ def growth(name: str, lans: int) -> Row:
     """Measure a gateway at rest, in a planned move, and in a power-off. CPU times are of both heartbeat daemons."""
     with trials.running(name, lans=lans, keepaliveInterval=KEEPALIVE_MS, deadInterval=DEAD_MS) as system:
         first, second = system.routers.routers
-        daemons = [*system.heartbeat_processes(first), *system.heartbeat_processes(second)]
         time.sleep(SETTLE_S)
+        daemons = [*system.heartbeat_processes(first), *system.heartbeat_processes(second)]
         before = cost.cpu_ns(daemons)
         time.sleep(REST_S)
         rest_ms_per_s = cost.used_ns(before, cost.cpu_ns(daemons)) / 1e6 / REST_S

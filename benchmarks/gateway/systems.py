@@ -208,6 +208,7 @@ class Keepalived(System):
         for router in routers.routers:
             files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
             routers.run(router, "keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files)
+            wait((router.directory / "vrrp_pid").exists, "keepalived's VRRP process")
         self._await(routers.routers[0])
 
     def begin_move(self, router: Router) -> None:
