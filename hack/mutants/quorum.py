@@ -276,7 +276,7 @@ QUORUM = (
         "ready-without-a-spare-vote",
         "FailoverReady is False if the owner's death would end the quorum",
         "QuorumRule._report",
-        "1 + heard + voters.witness - voters.needed",
+        "1 + current + voters.witness - voters.needed",
         "1",
         "sim/test_random.py::test_failover_ready",
     ),

@@ -244,6 +244,13 @@ def test_standby_whose_configuration_the_witness_rejects_is_not_ready() -> None:
     assert (outcome.broken, outcome.facts["not ready"]) == (None, 1)
 
 
+@pytest.mark.parametrize("cut", ["cut-one-way c b", "cut-one-way b c", "cut b c"])
+def test_voter_that_a_standby_reaches_only_through_the_owner_is_no_spare_vote(cut: str) -> None:
+    transcript = f"scenario 239412104/7/ready/quorum/any\n+0 {cut} 1\n+0 cordon c 1\nquiet owner-dies"
+    outcome = episode.play(*episode.read(transcript))
+    assert (outcome.broken, outcome.facts["not ready"]) == (None, 1)
+
+
 def test_transcript_reproduces_its_run() -> None:
     scenario = Scenario.drawn(SMALL[0])
     first = episode.play(scenario, until_ms=3 * bounds.of(scenario.driver().world).placed_ms)

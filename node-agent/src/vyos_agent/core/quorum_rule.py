@@ -297,11 +297,13 @@ class QuorumRule:
         voters = self._voters
         if voters is None or not self.in_force:
             return None
-        heard = sum(p.id in voters.members and p.promises.pledged > 0 for p in peers.living())
+        pledges = [p.promises.pledged for p in peers.living() if p.id in voters.members and p.promises.pledged > 0]
+        # A peer also counts as alive if only a third member hears it, but its vote needs frames in both directions.
+        current = sum(peers.sent.vote_end_ms(pledged) > now for pledged in pledges)
         granted = voters.witness and self.witness.state is not WitnessState.UNUSED and self._grant_ms(peers) > now
         state = WitnessState.GRANTED if granted else self.witness.state
-        spare = 1 + heard + voters.witness - voters.needed
-        return QuorumReport(1 + heard + granted, voters.needed, state if voters.witness else None, spare)
+        spare = 1 + current + voters.witness - voters.needed
+        return QuorumReport(1 + len(pledges) + granted, voters.needed, state if voters.witness else None, spare)
 
 
 def _is_known(peers: Peers) -> bool:

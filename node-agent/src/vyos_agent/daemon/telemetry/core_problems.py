@@ -127,7 +127,7 @@ def _of_quorum(me: str, report: NodeReport, witness: str | None) -> Iterator[Pro
         missed = ", ".join(peer.name for peer in report.peers if peer.state is not Liveness.ALIVE)
         cause, hint = f" without {missed}", "start it, or restore the network to it"
         if not missed:
-            cause, hint = "", "add a member, or change spec.quorum"
+            cause, hint = f" for {me}", "let it exchange heartbeats with all members, add one, or change spec.quorum"
         yield Problem(
             kind=ProblemKind.VOTES,
             name="",
