@@ -40,6 +40,7 @@ def growth(name: str, lans: int) -> Row:
 
         before, begun_s = cost.cpu_ns(daemons), time.monotonic()
         system.begin_move(second)
+        wait(lambda: system.holds(second), "the new owner")  # keepalived preempts only after a dead interval
         time.sleep(MOVE_S)
         move_cpu_ms = cost.used_ns(before, cost.cpu_ns(daemons)) / 1e6
         wait(lambda: system.holds(second) and not system.holds(first) and not pinger.unreachable(), "the move")

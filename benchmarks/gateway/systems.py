@@ -51,7 +51,7 @@ KEEPALIVED = """global_defs {{
   vrrp_version 3
   vrrp_higher_prio_send_advert true
   script_user root
-  vrrp_rt_priority 2
+  {real_time}
 }}
 vrrp_instance gateway {{
   interface eth0
@@ -243,6 +243,8 @@ class Keepalived(System):
             priority = 254 if router is preferred else 253  # the highest ones have the shortest skew time
             text = self.configuration.format(
                 priority=priority,
+                # With that, the kernel kills keepalived 2.2.7 while it moves ten LANs, despite vrrp_rlimit_rttime.
+                real_time="" if services[2:] else "vrrp_rt_priority 2",
                 interval_s=keepalive_ms / 1000,
                 adverts=dead_ms // keepalive_ms,
                 inside=INSIDE,

@@ -26,6 +26,7 @@ from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
 from vyos_agent.core.wire import MAGIC
 
+HEARTBEAT_S = 10
 CONNECTIONS = 15_000
 FLOWS, FLOWS_PER_S, FLOWS_PER_SOCKET = 200_000, 20_000, 10
 ROUND_TRIP_MS = 20
@@ -119,12 +120,14 @@ def await_heartbeat(router: str) -> None:
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
         sock.settimeout(1)
         sock.bind((port_name(router, 0), ETH_P_ALL))
-        while True:
+        end_s = time.monotonic() + HEARTBEAT_S
+        while time.monotonic() < end_s:
             frame, (_, _, direction, _, _) = sock.recvfrom(64)
             is_ours = frame[23] == socket.IPPROTO_UDP and MAGIC in frame
             is_heartbeat = frame[:3] == b"\x01\x00\x5e" and (is_ours or frame[23] == VRRP)
             if is_heartbeat and direction != socket.PACKET_OUTGOING:
                 return
+    raise TestbedError(f"{router} has sent no heartbeat for {HEARTBEAT_S} s: its daemon may have died")
 
 
 def opening(name: str, fault: str, *, distant: bool = False) -> Row:
