@@ -408,7 +408,11 @@ async def test_saved_table_that_cannot_be_replaced_is_removed_or_reported(
         monkeypatch.setattr(fence_rules, "IS_IPV6", "what nft rejects")
     else:
         monkeypatch.setattr(module, "NFT", "/missing/nft")
-    netns.run("nft", f"flush ruleset\n{netns.run('nft', 'list', 'ruleset')}")
-    await until(lambda: desk.fence.problem)
+    monkeypatch.setattr(module, "RETRY_S", 3_600)
+    saved = netns.run("nft", "list", "ruleset")
+    for _ in range(2):  # the second reload comes while the fence waits for its retry
+        desk.changes = 0
+        netns.run("nft", f"flush ruleset\n{saved}")
+        await until(lambda: desk.changes)
     monkeypatch.undo()
     assert await desk.silent(SHARED.ip) == desk.fence.is_stuck == (not is_removable)

@@ -478,7 +478,7 @@ class Node:
         slept = isinstance(event, events.Woke) and (event.slept_ms > 0 or event.released)
         if self._quorum.update(self._peers, self.config, now, slept=slept, machines=self._groups.all):
             self._schedule.request_reply(now)
-        self.revision += self._quorum.revised(self._peers, now)
+        self.revision += self._quorum.revised(self._peers, self.config, now)
         return self._quorum.in_force and self._recount(now)
 
     def _recount(self, now: int) -> bool:

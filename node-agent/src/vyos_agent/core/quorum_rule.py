@@ -288,18 +288,19 @@ class QuorumRule:
         changed = [] if self._previous is None and self.in_force else [self._changed_ms + config.init_dead_ms]
         return [self._due_ms, *changed, *([] if self._free else [self._started_ms + config.init_dead_ms])]
 
-    def revised(self, peers: Peers, now: int) -> bool:
+    def revised(self, peers: Peers, config: Config, now: int) -> bool:
         """Update the report about the votes. Returns whether it has changed."""
-        before, self.shown = self.shown, self._report(peers, now)
+        before, self.shown = self.shown, self._report(peers, config, now)
         return self.shown != before
 
-    def _report(self, peers: Peers, now: int) -> QuorumReport | None:
+    def _report(self, peers: Peers, config: Config, now: int) -> QuorumReport | None:
         voters = self._voters
         if voters is None or not self.in_force:
             return None
         pledges = [p.promises.pledged for p in peers.living() if p.id in voters.members and p.promises.pledged > 0]
         # A peer also counts as alive if only a third member hears it, but its vote needs frames in both directions.
-        current = sum(peers.sent.vote_end_ms(pledged) > now for pledged in pledges)
+        # A standby asks for no replies, so its pledges are one keepalive interval older than in a claim.
+        current = sum(peers.sent.vote_end_ms(pledged) + config.keepalive_ms > now for pledged in pledges)
         granted = voters.witness and self.witness.state is not WitnessState.UNUSED and self._grant_ms(peers) > now
         state = WitnessState.GRANTED if granted else self.witness.state
         spare = 1 + current + voters.witness - voters.needed

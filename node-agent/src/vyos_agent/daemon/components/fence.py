@@ -146,7 +146,8 @@ class NftablesFence:
         self._clock = clock
         self._wanted: FenceTable | None = None
         self._known: TableState | None = ruleset.latest.get(self._table)
-        """The state of the table just after this daemon last loaded or removed it."""
+        """The state of the table when this daemon last loaded it, removed it, or noticed a change."""
+        self._is_loading = False
         self._loaded = None if self._known is None else FOREIGN
         self._keepalive_ms = 0
         self._renewed_ms: dict[Address, int] = {}
@@ -199,9 +200,9 @@ class NftablesFence:
 
     def _tables_changed(self, tables: Tables) -> None:
         """Restore the table if a firewall has changed it, and remove a saved copy that is no longer wanted."""
-        if self._task is None and tables.get(self._table) != self._known:
+        if not self._is_loading and tables.get(self._table) != self._known:
             self._log.warning("another program has changed the table of the fence: correcting it")
-            self._loaded = FOREIGN
+            self._loaded, self._known = FOREIGN, tables.get(self._table)
             self._begin()
 
     def _begin(self) -> None:
@@ -229,6 +230,7 @@ class NftablesFence:
             if problem and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
             if problem:
+                self._tables_changed(self._ruleset.latest)  # changes were ignored while nft ran
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(REMOVED_RETRY_S if problem == REMOVED else RETRY_S):
                         await self._changed.wait()
@@ -236,6 +238,7 @@ class NftablesFence:
 
     async def _load(self, wanted: FenceTable | None) -> str:
         """Replace the table. Returns what went wrong, or "" for success."""
+        self._is_loading = True
         try:
             if self._sock is None:  # the socket is needed to renew the addresses in the table
                 self._sock = self._open_socket()
@@ -247,6 +250,8 @@ class NftablesFence:
             return REMOVED if self._known is None and wanted is not None else ""
         except OSError as error:
             return error.strerror or str(error)
+        finally:
+            self._is_loading = False
 
     def _set_problem(self, problem: str) -> None:
         before, self.problem = self.problem, problem
