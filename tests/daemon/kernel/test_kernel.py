@@ -8,6 +8,7 @@ import gc
 import os
 import socket
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from pyroute2 import IPRoute
@@ -16,6 +17,7 @@ from daemon.support.observing import instances
 from testbed.lan.waiting import wait
 from testbed.netns import ip, run
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Put
+from vyos_agent.daemon.process import realtime
 from vyos_agent.netlink import netlink_socket
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -235,3 +237,16 @@ def test_connections_of_the_node_use_its_own_address(kernel: Kernel) -> None:
         with socket.socket(socket.AF_INET6 if ":" in target else socket.AF_INET, socket.SOCK_DGRAM) as sock:
             sock.connect((target, 9))
             assert sock.getsockname()[0] == own, target
+
+
+@pytest.mark.parametrize("subnet", ["fd00:9", "fe80"])
+def test_new_ipv6_addresses_receive_packets_before_they_can_be_announced(kernel: Kernel, subnet: str) -> None:
+    """Their local routes come from a kernel thread, which cannot preempt the daemon."""
+    entries = [KernelAddress(index(kernel), f"{subnet}::{number}", 64) for number in range(1, 11)]
+
+    def add() -> list[bool]:
+        assert not any(kernel.put([Put(entry, 30, new=True) for entry in entries]))
+        return [kernel.delivers(entry) for entry in entries]
+
+    with ThreadPoolExecutor(1, initializer=realtime.use_worker_priority) as worker:
+        assert all(worker.submit(add).result())

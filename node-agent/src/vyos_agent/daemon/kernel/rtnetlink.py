@@ -13,6 +13,7 @@ import ipaddress
 import os
 import socket
 import struct
+import time
 from collections.abc import Iterable, Mapping, Sequence
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
@@ -43,6 +44,8 @@ _PEER_ADDRESS, _LOCAL_ADDRESS, _BROADCAST, _LIFETIMES, _ADDRESS_FLAGS, _ADDRESS_
 """IFA_* in linux/if_addr.h."""
 _CACHE_INFO = struct.Struct("=II8x")
 """struct ifa_cacheinfo: the preferred and the valid lifetime."""
+LOCAL_ROUTE_S, LOCAL_ROUTES_MAX_S, _POLL_S = 0.025, 0.25, 0.001
+"""The longest wait for the local route of one new IPv6 address, and of all: a quarter of the shortest lifetime."""
 
 IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -232,9 +235,30 @@ class Kernel:
         path = routes.decode(reply)
         return Egress(path.is_local, path.link_index or 0, path.via)
 
+    def delivers(self, entry: KernelAddress) -> bool:
+        """Return whether packets to an address on its interface are delivered to this node."""
+        try:
+            return routes.decode(self._socket.get(routes.path_request(entry.address, None, entry.index))).is_local
+        except OSError:  # there is no route, or no such interface
+            return False
+
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         """Add or renew addresses in one batch. Returns the kernel's error, or None, for each."""
-        return self._socket.change([_put(put) for put in puts])
+        errors = self._socket.change([_put(put) for put in puts])
+        added = (put.entry for put, error in zip(puts, errors, strict=True) if put.new and error is None)
+        self._await_local_routes([entry for entry in added if entry.ip.version == 6])
+        return errors
+
+    def _await_local_routes(self, entries: Sequence[KernelAddress]) -> None:
+        """Wait until new IPv6 addresses work, so that they are not announced before.
+
+        Even without DAD, a kernel thread adds their local routes (addrconf_dad_work). It has no real-time priority, so
+        it may not run until this daemon sleeps.
+        """
+        end_s = time.monotonic() + min(LOCAL_ROUTE_S * len(entries), LOCAL_ROUTES_MAX_S)
+        for entry in entries:
+            while time.monotonic() < end_s and not self.delivers(entry):
+                time.sleep(_POLL_S)
 
     def remove(self, entries: Sequence[KernelAddress]) -> list[OSError | None]:
         """Remove addresses in one batch. Returns the kernel's error, or None, for each."""

@@ -178,11 +178,11 @@ def lookup_request(address: bytes) -> bytes:
     return request(rtnl.RTM_GETROUTE, 0, head, {_TO: address})
 
 
-def path_request(address: str, source: str | None) -> bytes:
+def path_request(address: str, source: str | None, index: int | None = None) -> bytes:
     """Encode a lookup of the path to an address, like `ip route get`."""
     destination, origin = packed(address), packed(source)
     head = _RTMSG.pack(_family(address), 8 * len(destination), 8 * len(origin), 0, 0, 0, 0)
-    return request(rtnl.RTM_GETROUTE, 0, head, {_TO: destination, _FROM: origin or None})
+    return request(rtnl.RTM_GETROUTE, 0, head, {_TO: destination, _FROM: origin or None, _INTERFACE: index})
 
 
 def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
