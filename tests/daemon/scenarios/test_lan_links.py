@@ -73,9 +73,10 @@ def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -
                 sent.extend((at, data) for at, data in capture.frames() if is_about(data, mac))
                 return len(sent)
 
-            wait(lambda: hear() >= 2 * COUNT, "the announcements")
-            time.sleep(3 * INTERVAL_MS / 1000)  # for one too many
-            hear()
+            wait(lambda: hear() > 2 * COUNT, "the announcements, and the first repeat of [ARP-5]")
+        (first_s, _), (repeat_s, _) = sent[0], sent[2 * COUNT]
+        assert 1000 * (repeat_s - first_s) > (COUNT + 0.5) * INTERVAL_MS, "the burst has one announcement too many"
+        del sent[2 * COUNT :]
         request, reply = (
             announcer.gratuitous(ipaddress.IPv4Address(SHARED), mac, operation)
             for operation in (announcer.ARP_REQUEST, announcer.ARP_REPLY)
