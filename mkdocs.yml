@@ -41,6 +41,7 @@ nav:
           - Boot without Kubernetes: static-pods.md
       - Configure:
           - A NAT gateway: gateway.md
+          - DHCP server, DNS and IPv6: lan-services.md
           - An uplink by DHCP: uplinks.md
           - Know that a gateway works: failover-ready.md
           - An uplink with PPPoE: pppoe.md
