@@ -31,6 +31,7 @@ nav:
   - Home: index.md
   - Tutorials:
       - A failover on one machine: start.md
+      - One floating IP: floating-ip.md
       - A NAT gateway under Kubernetes: tutorial-gateway.md
       - Two machines, one gateway: two-machines.md
       - Two machines without Kubernetes: two-machines-systemd.md
