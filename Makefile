@@ -196,7 +196,8 @@ COMPILE = $(BIN)/uv pip compile -q --universal --no-strip-extras --generate-hash
 .PHONY: docs
 docs: setup ## build the documentation site in build/site; warnings are errors
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
-	@echo "docs: build/site/index.html"
+	@echo "docs: the search needs a web server. Run this, and open http://127.0.0.1:8000"
+	@echo "  python3 -m http.server --bind 127.0.0.1 --directory build/site"
 
 .PHONY: pictures
 pictures: setup ## update the recording of a failover in docs

@@ -15,7 +15,7 @@ theme:
 extra_css: [site.css]
 extra:
   generator: false
-plugins: [search]
+plugins: [meta, search]  # meta applies decisions/.meta.yml
 
 markdown_extensions:
   - toc: {permalink: true}
@@ -29,62 +29,48 @@ validation:
 
 nav:
   - Home: index.md
-  - Tutorials:
-      - A failover on one machine: start.md
-      - One floating IP: floating-ip.md
-      - A NAT gateway under Kubernetes: tutorial-gateway.md
-      - Two machines, one gateway: two-machines.md
-      - Two machines without Kubernetes: two-machines-systemd.md
-  - How-to guides:
-      - Install:
-          - On your cluster: install.md
-          - On your distribution: platforms.md
-          - Boot without Kubernetes: static-pods.md
-      - Configure:
-          - A NAT gateway: gateway.md
-          - DHCP server, DNS and IPv6: lan-services.md
-          - An uplink by DHCP: uplinks.md
-          - Know that a gateway works: failover-ready.md
-          - An uplink with PPPoE: pppoe.md
-          - Intervals, fence and quorum: tuning.md
-          - Fast takeover: fast-takeover.md
-          - Health checks: health-checks.md
-          - Host services: host-services.md
-          - Hooks: hooks.md
-          - A pod on the owner: owner-label.md
-          - A virtual MAC address: virtual-mac.md
-          - A Kubernetes Service: kubernetes-services.md
-          - A stable egress address for pods: egress.md
-          - Several groups and clusters: groups.md
-      - Operate:
-          - Upgrade and maintain: operations.md
-          - Troubleshooting: troubleshooting.md
-          - Disaster recovery: recovery.md
-          - GitOps: gitops.md
+  - Get started:
+      - start.md
+      - floating-ip.md
+      - install.md
+      - platforms.md
       - Migrate:
-          - From keepalived: from-keepalived.md
-          - From kube-vip: from-kube-vip.md
-          - From VyOS VRRP: from-vyos-vrrp.md
-          - From VyOS clustering: from-vyos.md
+          - from-keepalived.md
+          - from-kube-vip.md
+          - from-vyos.md
+  - Build a gateway:
+      - two-machines.md
+      - two-machines-systemd.md
+      - gateway.md
+      - lan-services.md
+      - uplinks.md
+      - failover-ready.md
+      - connection-sync.md
+  - Configure:
+      - tuning.md
+      - health-checks.md
+      - host-services.md
+      - kubernetes-services.md
+      - static-pods.md
+      - virtual-mac.md
+      - groups.md
+  - Operate:
+      - operations.md
+      - troubleshooting.md
+      - metrics.md
+      - security.md
   - Reference:
-      - Fields: fields.md
-      - Examples: examples.md
-      - Limits: limits.md
-      - Command line: cli.md
-      - The lab: lab.md
-      - Conditions: conditions.md
-      - Rejected input: refusals.md
-      - Metrics and alerts: metrics.md
-      - Control socket: control-socket.md
-      - Protocol: protocol.md
-      - Stability: stability.md
-      - Glossary: glossary.md
-  - Explanation:
-      - How failover works: concepts.md
-      - How connections survive: connection-sync.md
-      - Benchmarks: benchmarks.md
-      - Security: security.md
-      - Architecture: architecture.md
-      - Decisions: decisions/README.md
+      - concepts.md
+      - fields.md
+      - cli.md
+      - conditions.md
+      - limits.md
+      - benchmarks.md
+      - stability.md
+  - Contributors:  # their front matter keeps these pages out of the search
+      - architecture.md
+      - protocol.md
+      - control-socket.md
+      - decisions/README.md
 not_in_nav: |
   decisions/0*

@@ -1,4 +1,4 @@
-# One source address for the connections of all pods to a partner's network (docs/egress.md).
+# One source address for the connections of all pods to a partner's network (docs/kubernetes-services.md).
 #
 # All nodes are on 192.168.0.0/24, and route 198.51.100.0/24 via the shared address. Load egress.nft on both members.
 #

@@ -72,7 +72,7 @@ operator:
     # Assign shared addresses to Services of type LoadBalancer (docs/kubernetes-services.md). The operator may then read
     # all Services and Namespaces, write the Services' status, and create Events in all namespaces.
     enabled: false
-  # For groups with labelOwner (docs/owner-label.md).
+  # For groups with labelOwner (docs/kubernetes-services.md).
   ownerLabels:
     # Let the operator patch Nodes, and install a ValidatingAdmissionPolicy that confines it to the labels
     # owner.cluster.vyos.io/*. Remove labelOwner from all groups before you turn this off, or their labels stay.
@@ -173,7 +173,7 @@ agents:
     run: /run/vyos-cluster
     # Directory on the node for the last valid configuration and the epochs. It must survive a reboot.
     state: /var/lib/vyos-cluster
-    # Directory on the node with the administrator's hooks (docs/hooks.md).
+    # Directory on the node with the administrator's hooks (docs/host-services.md).
     hooks: /etc/vyos-cluster/hooks
   heartbeat:
     # Let the daemon use real-time scheduling (SCHED_RR), so that it sends heartbeats and renews leases in time on a busy

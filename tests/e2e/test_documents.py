@@ -22,9 +22,9 @@ START = "docs/install.md"
 CLUSTER = "edge"
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
 SERVICES = "docs/kubernetes-services.md"
-"""This page has its own test: test_services.py."""
-OWNER_LABEL = "docs/owner-label.md"
-"""This page has its own test: test_owner_label.py."""
+"""This page has its own tests: test_services.py and test_owner_label.py."""
+OWNER_LABEL_BLOCKS = [block for block in marked(SERVICES, HOW) if block.anchor == "run-a-pod-on-the-owner"]
+SERVICE_BLOCKS = [block for block in marked(SERVICES, HOW) if block not in OWNER_LABEL_BLOCKS]
 
 
 def follow(page: str, product: Product, folder: Path, blocks: list[Fence] | None = None) -> str:
@@ -54,7 +54,7 @@ def end(product: Product) -> None:
 
 
 @pytest.mark.timeout(300, func_only=True)
-@pytest.mark.parametrize("page", [p for p in PAGES if p not in (SERVICES, OWNER_LABEL)])
+@pytest.mark.parametrize("page", [p for p in PAGES if p != SERVICES])
 def test_documented_commands_work(product: Product, page: str, tmp_path: Path) -> None:
     try:
         if not any("kubectl apply" in block.script for block in marked(page, HOW)):

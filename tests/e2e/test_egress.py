@@ -1,4 +1,4 @@
-"""docs/egress.md with a pod on each node, and a partner that accepts only the shared address."""
+"""docs/kubernetes-services.md with a pod on each node, and a partner that accepts only the shared address."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ add rule ip partner input ip saddr != {EGRESS} drop
 
 def command(start: str) -> list[str]:
     """Return the words that follow `start` in the guide's block that begins with it."""
-    (text,) = (block.text for block in reading.fences("docs/egress.md") if block.text.startswith(start))
+    (text,) = (block.text for block in reading.fences("docs/kubernetes-services.md") if block.text.startswith(start))
     return text.removeprefix(start).split()
 
 

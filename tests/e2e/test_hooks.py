@@ -45,7 +45,7 @@ class HookRun:
 def hooks(release: Product) -> Iterator[None]:
     """Install executable hooks that belong to root on both routers, as an administrator does.
 
-    The agents look for a new before-acquire every 5 s (docs/hooks.md), and log when they find it.
+    The agents look for a new before-acquire every 5 s (docs/host-services.md), and log when they find it.
     """
     release.install_if_missing()
     exec_ = release.testbed.exec

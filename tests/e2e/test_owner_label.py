@@ -1,4 +1,4 @@
-"""Follow docs/owner-label.md: the pod of a DaemonSet follows the owner."""
+"""Follow docs/kubernetes-services.md: the pod of a DaemonSet follows the owner."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from documents.test_run import marked
-from e2e.test_documents import CLUSTER, HOW, OWNER_LABEL, begin, end, follow
+from e2e.test_documents import CLUSTER, OWNER_LABEL_BLOCKS, SERVICES, begin, end, follow
 from e2e.test_uninstall import GLOBAL
 from testbed.api import Testbed
 from testbed.containers.images import VERSION
@@ -50,13 +49,13 @@ def set_maintenance(testbed: Testbed, *nodes: str) -> None:
 
 @pytest.mark.timeout(500, func_only=True)
 def test_pod_follows_the_owner(product: Product, tmp_path: Path) -> None:
-    testbed, blocks = product.testbed, marked(OWNER_LABEL, HOW)
+    testbed, blocks = product.testbed, OWNER_LABEL_BLOCKS
     local_image = f"sed -i 's|image: .*|image: localhost/vyos-cluster-agent:{VERSION}|' on-owner.yaml\n"
     try:
         begin(product, tmp_path / "before")
         (before,) = product.status(CLUSTER)["groups"]
         first, second = ("node1", "node2") if before["owner"] == "node1" else ("node2", "node1")
-        follow(OWNER_LABEL, product, tmp_path / "page", [dataclasses.replace(blocks[0], text=local_image), *blocks])
+        follow(SERVICES, product, tmp_path / "page", [dataclasses.replace(blocks[0], text=local_image), *blocks])
         product.wait_rollout()
         testbed.wait(lambda: running(testbed) == [first], 60, "the first pod")
         product.wait_condition(CLUSTER, "Programmed")

@@ -1,4 +1,4 @@
-"""The disasters of docs/recovery.md. Each test prints for how long no router had the address."""
+"""The disasters of docs/operations.md. Each test prints for how long no router had the address."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from documents import reading
-from e2e.test_documents import CLUSTER, SERVICES, begin, end, follow
+from e2e.test_documents import CLUSTER, SERVICE_BLOCKS, SERVICES, begin, end, follow
 from testbed.api import Testbed
 from testbed.containers.images import VERSION
 from testbed.product import Manifest, Product
@@ -156,7 +156,7 @@ def test_service_answers_on_the_shared_address_before_and_after_failover(
     try:
         begin(product, tmp_path / "start")
         assert [ask(testbed, port) for port in PORTS.values()] == ["", ""]
-        follow(SERVICES, product, tmp_path / "page")
+        follow(SERVICES, product, tmp_path / "page", SERVICE_BLOCKS)
         assert testbed.holders(SHARED) == {"node1"}
         wait_answers(testbed)
         assert ingress(testbed) == [{"ip": SHARED, "ipMode": "VIP", "ports": [{"port": 80, "protocol": "TCP"}]}]
@@ -191,7 +191,7 @@ def test_group_follows_the_pod_of_a_service_with_local_traffic_policy(
     testbed = product.testbed
     try:
         begin(product, tmp_path / "start")
-        follow(SERVICES, product, tmp_path / "page")
+        follow(SERVICES, product, tmp_path / "page", SERVICE_BLOCKS)
         testbed.wait(lambda: ask(testbed, PORTS["web"]) == WORD, PATIENCE_S, "the Service to answer")
         follow(SERVICES, product, tmp_path / "local", [LOCAL])
         move_pod(product, "node2", "node1")

@@ -1,4 +1,4 @@
-"""Tools for GitOps: the health check for Argo CD in docs/gitops.md, and the status that kstatus computes for Flux."""
+"""GitOps: the health check for Argo CD in docs/operations.md, and the status that kstatus computes for Flux."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def written(found: World) -> Json:
 
 def health(body: Json) -> tuple[str, str]:
     """Run the documented check as Argo CD does: in Lua, with the object as the global variable `obj`."""
-    fence = next(f for f in reading.fences("docs/gitops.md") if f.file == "argocd-cm.yaml")
+    fence = next(f for f in reading.fences("docs/operations.md") if f.file == "argocd-cm.yaml")
     lua = lupa.LuaRuntime(register_eval=False, register_builtins=False)
     lua.globals().obj = lua.table_from(body, recursive=True)
     answer: Any = lua.execute(yaml.safe_load(fence.text)["data"][KEY])
@@ -124,12 +124,12 @@ STATES = {
         written(edited(HEALTHY, cluster(paused=True))),
     ),
 }
-"""Clusters for each row of the table in docs/gitops.md."""
+"""Clusters for each row of the table in docs/operations.md."""
 
 
 @pytest.mark.apiserver  # needs Go, like the API server
 def test_kstatus_result_matches_the_documentation(kstatus: Path) -> None:
-    table = re.findall(r"^\| (.+) \| (InProgress|Failed|Current)\b", reading.text("docs/gitops.md"), re.MULTILINE)
+    table = re.findall(r"^\| (.+) \| (InProgress|Failed|Current)\b", reading.text("docs/operations.md"), re.MULTILINE)
     assert [state for state, _ in table] == list(STATES)
     objects = "".join(json.dumps(body) for bodies in STATES.values() for body in bodies)
     done = subprocess.run([kstatus], input=objects, capture_output=True, text=True, check=True, timeout=60)

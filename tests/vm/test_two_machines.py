@@ -67,7 +67,7 @@ def test_tutorial_builds_a_gateway_that_returns_after_a_power_cut(machines: list
 
             follow(machines, "upgrade")
             node1.exec("ping", "-c1", "-w30", INTERNET)  # as the downloads of an upgrade
-        follow(machines, "remove")
+        follow(machines, "uninstall")
         assert not any(PUBLIC in machine.exec("ip", "address") for machine in machines)
 
 

@@ -133,7 +133,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: 'type(self) == int ? self < 0 || self > 86400000 || self < 30000 : self.size() <= 20 && self.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'') ? duration(self) < duration(''30s'') : !self.matches(''\\d{7}\\D'')'
               fastTakeover:
-                description: Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/fast-takeover.md).
+                description: Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/tuning.md).
                 properties:
                   timeout:
                     anyOf:
@@ -540,7 +540,7 @@ spec:
                             description: Run an executable.
                             properties:
                               command:
-                                description: The name of an executable in the hooks directory (docs/hooks.md).
+                                description: The name of an executable in the hooks directory (docs/host-services.md).
                                 maxLength: 64
                                 minLength: 1
                                 type: string
@@ -979,7 +979,7 @@ spec:
                           x-kubernetes-list-type: atomic
                       type: object
                     labelOwner:
-                      description: 'Whether the owner''s Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the group. It needs the chart''s value operator.ownerLabels.enabled (docs/owner-label.md). Default: false.'
+                      description: 'Whether the owner''s Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the group. It needs the chart''s value operator.ownerLabels.enabled (docs/kubernetes-services.md). Default: false.'
                       type: boolean
                   required:
                   - name

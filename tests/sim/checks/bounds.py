@@ -20,7 +20,7 @@ GIVEN_LIFE_MS = 1_000
 """Lifetime of addresses during a handover (docs/protocol.md [HAND-5])."""
 RESEND_MS = 50
 HOOK_MS = 2_000
-"""How long addresses wait for the hook before-acquire (docs/hooks.md)."""
+"""How long addresses wait for the hook before-acquire (docs/host-services.md)."""
 GATEWAY_MS = 5_000
 """How long a planned move waits for a copy (docs/protocol.md [SYNC-3])."""
 SERVICE_STALL_MS = 600

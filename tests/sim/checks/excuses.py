@@ -215,7 +215,7 @@ def _down(world: World, host: Host, other: Host, names: set[str], since: int, li
         return Excuse(until, "down during an overlap")
     fast = any(d.reason is Reason.FAST_TAKEOVER for at_ms, d in other.decisions if down.at_ms <= at_ms <= since)
     if fast and world.network.echo_lost_ms >= down.at_ms - other.config.fast_takeover_ms:
-        return Excuse(until, "daemon is down and kernel is silent")  # docs/fast-takeover.md, the table of fences
+        return Excuse(until, "daemon is down and kernel is silent")  # docs/tuning.md#choosing-a-fence
     if not names.isdisjoint(down.guarded) and host.resumed_ms < down.at_ms:
         return None  # the guardian removes the addresses before any member can take over ([GUARD-1], [GUARD-5])
     if any(down.states.get(name) in (State.ASKING, State.GIVING, State.YIELDING) for name in names):

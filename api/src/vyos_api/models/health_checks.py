@@ -89,7 +89,7 @@ class ExecCheck(ApiModel):
             matches(COMMAND, "command must be the name of a file in the hooks directory, without a path or arguments")
         ),
     ]
-    """The name of an executable in the hooks directory (docs/hooks.md)."""
+    """The name of an executable in the hooks directory (docs/host-services.md)."""
 
 
 class LinkCheck(ApiModel):

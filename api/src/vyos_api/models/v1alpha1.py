@@ -185,7 +185,7 @@ class Group(ApiModel):
     """The namespaces whose Services of type LoadBalancer may use the group's addresses. {} means all. Default: none."""
     label_owner: bool | None = None
     """Whether the owner's Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the
-    group. It needs the chart's value operator.ownerLabels.enabled (docs/owner-label.md). Default: false."""
+    group. It needs the chart's value operator.ownerLabels.enabled (docs/kubernetes-services.md). Default: false."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -277,7 +277,7 @@ class Spec(ApiModel):
     """A member that sends no heartbeats for this long is considered dead. Must be more than twice keepaliveInterval."""
     fast_takeover: FastTakeover | None = None
     """Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power
-    failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/fast-takeover.md)."""
+    failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/tuning.md)."""
     monitor_dead_interval: Annotated[Duration, DurationField("monitorDeadInterval", under=limits.INTERVAL_UNDER)] = (
         Duration(20_000, "20s")
     )

@@ -9,7 +9,7 @@ from vyos_cluster.output.diagnostics import Note, Place, Rank
 _SYSTEMD = f"by hand: {ENABLE_HINT}; without it, checks with exec or unit fail, and no host service or hook runs"
 _SANDBOX = (
     "without Kubernetes, scripts run in the sandbox of vyos-cluster.service; by hand: open it if they write files, or "
-    "use sudo, /home, /root, /tmp or the files of other users (docs/hooks.md)"
+    "use sudo, /home, /root, /tmp or the files of other users (docs/host-services.md)"
 )
 
 

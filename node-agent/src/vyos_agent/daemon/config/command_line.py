@@ -46,7 +46,12 @@ def _parser() -> argparse.ArgumentParser:
     add_file("--initial-config", type=Path, metavar="FILE", help=text)
     text = "with a manifest and unicast: an address of another member; once for each"
     add("--peer", type=_peer, action="append", default=[], metavar="NAME=ADDRESS", help=text)
-    add("--hooks", type=Path, metavar="DIR", help="run hooks from this directory when groups move (docs/hooks.md)")
+    add(
+        "--hooks",
+        type=Path,
+        metavar="DIR",
+        help="run hooks from this directory when groups move (docs/host-services.md)",
+    )
     text = "host units that a group may name, as globs (ssh,openvpn@*); default: all that a node does not need"
     add("--host-services", type=_globs, default=host_units.ALL, metavar="GLOB[,GLOB]", help=text)
     level, log_format = os.environ.get("LOG_LEVEL", "INFO"), os.environ.get("LOG_FORMAT", "text")
