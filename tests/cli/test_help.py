@@ -55,10 +55,11 @@ def plain(text: str) -> str:
 @pytest.mark.parametrize(("at", "command"), ALL, ids=[" ".join(at) or "vyos-cluster" for at, _ in ALL])
 def test_every_command_and_option_has_a_help_text(at: tuple[str, ...], command: click.Command) -> None:
     """Every command and option has a help text, and all of it is shown, also text in [brackets]."""
-    done = invoke(*at, "--help")
+    done = invoke(*at, "-h")
     assert (done.exit_code, done.stderr) == (0, "")
     assert command.help
     shown = plain(done.stdout)
+    assert "<bool>" not in shown, "a flag takes no value"
     first, *_ = command.help.split("\n\n")
     assert plain(first) in shown
     for parameter in command.params:
@@ -144,7 +145,7 @@ def test_shell_completion(line: str, offered: set[str]) -> None:
     ("words", "offered", "directive"),
     [
         (("hi",), {"history"}, ":4"),
-        (("show", ""), {"status"}, ":4"),
+        (("show", ""), {"cluster", "status"}, ":4"),
         (("force", "a"), {"active"}, ":4"),
         (("show", "status", "-o", "j"), {"json"}, ":4"),
         (("lint", ""), set(), ":0"),

@@ -132,5 +132,5 @@ def test_daemon_without_support_for_history(fake_daemon: Daemon, message: dict[s
 
 def test_wrong_usage(fake_daemon: Daemon) -> None:
     assert run(fake_daemon, "/cluster").exit_code == 2
-    assert CliRunner().invoke(app, ["history"]).exit_code == 2
+    assert CliRunner().invoke(app, ["history", "--api", "--socket=x"]).exit_code == 2
     assert fake_daemon.requests == []

@@ -74,7 +74,7 @@ def test_report_of_a_cluster(edge: str, args: tuple[str, ...]) -> None:
 def test_report_from_the_view_of_a_member(edge: str) -> None:
     assert run("show", "status", "--node", "r2").stdout.startswith("=== Status report on secondary node r2 ===\n")
     no_member = run("show", "status", "--node", "r9")
-    text = "vyos-cluster show: Error: this node (r9) is neither primary (r1) nor secondary (r2)\n"
+    text = "vyos-cluster status: Error: this node (r9) is neither primary (r1) nor secondary (r2)\n"
     assert (no_member.exit_code, no_member.stdout, no_member.stderr) == (1, "", text)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import secrets
 import signal
@@ -13,9 +14,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
+from typer.testing import CliRunner, Result
 
 from vyos_cluster.__main__ import app
+from vyos_cluster.connect import options
+from vyos_cluster.lab import namespaces, wiring
 from vyos_cluster.lab.namespaces import RUN, Lab
 
 pytestmark = pytest.mark.netns
@@ -105,6 +108,35 @@ def test_killed_owner_fails_over_and_returns_as_standby(up: Callable[[], Up]) ->
     assert lab.play("down").returncode == 0
     assert lab.process.wait(TIMEOUT_S) == 0
     assert gone(lab.name)
+
+
+def test_commands_find_the_lab_and_a_busy_machine_is_no_outage(
+    up: Callable[[], Up], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lab = up()
+    lab.says("192.168.0.123 answers")
+    wait_for_peers(lab.name)
+    for pid in (lab.process.pid, *wiring.pids(Lab(lab.name).lan)):  # the reader of ping's lines, and ping
+        os.kill(pid, signal.SIGSTOP)
+        time.sleep(0.6)
+        os.kill(pid, signal.SIGCONT)
+
+    def command(line: str) -> Result:
+        return CliRunner().invoke(app, line)
+
+    directory = Lab(lab.name).directory
+    with monkeypatch.context() as patch:
+        patch.setattr(namespaces, "RUN", tmp_path)  # other tests have labs, too
+        patch.setattr(options, "DEFAULT_SOCKET", tmp_path / "missing/control.sock")
+        assert command("status").exit_code == 1
+        (tmp_path / "first").symlink_to(directory)
+        assert command("force cluster active --node node2").exit_code == 0
+        assert json.loads(command("show cluster status -o json").stdout)["node"] == "node2", "the owner is the default"
+        assert command("status --node node9").exit_code == 1
+        (tmp_path / "second").symlink_to(directory)
+        assert command("force standby").exit_code == 1, "it must not choose between two labs"
+    lab.says("node2 owns")
+    assert lab.text.count("answer") == 1, lab.text
 
 
 def test_restart_hands_over_and_keeps_the_process(up: Callable[[], Up]) -> None:

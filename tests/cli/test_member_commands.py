@@ -104,7 +104,7 @@ def test_daemon_of_an_incompatible_release(fake_daemon: Daemon, answer: dict[str
 
 def test_missing_daemon() -> None:
     result = CliRunner().invoke(app, ["show", "status", "--socket", "/missing"])
-    assert (result.exit_code, result.stderr) == (1, "vyos-cluster show: /missing: No such file or directory\n")
+    assert (result.exit_code, result.stderr) == (1, "vyos-cluster status: /missing: No such file or directory\n")
 
 
 # -- explain

@@ -22,13 +22,16 @@ from vyos_cluster.commands import (
     watch,
 )
 from vyos_cluster.lab.commands import app as lab
+from vyos_cluster.output import help_text
 
 INSPECT, CONTROL, PREPARE = "Inspect a running cluster", "Control a running cluster", "Prepare, without a cluster"
 
 app = typer.Typer(
     name="vyos-cluster",
     help="Query and control VyosClusters. Exit codes: 0 for success, 1 for an error, 2 for wrong usage. "
-    "Some commands also use 3.",
+    "Some commands also use 3 and 4.",
+    cls=help_text.RootGroup,
+    context_settings={"help_option_names": help_text.HELP_OPTIONS},
     no_args_is_help=True,
     pretty_exceptions_enable=False,
 )

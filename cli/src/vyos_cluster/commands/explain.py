@@ -25,7 +25,9 @@ from vyos_cluster.views.from_resource import ReportedGroup
 
 Node = Annotated[
     str | None,
-    typer.Option("--node", metavar="NODE", help="Over Kubernetes: the member to ask. The default is the owner."),
+    typer.Option(
+        "--node", metavar="NODE", help="Over Kubernetes or in a lab: the member to ask. The default is the owner."
+    ),
 ]
 
 

@@ -55,6 +55,8 @@ Wait = Annotated[
 ]
 Insist = Annotated[bool, typer.Option("--insist", help="Move a group even if its connections are lost.")]
 app = typer.Typer(no_args_is_help=True)
+as_on_vyos = typer.Typer(no_args_is_help=True, help="The same commands, as they are called on VyOS.")
+app.add_typer(as_on_vyos, name="cluster")
 
 
 @app.callback()
@@ -71,13 +73,15 @@ def _about() -> None:
 
 
 @app.command()
+@as_on_vyos.command()
 @selects_target
 def active(
     target: Target = None,
     *,
     where: Path | Kubectl,
     node: Annotated[
-        str | None, typer.Option("--node", metavar="NODE", help="Over Kubernetes: the router that takes the group.")
+        str | None,
+        typer.Option("--node", metavar="NODE", help="Over Kubernetes or in a lab: the router that takes the group."),
     ] = None,
     wait: Wait = WAIT_S,
     insist: Insist = False,
@@ -90,6 +94,7 @@ def active(
 
 
 @app.command()
+@as_on_vyos.command()
 @selects_target
 def standby(
     target: Target = None,
@@ -100,7 +105,7 @@ def standby(
         typer.Option(
             "--node",
             metavar="NODE",
-            help="Over Kubernetes: the router that hands the group over. The default is the owner.",
+            help="Over Kubernetes or in a lab: the router that hands the group over. The default is the owner.",
         ),
     ] = None,
     wait: Wait = WAIT_S,

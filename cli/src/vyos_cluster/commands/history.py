@@ -44,7 +44,9 @@ def command(
     where: Path | Kubectl,
     node: Annotated[
         str | None,
-        typer.Option("--node", metavar="NODE", help="Over Kubernetes: the router to query. The default is the owner."),
+        typer.Option(
+            "--node", metavar="NODE", help="Over Kubernetes or in a lab: the router to query. The default is the owner."
+        ),
     ] = None,
     output: Form = Output.TEXT,
 ) -> None:

@@ -30,7 +30,8 @@ def command(
     *,
     where: Path | Kubectl,
     node: Annotated[
-        str | None, typer.Option("--node", metavar="NODE", help="Over Kubernetes: the router whose daemon restarts.")
+        str | None,
+        typer.Option("--node", metavar="NODE", help="Over Kubernetes or in a lab: the router whose daemon restarts."),
     ] = None,
 ) -> None:
     """Restart the heartbeat daemon: VyOS's `restart cluster`.

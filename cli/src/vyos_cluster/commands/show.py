@@ -28,7 +28,9 @@ SHOWN_IN_REPORT = frozenset({ProblemKind.PEER, ProblemKind.MONITOR, ProblemKind.
 
 Node = Annotated[
     str | None,
-    typer.Option("--node", metavar="NODE", help="Over Kubernetes: show the state that this member reports."),
+    typer.Option(
+        "--node", metavar="NODE", help="Over Kubernetes or in a lab: show the state that this member reports."
+    ),
 ]
 RequireReady = Annotated[bool, typer.Option("--require-ready", help="Exit with 4 if a failover is in danger.")]
 NOT_READY = 4
@@ -44,6 +46,8 @@ class _Result(NamedTuple):
 
 
 app = typer.Typer(no_args_is_help=True)
+as_on_vyos = typer.Typer(no_args_is_help=True, help="`show cluster status`, as on VyOS, is the same as `status`.")
+app.add_typer(as_on_vyos, name="cluster")
 
 
 @app.callback()
@@ -52,6 +56,7 @@ def _about() -> None:
 
 
 @app.command()
+@as_on_vyos.command()
 @selects_target
 def status(
     target: Target = None,
@@ -69,7 +74,7 @@ def status(
     """
     node_of(where, node)
     errors: list[str] = []
-    with exit_on_error("show"):
+    with exit_on_error("status"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
             groups, data, below = _from_kubernetes(clusters, node, select_in_resources(target, clusters, errors))
@@ -77,9 +82,10 @@ def status(
             groups, data, below = _from_daemon(where, target)
         text = status_report.text(groups) + below
     show(output, text or NOT_CONFIGURED, data)
-    exit_if_unhealthy("show", errors if target is None else [], (group.owner for group in groups))
-    if require_ready and data["failoverReady"] is None:
-        raise CommandError("--require-ready needs a daemon of version 0.3 or later: upgrade it")
+    exit_if_unhealthy("status", errors if target is None else [], (group.owner for group in groups))
+    with exit_on_error("status"):
+        if require_ready and data["failoverReady"] is None:
+            raise CommandError("--require-ready needs a daemon of version 0.3 or later: upgrade it")
     if require_ready and not data["failoverReady"]:
         raise typer.Exit(NOT_READY)
 

@@ -1,7 +1,8 @@
 """Options that select whether a command queries the daemon of this router or Kubernetes.
 
 `kubectl vyos-cluster` queries Kubernetes unless --socket is given. `vyos-cluster` queries the daemon unless --api,
---context or --kubeconfig is given. Options override VYOS_CLUSTER_SOCKET.
+--context or --kubeconfig is given. Options override VYOS_CLUSTER_SOCKET. On a machine that is no router, it queries a
+running lab, in which --node selects the router.
 """
 
 from __future__ import annotations
@@ -15,6 +16,9 @@ from typing import Annotated, Any
 import typer
 
 from vyos_cluster.connect.kubectl import AGENTS, Kubectl
+from vyos_cluster.lab import discovery
+from vyos_cluster.output.diagnostics import CommandError
+from vyos_cluster.output.exits import exit_on_error
 
 PLUGIN = "kubectl-"
 """Prefix of the names of kubectl plugins."""
@@ -28,7 +32,12 @@ def selects_target(command: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(**given: Any) -> None:
-        command(where=_where(**{name: given.pop(name) for name in options}), **given)
+        command_name = given["ctx"].command_path.partition(" ")[2]
+        where = _where(**{name: given.pop(name) for name in options})
+        if where is None:
+            with exit_on_error(command_name):
+                where = _lab_socket(named(given.pop("node", None), "--node"))
+        command(where=where, **given)
 
     parameters: list[inspect.Parameter] = []
     for parameter in inspect.signature(command, eval_str=True).parameters.values():
@@ -64,8 +73,11 @@ def _where(
             "-n", "--namespace", metavar="NAMESPACE", help="Namespace of the agents. (A VyosCluster has no namespace.)"
         ),
     ] = AGENTS,
-) -> Path | Kubectl:
-    """Return the control socket to query, or the kubectl for Kubernetes. Raises typer.BadParameter."""
+) -> Path | Kubectl | None:
+    """Return the control socket to query, or the kubectl for Kubernetes. Raises typer.BadParameter.
+
+    The result is None if no option selects either, and this machine is no router.
+    """
     given = [o for o, is_set in (("--api", api), ("--context", context), ("--kubeconfig", kubeconfig)) if is_set]
     empty = [o for o, value in (("--context", context), ("--kubeconfig", kubeconfig)) if value in ("", Path())]
     if empty:
@@ -78,11 +90,20 @@ def _where(
     if given or (not by_hand and (ctx.find_root().info_name or "").startswith(PLUGIN)):
         return Kubectl(context, kubeconfig, namespace)
     if socket is None and not DEFAULT_SOCKET.parent.exists():  # other users may not see the socket itself
-        raise typer.BadParameter(
-            f"no daemon runs at {DEFAULT_SOCKET}: "
+        return None
+    return socket or DEFAULT_SOCKET
+
+
+def _lab_socket(node: str | None) -> Path:
+    """Return the control socket of a router in the running lab, and name that on stderr. Raises CommandError."""
+    daemon = discovery.find(node)
+    if daemon is None:
+        raise CommandError(
+            f"no daemon runs at {DEFAULT_SOCKET}, and this user sees no lab: "
             "give --socket (or VYOS_CLUSTER_SOCKET) on a router, or --api, --context or --kubeconfig"
         )
-    return socket or DEFAULT_SOCKET
+    typer.echo(f"(querying {daemon.node} of the lab)", err=True)
+    return daemon.socket
 
 
 def node_of(where: Path | Kubectl, node: str | None) -> str | None:

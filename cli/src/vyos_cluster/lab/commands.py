@@ -16,7 +16,7 @@ from typing import Annotated
 import typer
 
 from vyos_cluster.lab import layout
-from vyos_cluster.lab.namespaces import Lab
+from vyos_cluster.lab.namespaces import DEFAULT_NAME, Lab
 from vyos_cluster.lab.probes import GatewayProbe, Owners, PingProbe
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
@@ -47,7 +47,7 @@ def up(
     fast: Annotated[
         bool, typer.Option("--fast", help="Set the keepalive interval to 200 ms and the dead interval to 3 s.")
     ] = False,
-    name: Name = "lab",
+    name: Name = DEFAULT_NAME,
 ) -> None:
     """Create the routers, start their daemons, and print what happens. Press Ctrl-C to remove everything."""
     with exit_on_error("lab"):
@@ -55,7 +55,7 @@ def up(
 
 
 @app.command()
-def down(name: Name = "lab") -> None:
+def down(name: Name = DEFAULT_NAME) -> None:
     """Stop a lab, or remove what a killed one left behind."""
     with exit_on_error("lab"):
         lab = _lab(name)
@@ -67,7 +67,7 @@ def down(name: Name = "lab") -> None:
 def kill(
     router: Router,
     guardian: Annotated[bool, typer.Option("--guardian", help="Kill the guardian too, as in a container.")] = False,
-    name: Name = "lab",
+    name: Name = DEFAULT_NAME,
 ) -> None:
     """Kill a router's daemon (SIGKILL). Its guardian releases the addresses, and another router takes over."""
     with exit_on_error("lab"):
@@ -75,21 +75,21 @@ def kill(
 
 
 @app.command()
-def start(router: Router, name: Name = "lab") -> None:
+def start(router: Router, name: Name = DEFAULT_NAME) -> None:
     """Start a router's daemon again."""
     with exit_on_error("lab"):
         _lab(name).start(router)
 
 
 @app.command()
-def cut(router: Router, interface: Port, name: Name = "lab") -> None:
+def cut(router: Router, interface: Port, name: Name = DEFAULT_NAME) -> None:
     """Disconnect the cable of an interface."""
     with exit_on_error("lab"):
         _lab(name).cable(router, interface, plugged=False)
 
 
 @app.command()
-def mend(router: Router, interface: Port, name: Name = "lab") -> None:
+def mend(router: Router, interface: Port, name: Name = DEFAULT_NAME) -> None:
     """Connect the cable of an interface again."""
     with exit_on_error("lab"):
         _lab(name).cable(router, interface, plugged=True)
@@ -99,7 +99,7 @@ def _lab(name: str) -> Lab:
     if not NAME.fullmatch(name):
         raise CommandError(f"--name {name}: must be 1 to 20 lower-case letters, digits and '-'")
     if os.geteuid() != 0:
-        raise CommandError("network namespaces need root; run this with sudo")
+        raise CommandError("network namespaces need root; run this with sudo, or `make demo KEEP=1` in a clone")
     return Lab(name)
 
 
@@ -133,7 +133,8 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
                 echo(f"note: a failure is detected after {planned.dead_ms / 1000:g} s; --fast reduces this to 3 s")
             lab.build(planned)
             echo(f"running: {', '.join(planned.routers)}. Press Ctrl-C to remove the lab.")
-            kill = f"{_program()} lab kill {planned.routers[0]}{'' if lab.name == 'lab' else f' --name {lab.name}'}"
+            option = "" if lab.name == DEFAULT_NAME else f" --name {lab.name}"
+            kill = f"{_program()} lab kill {planned.routers[0]}{option}"
             echo(f"To see a failover, run this in another terminal: {kill}")
             probes += [PingProbe(lab, address, echo) for address in planned.addresses]
             owners = Owners(lab, planned.routers, planned.addresses, echo)

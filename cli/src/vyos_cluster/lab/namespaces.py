@@ -21,10 +21,12 @@ from pathlib import Path
 from typing import Any
 
 from vyos_agent import control_client
+from vyos_cluster.lab import wiring
 from vyos_cluster.lab.layout import Lan, Layout, Side
 from vyos_cluster.output.diagnostics import CommandError
 
 RUN = Path("/run/vyos-cluster-lab")
+DEFAULT_NAME = "lab"
 START_S = 60.0
 """Timeout for the start of a daemon that is still running. It equals the daemon's timeout for reading a manifest."""
 END_S = 3.0
@@ -72,8 +74,7 @@ class Lab:
     def namespaces(self) -> list[str]:
         """Return the lab's existing namespaces."""
         prefix = f"vyoslab-{self.name}."
-        listed = (line.split()[0] for line in _run("ip", "netns", "list").splitlines() if line)
-        return [name for name in listed if name.startswith(prefix)]
+        return [name for name in wiring.namespaces() if name.startswith(prefix)]
 
     # -- building
 
@@ -103,13 +104,12 @@ class Lab:
         }
         (self.directory / "lab.json").write_text(json.dumps(wires))
         for namespace in (self.lan, *map(self.namespace, layout.routers)):
-            _run("ip", "netns", "add", namespace)
-            _ip(namespace, "link", "set", "lo", "up")
+            wiring.add_namespace(namespace)
         for number, lan in enumerate(layout.lans):
             self._wire(number, lan)
         for address, interface in layout.routes:
             number = next(i for i, lan in enumerate(layout.lans) if lan.interface == interface)
-            _ip(self.lan, "route", "add", address, "dev", f"br{number}")
+            wiring.ip(self.lan, "route", "add", address, "dev", f"br{number}")
         if layout.gateway is not None:
             self._wire_gateway(layout, *layout.gateway)
         daemons = {router: self._launch(router) for router in layout.routers}
@@ -118,35 +118,22 @@ class Lab:
 
     def _wire(self, number: int, lan: Lan) -> None:
         bridge = f"br{number}"
-        _ip(self.lan, "link", "add", bridge, "type", "bridge", "mcast_snooping", "0")
-        _ip(self.lan, "link", "set", bridge, "up")
-        self._address(self.lan, bridge, lan.client)
-        for router, addresses in lan.routers.items():
-            namespace, port = self.namespace(router), self.port(number, list(lan.routers).index(router))
-            _ip(self.lan, "link", "add", port, "type", "veth", "peer", "name", lan.interface, "netns", namespace)
-            _ip(self.lan, "link", "set", port, "master", bridge, "up")
-            self._address(namespace, lan.interface, addresses)
-            _ip(namespace, "link", "set", lan.interface, "up")
+        wiring.add_bridge(self.lan, bridge, *map(str, lan.client))
+        for index, (router, addresses) in enumerate(lan.routers.items()):
+            namespace, port = self.namespace(router), self.port(number, index)
+            wiring.connect(namespace, lan.interface, *map(str, addresses), switch=self.lan, bridge=bridge, port=port)
 
     def _wire_gateway(self, layout: Layout, inside: Side, outside: Side) -> None:
         if shutil.which("nft") is None:
             raise CommandError("a gateway needs nft, which is not installed (Debian: apt-get install nftables)")
         for namespace, side, port in zip(self.hosts, (inside, outside), ("inside", "outside"), strict=True):
             number = [lan.interface for lan in layout.lans].index(side.interface)
-            _run("ip", "netns", "add", namespace)
-            _ip(self.lan, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", namespace)
-            _ip(self.lan, "link", "set", port, "master", f"br{number}", "up")
-            self._address(namespace, "eth0", (side.host,))
-            _ip(namespace, "link", "set", "eth0", "up")
-        _ip(self.hosts[0], "route", "add", "default", "via", inside.shared)
+            wiring.add_namespace(namespace)
+            wiring.connect(namespace, "eth0", str(side.host), switch=self.lan, bridge=f"br{number}", port=port)
+        wiring.ip(self.hosts[0], "route", "add", "default", "via", inside.shared)
         for namespace in map(self.namespace, layout.routers):
-            _run("ip", "netns", "exec", namespace, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward")
-            _run("ip", "netns", "exec", namespace, "nft", FIREWALL.format(inside=inside, outside=outside))
-
-    def _address(self, namespace: str, interface: str, addresses: tuple[Any, ...]) -> None:
-        for address in addresses:
-            nodad = ["nodad"] if address.version == 6 else []
-            _ip(namespace, "addr", "add", str(address), "dev", interface, *nodad)
+            wiring.set_sysctl(namespace, "ipv4/ip_forward", 1)
+            wiring.execute(namespace, "nft", FIREWALL.format(inside=inside, outside=outside))
 
     @staticmethod
     def port(lan: int, router: int) -> str:
@@ -198,8 +185,7 @@ class Lab:
                 f"the daemon of {router} is not running; start it with `vyos-cluster lab start {router}`"
             )
         victims = pids if guardian else [pid for pid in pids if not _is_guardian(pid)]
-        for number in (signal.SIGSTOP, signal.SIGKILL):  # stop all first, so that none reacts to another's exit
-            _signal(victims, number)
+        wiring.kill_together(victims)
         end = time.monotonic() + END_S
         while self.pids(router) and time.monotonic() < end:
             time.sleep(POLL_S)
@@ -209,7 +195,7 @@ class Lab:
         number, lans = self._router(router), self._wires()["lans"]
         if interface not in lans:
             raise CommandError(f"{router} has no interface {interface}; there are: {', '.join(lans)}")
-        _ip(self.lan, "link", "set", self.port(lans.index(interface), number), "up" if plugged else "down")
+        wiring.ip(self.lan, "link", "set", self.port(lans.index(interface), number), "up" if plugged else "down")
 
     def report(self, router: str) -> dict[str, Any] | None:
         """Return the report of the router's daemon, or None if it does not respond."""
@@ -223,7 +209,7 @@ class Lab:
 
     def pids(self, router: str) -> list[int]:
         """Return the IDs of a router's processes."""
-        return _pids(self.namespace(router))
+        return wiring.pids(self.namespace(router))
 
     def _wires(self) -> dict[str, Any]:
         try:
@@ -246,11 +232,11 @@ class Lab:
         for number, timeout_s in ((signal.SIGTERM, END_S), (signal.SIGKILL, END_S)):
             end = time.monotonic() + timeout_s
             for namespace in namespaces:
-                _signal(_pids(namespace), number)
-            while any(map(_pids, namespaces)) and time.monotonic() < end:
+                wiring.send_signal(wiring.pids(namespace), number)
+            while any(map(wiring.pids, namespaces)) and time.monotonic() < end:
                 time.sleep(POLL_S)
         for namespace in namespaces:
-            _run("ip", "netns", "del", namespace)
+            wiring.delete_namespace(namespace)
         had_directory = self.directory.exists()
         shutil.rmtree(self.directory, ignore_errors=True)
         return bool(namespaces) or had_directory
@@ -277,33 +263,8 @@ class Lab:
                 time.sleep(POLL_S)
 
 
-def _pids(namespace: str) -> list[int]:
-    result = subprocess.run(["ip", "netns", "pids", namespace], capture_output=True, text=True, check=False)
-    return [int(line) for line in result.stdout.split()]
-
-
-def _signal(pids: list[int], number: signal.Signals) -> None:
-    for pid in pids:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
-
-
 def _is_guardian(pid: int) -> bool:
     try:
         return Path(f"/proc/{pid}/comm").read_text().strip() == "guardian"
     except OSError:
         return False
-
-
-def _ip(namespace: str, *args: str) -> str:
-    return _run("ip", "-n", namespace, *args)
-
-
-def _run(*command: str) -> str:
-    try:
-        result = subprocess.run(command, capture_output=True, text=True, check=False)
-    except FileNotFoundError:
-        raise CommandError(f"{command[0]} is not installed (Debian: apt-get install iproute2)") from None
-    if result.returncode:
-        raise CommandError(f"{' '.join(command)}: {(result.stderr or result.stdout).strip()}")
-    return result.stdout

@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import threading
-import time
 from collections.abc import Callable, Mapping
 
 from vyos_api.states_and_reasons import State
@@ -17,8 +16,8 @@ from vyos_cluster.lab.traffic import Connections
 from vyos_cluster.output.diagnostics import CommandError
 
 INTERVAL_S = 0.1
-SILENT_S = 0.35
-"""The silence that counts as an outage: three lost probes in a row. A single probe may be lost by chance."""
+LOST_MIN = 3
+"""How many requests in a row must get no reply for an outage. A single one may be lost by chance."""
 CONNECTIONS = 1_000
 SETTLE_S = 1.0
 """How long after a move the connections are checked."""
@@ -33,9 +32,9 @@ class PingProbe:
         """Start the ping. Raises CommandError if it cannot be started."""
         self._address = address
         self._echo = echo
-        self._replied_s: float | None = None
-        self._reported = False
-        command = ["ip", "netns", "exec", lab.lan, "ping", "-n", "-i", f"{INTERVAL_S:g}", address]
+        # -O reports each missing reply, and -D adds the time. A pause in the output may only mean a busy machine.
+        ping = ["env", "LC_ALL=C", "ping", "-n", "-O", "-D", "-i", f"{INTERVAL_S:g}", address]
+        command = ["ip", "netns", "exec", lab.lan, *ping]
         try:
             self._ping = subprocess.Popen(
                 command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, bufsize=1, start_new_session=True
@@ -47,24 +46,25 @@ class PingProbe:
 
     def _read(self) -> None:
         assert self._ping.stdout is not None
+        replied_s: float | None = None
+        lost = 0
         for line in self._ping.stdout:
-            if "bytes from" not in line:
-                continue
-            at_s, before_s, self._replied_s = time.monotonic(), self._replied_s, time.monotonic()
-            if before_s is None:
-                self._echo(f"{self._address} answers")
-            elif at_s - before_s > SILENT_S:
-                self._echo(f"{self._address} answers again, {at_s - before_s:.1f} s after its last answer")
-            self._reported = False
+            if "no answer yet" in line:
+                lost += 1
+                if lost == LOST_MIN and replied_s is not None:
+                    self._echo(f"{self._address} does not answer")
+            elif "bytes from" in line:
+                at_s = float(line[1 : line.index("]")])
+                if replied_s is None:
+                    self._echo(f"{self._address} answers")
+                elif lost >= LOST_MIN:
+                    self._echo(f"{self._address} answers again, {at_s - replied_s:.1f} s after its last answer")
+                replied_s, lost = at_s, 0
 
     def poll(self) -> None:
-        """Report an outage once."""
-        last_s = self._replied_s
+        """Raise CommandError if the ping has ended."""
         if self._ping.poll() is not None:
-            raise CommandError("ping ended; is it installed? (Debian: apt-get install iputils-ping)")
-        if last_s is not None and not self._reported and time.monotonic() - last_s > SILENT_S:
-            self._reported = True
-            self._echo(f"{self._address} does not answer")
+            raise CommandError("ping ended; is that of iputils installed? (Debian: apt-get install iputils-ping)")
 
     def stop(self) -> None:
         """Stop the ping."""
