@@ -12,12 +12,11 @@ PYTHON ?= $(shell /usr/bin/python3 -c 'import ensurepip, tomllib' 2>/dev/null &&
 export PYTHONDONTWRITEBYTECODE =
 BIN := .venv/bin
 TESTBED := testbed/testbed
-PYTEST := $(BIN)/python -m pytest
+PYTEST := $(BIN)/python -m pytest $(if $(REPORT),--junitxml=$(REPORT))
 RUN := PYTHONPATH=tests $(BIN)/python -m
 DIST ?= dist
 # The command PREFIX_VALUE, for the value of a variable: $(call choice,PREFIX,VARIABLE)
 choice = $(or $($(1)_$($(2))),$(error $(2)=$($(2)): use one of $(sort $(patsubst $(1)_%,%,$(filter $(1)_%,$(.VARIABLES))))))
-ON = testbed
 
 .PHONY: help
 help:
@@ -30,11 +29,12 @@ help:
 setup: .venv/.ready ## create .venv with all dependencies (VERSIONS=lowest: the lower bounds of pyproject.toml)
 
 .PHONY: demo
-demo: setup ## show a failover on three routers, and remove them (ON=kind; ON=vm: in a stock Debian)
-	@$(call choice,DEMO,ON)
-DEMO_testbed = $(RUN) hack.demo
-DEMO_kind = $(RUN) testbed.kind
-DEMO_vm = $(RUN) testbed.vm.stock demo "make demo"
+demo: python ## show a failover in the most real form that this machine allows (ON=testbed, kind, lab or vm; KEEP=1: a shell)
+ifeq ($(ON),vm)
+	@$(PYTHON) -m testbed.vm.stock demo "make demo"
+else
+	@exec $(PYTHON) -m hack.demo $(call option,ON,on) $(call option,KEEP,keep)
+endif
 
 .PHONY: install
 install: setup ## build the images, push them to REGISTRY, and install or upgrade the chart with VALUES (docs/install.md)
@@ -49,7 +49,6 @@ images: setup ## build the images as archives in DIST (dist), for ARCHITECTURES 
 # Each test of `make test` belongs to exactly one phase, by its markers (pyproject.toml)
 LONG := e2e_long or e2e_kind or e2e_vm or soak
 LIGHT := not (apiserver or netns or install or e2e or $(LONG))
-PHASES = check slow apiserver netns e2e
 PHASE = $(PYTEST) -q --dist loadfile --durations=10
 
 .PHONY: check check-types check-files
@@ -68,31 +67,24 @@ check-files: setup
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	$(BIN)/python -m hack.mutants --check
 
-# The phases run one after another, because a daemon that waits for a processor loses its addresses
 .PHONY: test
-test: setup ## run all tests except the long ones, in phases (PHASES="check slow apiserver netns e2e")
-	@$(TESTBED) deps
-	@$(TESTBED) bins
-	@TESTBED_KUBERNETES=1.31 $(TESTBED) bins
-	@code=0; times=; for phase in $(PHASES); do \
-	  echo "=== $$phase"; start=$$SECONDS; result=passed; \
-	  $(MAKE) --no-print-directory phase-$$phase || { result=FAILED; code=1; }; \
-	  times+=$$(printf '\n%-10s %5d s  %s' $$phase $$((SECONDS - start)) $$result); \
-	done; printf '=== phases%s\n%-10s %5d s\n' "$$times" total $$SECONDS; exit $$code
+test: setup ## run all tests that this machine allows, except the long ones (PHASES="check slow apiserver netns e2e")
+	@exec $(BIN)/python -m hack.phases $(PHASES)
 
 .PHONY: $(addprefix phase-,check slow apiserver netns e2e)
 phase-check: check
 phase-slow: setup
-	$(PYTEST) -q -n auto --dist worksteal --durations=10 -m "slow and $(LIGHT)"
+	$(PYTEST) -q -n auto --dist worksteal --durations=10 -m "install or (slow and $(LIGHT))"
 phase-apiserver: setup
 	@# each worker has its own API server, and keeps a processor busy
-	$(PHASE) -n 2 -m "(apiserver or install) and not (e2e or $(LONG))"
+	$(PHASE) -n 2 -m "apiserver and not (e2e or $(LONG))"
 phase-netns: setup
 	@# these tests mostly wait for the timers of daemons
 	$(PHASE) -n 3 -m "netns and not (apiserver or install or e2e or $(LONG))"
 phase-e2e: e2e
 
 .PHONY: e2e
+e2e: ON = testbed
 e2e: setup ## run the end-to-end tests (ON=kind; ON=vm: each kind of interface; ON=ipvs: Services)
 	$(call choice,E2E,ON)
 # Each of these testbeds runs a part of the files, and needs up to one processor (testbed/README.md)
@@ -110,7 +102,8 @@ E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -
 
 # These tests run alone, because they fill the conntrack table, load the CPUs, step the clock, build images, or start
 # another cluster
-ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale or test_false_takeovers
+ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale or test_false_takeovers \
+  or test_demo
 
 .PHONY: e2e-long
 e2e-long: setup ## run the end-to-end tests that take minutes each, two to three hours
@@ -246,7 +239,7 @@ RELEASE = $(BIN)/python -m hack.release $@ --dist "$(DIST)" $(call option,VERSIO
 .PHONY: down
 down: ## remove what an interrupted demo or test left behind
 	@for number in 0 1 2 3; do TESTBED_NUMBER=$$number $(TESTBED) down; done
-	@[ ! -x $(BIN)/python ] || $(RUN) testbed.kind down
+	@[ ! -x $(BIN)/python ] || $(RUN) testbed.kind
 
 .PHONY: clean
 clean: ## remove build results and .venv (keeps the testbed's cache: testbed/README.md)
@@ -258,15 +251,20 @@ INSTALL_lowest = install --upgrade --resolution lowest-direct --extra dev -r pyp
 # `uv run` writes uv.lock, and fills .venv with other versions, possibly for another Python
 .venv/.ready: requirements/dev.lock pyproject.toml $(wildcard uv.lock)
 	@echo "setup: .venv with the $(VERSIONS) versions"
-	@command -v $(PYTHON) >/dev/null \
-	  || { echo "setup: there is no $(PYTHON); on Debian: apt-get install python3-venv, or make PYTHON=... setup" >&2; exit 1; }
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
-	  || { echo "setup: $(PYTHON) is older than 3.11; name a newer one: make PYTHON=python3.11 setup" >&2; exit 1; }
-	@$(PYTHON) -m venv --clear .venv \
-	  || { echo "setup: $(PYTHON) has no working venv module; on Debian: apt-get install python3-venv" >&2; exit 1; }
+	@$(MAKE) --no-print-directory python
+	@$(PYTHON) -m venv --clear .venv
 	@# uv first: it installs the rest in seconds; pip takes a minute or two
 	@awk '/^[^ ]/ {uv = /^uv==/} uv' requirements/dev.lock > .venv/uv.lock
 	@$(BIN)/pip install -q --disable-pip-version-check --require-hashes --only-binary :all: -r .venv/uv.lock
 	@$(BIN)/uv pip $(call choice,INSTALL,VERSIONS) -q --python $(BIN)/python --only-binary :all:
 	@$(BIN)/uv pip install -q --python $(BIN)/python --no-deps --no-build-isolation -e .
 	@touch $@
+
+.PHONY: python
+python:
+	@command -v $(PYTHON) >/dev/null \
+	  || { echo "setup: there is no $(PYTHON); on Debian: apt-get install python3-venv, or make PYTHON=... setup" >&2; exit 1; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' \
+	  || { echo "setup: $(PYTHON) is older than 3.11; name a newer one: make PYTHON=python3.11 setup" >&2; exit 1; }
+	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null \
+	  || { echo "setup: $(PYTHON) has no working venv module; on Debian: apt-get install python3-venv" >&2; exit 1; }

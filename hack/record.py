@@ -1,6 +1,6 @@
 """`make pictures`: records `make demo` for README.md, as an animated SVG in which each line appears at its real time.
 
-GitHub plays such a file, but no terminal recording. This needs root.
+GitHub plays such a file, but no terminal recording.
 """
 
 from __future__ import annotations
@@ -16,8 +16,10 @@ from collections.abc import Sequence
 from testbed.product import ROOT
 
 PICTURE = ROOT / "docs/pictures/failover.svg"
-FIRST, LAST = "$ kubectl apply", "has taken over"
-"""The recording begins after the installation. It omits the Events and the cleanup."""
+FIRST, LAST = "get configmaps", "has taken over"
+"""The recording begins after `kubectl apply`. It omits the Events and the cleanup."""
+POWER_CUT = "cutting the power"
+"""The lines before this one are there from the start, so that the picture is never empty."""
 COLUMNS, COLUMN_PX, LINE_PX, MARGIN_PX = 92, 8.4, 18, 16
 PAUSE_MAX_S, HOLD_S = 4.0, 12.0
 """Longer waits are shortened, and the last screen stays before the recording repeats."""
@@ -25,7 +27,7 @@ PAUSE_MAX_S, HOLD_S = 4.0, 12.0
 
 def record() -> list[tuple[float, str]]:
     """Run the demo. Returns the lines to show, each with the seconds since the line before it."""
-    command = [sys.executable, "-m", "hack.demo"]
+    command = [sys.executable, "-m", "hack.demo", "--on=lab"]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as demo:
         assert demo.stdout is not None
         timed = [(time.monotonic(), line.rstrip()) for line in demo.stdout]
@@ -34,7 +36,14 @@ def record() -> list[tuple[float, str]]:
     lines = [(now_s - before_s, line) for (before_s, _), (now_s, line) in itertools.pairwise(timed)]
     begin = next(i for i, (_, line) in enumerate(lines) if FIRST in line)
     end = next(i for i, (_, line) in enumerate(lines) if "  event " in line)
-    return [*lines[begin:end], (1.0, next(line for _, line in lines if LAST in line))]
+    cut = next(i for i, (_, line) in enumerate(lines) if POWER_CUT in line)
+    at_once = [(0.0, line) for _, line in lines[begin:cut]]
+    return [
+        *at_once,
+        (2.0, lines[cut][1]),
+        *lines[cut + 1 : end],
+        (1.0, next(line for _, line in lines if LAST in line)),
+    ]
 
 
 def picture(lines: Sequence[tuple[float, str]]) -> str:

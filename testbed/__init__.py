@@ -1,1 +1,7 @@
 """The testbed: a real Kubernetes cluster whose nodes run systemd in network namespaces. See README.md."""
+
+import sys
+from pathlib import Path
+
+# The testbed builds its networks with vyos_cluster.lab.wiring, and runs without a virtual environment
+sys.path.append(str(Path(__file__).resolve().parents[1] / "cli/src"))

@@ -38,7 +38,7 @@ MEND_S = 240
 
 
 class Cluster(abc.ABC):
-    """A running Kubernetes cluster: the testbed's, or one that kind created."""
+    """A running Kubernetes cluster: the testbed's, the lab's, or one that kind created."""
 
     nodes: tuple[str, ...]
 
@@ -62,6 +62,14 @@ class Cluster(abc.ABC):
     def on_since_s(self, node: str) -> float | None:
         """Return when the node was switched on, as time.time; None if it is off."""
 
+    @abc.abstractmethod
+    def power_off(self, node: str) -> None:
+        """Cut the power of a node."""
+
+    @abc.abstractmethod
+    def run(self, *command: str) -> str:
+        """Run a command that has kubectl and the admin's kubeconfig, and return its output."""
+
     def get(self, *arguments: str) -> Any:
         """Run `kubectl get ... -o json` and return the object."""
         return json.loads(self.kubectl("get", *arguments, "-o", "json"))
@@ -80,13 +88,10 @@ class Cluster(abc.ABC):
         return next(iter(self.wait(one, timeout_s, f"one holder of {address}")))
 
 
-class Testbed(Cluster):
-    """A running testbed."""
-
-    nodes = NODES
+class LocalCluster(Cluster):
+    """A cluster in the network namespaces of layout.py: the testbed, or the lab."""
 
     def __init__(self) -> None:
-        self.fault = Faults()
         self.api = lifecycle.api_server()
 
     @property
@@ -103,9 +108,8 @@ class Testbed(Cluster):
     def helm(self, *arguments: str, timeout_s: float = 180) -> str:
         return run(str(bins() / "helm"), *arguments, env=environment(), timeout_s=timeout_s)
 
-    def exec(self, node: str, *command: str, stdin: str | None = None, timeout_s: float = 60) -> str:
-        """Run a command on a node as root and return its output."""
-        return nodes.execute(node, *command, stdin=stdin, timeout_s=timeout_s)
+    def run(self, *command: str) -> str:
+        return run(*command, env=environment(), timeout_s=60)
 
     def holders(self, address: str) -> set[str]:
         """Return the nodes whose kernel has an IP address on any interface."""
@@ -116,6 +120,23 @@ class Testbed(Cluster):
                 if wanted in addresses(netns(node)):
                     held.add(node)
         return held
+
+
+class Testbed(LocalCluster):
+    """A running testbed."""
+
+    nodes = NODES
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.fault = Faults()
+
+    def power_off(self, node: str) -> None:
+        self.fault.power_off(node)
+
+    def exec(self, node: str, *command: str, stdin: str | None = None, timeout_s: float = 60) -> str:
+        """Run a command on a node as root and return its output."""
+        return nodes.execute(node, *command, stdin=stdin, timeout_s=timeout_s)
 
     def probe(self, address: str, *, interval_ms: int = 10, hops: int = 64) -> Probe:
         """Return a client that pings an address during a `with` block. With `hops=1`, only hosts on the same LAN can

@@ -26,14 +26,12 @@ from typing import Any
 
 from testbed.control_plane import controlplane
 from testbed.control_plane.pki import Pki, control_plane_pki
-from testbed.programs.bins import bins
+from testbed.programs.bins import bins, etcd_program
 from testbed.shell import TestbedError, run, scaled, wait
 
 CLUSTERS = "/apis/cluster.vyos.io/v1alpha1/vyosclusters"
 """The path of all VyosClusters in the API."""
 READY_S = 120.0  # normally 3 to 5 s; longer on a busy machine
-# For owner references and namespaces. Running all controllers would take 100 MB more.
-_CONTROLLERS = "garbage-collector-controller,namespace-controller,serviceaccount-controller"
 
 
 class Refused(TestbedError):
@@ -151,7 +149,6 @@ class ApiServer:
 @contextlib.contextmanager
 def apiserver(*, controller_manager: bool = False) -> Iterator[ApiServer]:
     """Run an API server, and optionally a controller manager, during a `with` block."""
-    programs = bins()
     folder = Path(tempfile.mkdtemp(prefix="vyos-cluster-apiserver-"))
     processes: list[subprocess.Popen[bytes]] = []
     try:
@@ -162,9 +159,10 @@ def apiserver(*, controller_manager: bool = False) -> Iterator[ApiServer]:
         api = ApiServer(f"https://127.0.0.1:{port}", pki, kubeconfig=pki.conf("admin"), logs=folder / "log")
 
         def start(command: list[str]) -> None:
+            program = etcd_program() if command[0] == "etcd" else bins() / command[0]
             with open(api.logs / f"{command[0]}.log", "wb") as log:
                 # pdeathsig: if this Python process is killed, its children are killed too
-                guarded = ["setpriv", "--pdeathsig=KILL", "--", str(programs / command[0]), *command[1:]]
+                guarded = ["setpriv", "--pdeathsig=KILL", "--", str(program), *command[1:]]
                 processes.append(subprocess.Popen(guarded, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
 
         start(controlplane.etcd(folder / "etcd", etcd_port, peer_port))
@@ -172,7 +170,7 @@ def apiserver(*, controller_manager: bool = False) -> Iterator[ApiServer]:
         start(bind)
         _wait_ready(api, processes)
         if controller_manager:
-            start(controlplane.kube_controller_manager(pki, api.kubeconfig, controllers=_CONTROLLERS))
+            start(controlplane.kube_controller_manager(pki, api.kubeconfig, controllers=controlplane.WITHOUT_NODES))
             wait(lambda: controllers_work(api), READY_S, f"the default ServiceAccount; logs were in {api.logs}")
         yield api
     finally:

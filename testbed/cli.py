@@ -11,8 +11,8 @@ from testbed.instruments.faults import Faults
 from testbed.instruments.probe import Probe
 from testbed.machines import nodes
 from testbed.programs import packages
-from testbed.programs.bins import bins
-from testbed.shell import TestbedError, exit_code, progress, step
+from testbed.programs.bins import bins, etcd_program
+from testbed.shell import TestbedError, exit_code, in_parallel, progress, step
 
 INSTALL = "testbed/testbed helm install vyos-cluster charts/vyos-cluster --namespace vyos-cluster --create-namespace"
 """Command that installs the chart. The testbed has the images under the chart's default names."""
@@ -27,7 +27,7 @@ class Commands:
 
     def bins(self) -> None:
         """Install Kubernetes, helm and etcd (once per machine)."""
-        bins()
+        in_parallel(bins, etcd_program)
 
     def build(self) -> None:
         """Build everything that `up` needs, unless it is in the cache."""

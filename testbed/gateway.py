@@ -7,11 +7,11 @@ import re
 from collections.abc import Iterator
 
 from testbed import layout, netns
-from testbed.lan import wiring
 from testbed.layout import LAN_NETNS
 from testbed.machines import network
 from testbed.product import ROOT
 from testbed.shell import quiet, run
+from vyos_cluster.lab import wiring
 from vyos_cluster.lab.traffic import Connections
 
 EXAMPLE, FIREWALL = "examples/gateway.yaml", "examples/gateway.nft"

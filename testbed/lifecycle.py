@@ -1,14 +1,13 @@
 """Starts and removes the testbed, and reports its state."""
 
 import contextlib
-import os
 import re
 import shutil
 import signal
 import time
 from pathlib import Path
 
-from testbed import layout
+from testbed import layout, requirements
 from testbed.apiserver import ApiServer, controllers_work
 from testbed.containers import store
 from testbed.containers.images import images as project_images
@@ -18,8 +17,8 @@ from testbed.layout import NODES, netns
 from testbed.machines import cgroups, daemons, network, nodes, seed
 from testbed.paths import STATE, cache, locked
 from testbed.programs import packages
-from testbed.programs.bins import bins
-from testbed.shell import TestbedError, in_parallel, progress, wait
+from testbed.programs.bins import bins, etcd_program
+from testbed.shell import TestbedError, in_parallel, progress, run, wait
 from testbed.tree import node_tree
 
 KUBECONFIG = STATE / "pki" / "root.conf"
@@ -27,7 +26,7 @@ NODE_GRACE_S = 20  # Kubernetes' default is 50 s; a shorter time makes tests fas
 STAGE_S = 90.0  # timeout for each stage of `up`, more than five times the usual duration
 ETCD_DISK = "etcd-disk"
 CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
-_ETCD_PORTS = (2379, 2380)
+ETCD_PORTS = (2379, 2380)
 # The kernel counts inotify instances per user, and root on every node is the same user as root on the machine. The
 # default limit of 128 is too low for several systemds.
 _INOTIFY = Path("/proc/sys/fs/inotify/max_user_instances")
@@ -67,17 +66,16 @@ def _mounts() -> list[str]:
 
 def check() -> None:
     """Raise TestbedError if the testbed cannot run on this machine. The message says how to fix it."""
-    if os.geteuid() != 0:
-        raise TestbedError("the testbed creates network namespaces and mounts: run it as root")
+    if reason := requirements.lacks_testbed():
+        raise TestbedError(f"the testbed cannot run: {reason}")
     if absent := packages.missing():
         raise TestbedError(f"not installed: {' '.join(absent)}; `testbed/testbed deps` installs them")
-    cgroups.check()
 
 
 def build() -> Path:
     """Build everything that `up` needs, unless it is in the cache. Return the containerd store with the images."""
     check()
-    in_parallel(bins, project_images, node_tree)  # each often waits for downloads or uses only one CPU
+    in_parallel(bins, etcd_program, project_images, node_tree)  # each often waits for downloads or uses only one CPU
     return store.store()
 
 
@@ -105,7 +103,18 @@ def start_networks() -> None:
     shutil.rmtree(STATE, ignore_errors=True)
     STATE.mkdir(parents=True, mode=0o700)
     _raise_inotify_limit()
+    if not network.BRIDGE_NETFILTER.exists():  # a module in Debian's kernel; the nodes' kube-proxy needs it
+        run("modprobe", "br_netfilter")
     network.up()
+
+
+def create_pki() -> Pki:
+    """Create the certificates of the control plane, and KUBECONFIG."""
+    names = [f"IP:{a}" for a in (layout.CTL_ADDRESS, layout.API_ADDRESS, controlplane.SERVICE_API, "127.0.0.1")]
+    url = f"https://127.0.0.1:{layout.API_PORT}"
+    pki = control_plane_pki(STATE / "pki", names=(*names, "DNS:localhost", *controlplane.API_NAMES), url=url)
+    pki.kubeconfig("root", layout.API_URL, "admin")
+    return pki
 
 
 def _up(images: Path, start: float) -> None:
@@ -114,11 +123,7 @@ def _up(images: Path, start: float) -> None:
 
     start_networks()
     lap("networks")
-    names = [f"IP:{a}" for a in (layout.CTL_ADDRESS, layout.API_ADDRESS, controlplane.SERVICE_API, "127.0.0.1")]
-    url = f"https://127.0.0.1:{layout.API_PORT}"
-    pki = control_plane_pki(STATE / "pki", names=(*names, "DNS:localhost", *controlplane.API_NAMES), url=url)
-    pki.kubeconfig("root", layout.API_URL, "admin")
-    seed.make_identities(pki)
+    seed.make_identities(create_pki())
     lap("certificates")
     for node in NODES:
         nodes.new_disk(node, images)
@@ -191,16 +196,20 @@ def start_etcd() -> None:
     daemons.start(ETCD_DISK, alone)
     mounts = Path(f"/proc/{daemons.pid(ETCD_DISK)}")
     wait((mounts / "root" / kept.relative_to("/")).exists, 10, "etcd's disk")
-    etcd = controlplane.etcd(folder / "data", *_ETCD_PORTS)
+    etcd = controlplane.etcd(folder / "data", *ETCD_PORTS)
     inside = ["nsenter", f"--mount={mounts / 'ns/mnt'}", "--"]
-    daemons.start("etcd", [*inside, str(bins() / etcd[0]), *etcd[1:]], netns=netns("ctl"))
+    daemons.start("etcd", [*inside, str(etcd_program()), *etcd[1:]], netns=netns("ctl"))
 
 
 def start_api_server() -> None:
     """Start the API server, if it is not running."""
-    pki = Pki(STATE / "pki")
+    _start("kube-apiserver", api_server_command())
+
+
+def api_server_command() -> list[str]:
+    """Return the command line of the API server, which runs on the machine ctl."""
     places = {"bind": "0.0.0.0", "advertise": layout.CTL_ADDRESS}
-    _start("kube-apiserver", controlplane.kube_apiserver(pki, etcd_port=_ETCD_PORTS[0], port=layout.API_PORT, **places))
+    return controlplane.kube_apiserver(Pki(STATE / "pki"), etcd_port=ETCD_PORTS[0], port=layout.API_PORT, **places)
 
 
 def _start_controllers() -> None:

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from testbed.shell import run as run
+from vyos_cluster.lab import wiring
 
 T = TypeVar("T")
 CLONE_NEWNET = 0x40000000
@@ -42,13 +43,12 @@ def named(*names: str) -> Iterator[tuple[str, ...]]:
     created: list[str] = []
     try:
         for name in names:
-            run("ip", "netns", "add", name)
+            wiring.add_namespace(name)
             created.append(name)
-            ip("link", "set", "lo", "up", netns=name)
         yield names
     finally:
         for name in created:
-            run("ip", "netns", "del", name)
+            wiring.delete_namespace(name)
 
 
 @contextlib.contextmanager

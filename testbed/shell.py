@@ -1,6 +1,7 @@
 """Runs commands, waits for conditions, and prints progress."""
 
 import contextlib
+import ctypes
 import os
 import re
 import signal
@@ -14,8 +15,11 @@ from pathlib import Path
 from types import FrameType
 from typing import TypeVar
 
+from vyos_cluster.output.diagnostics import CommandError
+
 T = TypeVar("T")
 POLL_S = 0.05
+_PR_SET_PDEATHSIG = 1  # linux/prctl.h
 # Prefix for a command that mounts file systems or has many children. When the command ends or is killed, its mounts and
 # child processes are removed.
 CAGE = "unshare --mount --propagation=private --pid --fork --kill-child=KILL --mount-proc --".split()  # noqa: SIM905
@@ -27,6 +31,10 @@ SLOWNESS = "TESTBED_SLOWNESS"
 
 class TestbedError(Exception):
     """An error of the testbed. The message says what failed and how to fix it."""
+
+
+class Unavailable(TestbedError):
+    """This machine lacks something that a test needs, and this user cannot provide it."""
 
 
 def scaled(timeout_s: float) -> float:
@@ -145,12 +153,18 @@ def exit_code(name: str, work: Callable[[], int | None], interrupted: str) -> in
     except BrokenPipeError:  # the reader has closed the pipe, as `head` does
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
-    except TestbedError as error:
+    except (TestbedError, CommandError) as error:
         print(f"{name}: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print(f"{name}: {interrupted}", file=sys.stderr)
         return 130
+
+
+def end_with_parent() -> None:
+    """Have Linux send SIGTERM to this process when its parent ends, so that `kill -9` of make leaves nothing."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
 
 
 def _interrupt(number: int, frame: FrameType | None) -> None:

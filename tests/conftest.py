@@ -1,7 +1,7 @@
 """Fixtures that several test folders share: an API server without nodes, the complete testbed, and a release on it.
 
-A test whose requirements are missing fails with the reason; it is not skipped. Without root, exclude the tests that
-need it by their marker (`-m "not e2e"`).
+A test is skipped if it needs privileges that this user lacks, or a package that this user cannot install. With CI=true,
+a missing package is a failure. `make test` ends with the reasons of all skips.
 """
 
 import gc
@@ -14,13 +14,13 @@ from types import FrameType
 import pytest
 from hypothesis import HealthCheck, settings
 
-from testbed import lifecycle
+from testbed import lifecycle, requirements
 from testbed.api import Testbed, running
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.machines import nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product
-from testbed.shell import TestbedError
+from testbed.shell import TestbedError, Unavailable
 
 # `make test` uses fixed seeds, so that its results are reproducible. `make
 # explore` (hack/explore.py) uses new seeds.
@@ -71,6 +71,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         builds = any(item.get_closest_marker(name) for name in ("apiserver", "e2e", "e2e_long"))
         if builds and not item.get_closest_marker("timeout"):  # only the closest marker counts
             item.add_marker(pytest.mark.timeout(func_only=True))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Skip the tests that need more privileges."""
+    if item.get_closest_marker("netns") and requirements.lacks_capabilities():
+        pytest.skip("network namespaces need root, or the user namespace of `make test`")
+    if (marker := item.get_closest_marker("root")) and requirements.lacks_root():
+        pytest.skip(f"root is needed for {marker.args[0]}")
 
 
 @pytest.fixture(scope="session")
@@ -135,9 +144,13 @@ def product(release: Product, request: pytest.FixtureRequest) -> Iterator[Produc
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Record on a test that it failed, so that its fixtures can read it."""
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Turn Unavailable into a skip. Record on a test that it failed, so that its fixtures can read it."""
     report = yield
+    if call.excinfo and call.excinfo.errisinstance(Unavailable) and not requirements.is_ci():
+        report.outcome, report.longrepr = "skipped", (str(item.path), item.location[1] or 0, str(call.excinfo.value))
     if report.when == "call" and report.failed:
         item.stash[FAILED] = True
     return report

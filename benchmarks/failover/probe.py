@@ -25,7 +25,7 @@ from benchmarks.failover import cage
 from benchmarks.failover.lan import HOSTS, NET, NODES, SHARED, mac
 from testbed import netns
 from testbed.instruments.probe import echo_request
-from testbed.instruments.sockets import arrival_ns, be_prompt, stamp_packets
+from testbed.instruments.sockets import arrival_ns, be_prompt, set_receive_buffer, stamp_packets
 
 EVERY_NS = 1_000_000
 LONGEST_S = 120
@@ -35,7 +35,7 @@ STALL_NS = 20_000_000
 
 ETH_P_ALL, ETH_P_IP = 0x0003, b"\x08\x00"
 SOL_PACKET, PACKET_IGNORE_OUTGOING = 263, 23
-SO_RCVBUFFORCE, SO_ATTACH_FILTER = 33, 26
+SO_ATTACH_FILTER = 26
 ECHO_REPLY = 0
 UDP, VRRP = 17, 112
 HEARTBEAT_PORT = 694
@@ -124,7 +124,7 @@ class _Sockets:
         nothing = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # drop all: `heard` gets the replies
         self.out.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HxxxxxxP", 1, ctypes.addressof(nothing)))
         self.heard = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
-        self.heard.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 1 << 24)
+        set_receive_buffer(self.heard, 1 << 24)
         stamp_packets(self.heard)
         self.heard.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
         self.heard.bind(("eth0", ETH_P_ALL))

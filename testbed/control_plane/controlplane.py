@@ -7,6 +7,8 @@ from testbed.control_plane.pki import Pki
 SERVICE_NETWORKS = "10.96.0.0/16,fd00:96::/112"
 SERVICE_API = "10.96.0.1"  # the first address of the range: the Service `kubernetes`
 API_NAMES = tuple("DNS:kubernetes" + tail for tail in ("", ".default", ".default.svc", ".default.svc.cluster.local"))
+WITHOUT_NODES = "garbage-collector-controller,namespace-controller,serviceaccount-controller"
+"""The controllers for owner references and namespaces. Running all controllers would take 100 MB more."""
 
 
 def etcd(data: Path, client_port: int, peer_port: int) -> list[str]:

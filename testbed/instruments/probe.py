@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Self
 
-from testbed.instruments.sockets import arrival_ns, be_prompt, socket_in, stamp_packets
+from testbed.instruments.sockets import arrival_ns, be_prompt, set_receive_buffer, socket_in, stamp_packets
 from testbed.layout import netns
 
 _ECHO = {4: 8, 6: 128}
@@ -32,7 +32,6 @@ _identifiers = itertools.count(os.getpid())  # to distinguish the replies of dif
 _LATE_S = 0.5  # how long to wait for the last replies
 _BATCH_S = 0.02  # replies have the kernel's time stamp; a wake-up for each would take CPU time from the routers
 _LATE_MAX_S = 60.0  # the longest time that a reply waits for this process
-_SO_RCVBUFFORCE = 33  # asm-generic/socket.h
 _RECEIVE_BYTES = 16 << 20  # about 20,000 replies; the default of 212,992 bytes is full after 0.3 s at one per ms
 
 
@@ -63,7 +62,7 @@ class Probe:
         self._socket = socket_in(place or netns("client"), family, socket.SOCK_RAW, protocol)
         # Sending must not block: while ARP gets no reply, packets fill the socket's buffer
         self._socket.setblocking(False)
-        self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BYTES)
+        set_receive_buffer(self._socket, _RECEIVE_BYTES)
         stamp_packets(self._socket)
         if self._version == 4:
             self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, hops)

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 from testbed import netns
 
+_SO_RCVBUFFORCE = 33  # asm-generic/socket.h
 _SO_TIMESTAMPNS = 35  # asm-generic/socket.h
 _TIMESPEC = struct.Struct("@ll")
 NLMSG_DONE, RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 3, 20, 21, 22
@@ -74,6 +75,14 @@ def be_prompt() -> None:
     """Use real-time priority for this thread, so that it does not wait for the processes that it measures."""
     with contextlib.suppress(OSError):  # not always permitted
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
+
+
+def set_receive_buffer(sock: socket.socket, size_bytes: int) -> None:
+    """Set the size of the receive buffer. In a user namespace, net.core.rmem_max caps it."""
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, size_bytes)
+    except PermissionError:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size_bytes)
 
 
 def stamp_packets(sock: socket.socket) -> None:

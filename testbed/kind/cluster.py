@@ -17,11 +17,11 @@ import yaml
 from testbed.api import Cluster
 from testbed.containers.images import DOCKERFILES, IMAGES, images
 from testbed.kind import daemon
-from testbed.machines import cgroups
 from testbed.paths import REPO, cache
-from testbed.product import Release, secret_for
+from testbed.product import Manifest, Release
 from testbed.programs import packages
-from testbed.shell import TestbedError, quiet, run, step
+from testbed.requirements import has_docker, lacks_kind, lacks_root
+from testbed.shell import TestbedError, run, step
 
 NAME = "vyos-cluster"
 """Name of the cluster. It differs from kind's default, so that it does not conflict with a user's cluster."""
@@ -30,17 +30,6 @@ READY_S = 180
 CONFIG = REPO / "kind-config.yaml"
 EXAMPLE = REPO / "examples/demo.yaml"
 _BASE = "python:3.11-slim-bookworm"
-_HINTS = {
-    "kind": "go install sigs.k8s.io/kind@v0.30.0",
-    "kubectl": "see kubernetes.io/docs/tasks/tools",
-    "helm": "see helm.sh/docs/intro/install",
-}
-
-
-def has_docker() -> bool:
-    """Return True if the machine's Docker should be used: it responds, and VYOS_CLUSTER_KIND is not `own`."""
-    chosen = os.environ.get("VYOS_CLUSTER_KIND")
-    return chosen != "own" and shutil.which("docker") is not None and quiet("docker", "version")
 
 
 class Kind(Cluster):
@@ -82,12 +71,12 @@ class Kind(Cluster):
         subnet = next(subnet for subnet in subnets if subnet.version == 4)
         return f"{subnet.broadcast_address - 55}/{subnet.prefixlen}/eth0"
 
-    def example(self) -> str:
+    def example(self) -> Manifest:
         """Return the example of the demo with this cluster's nodes and an address of its network."""
         cluster = yaml.safe_load(EXAMPLE.read_text())
         (group,) = cluster["spec"]["groups"]
         group.update(primary=self.nodes[0], secondaries=[self.nodes[1]], services=[self.address()])
-        return yaml.safe_dump_all([secret_for(cluster), cluster], sort_keys=False)
+        return dict(cluster)
 
     def holders(self, address: str) -> set[str]:
         running = set(self.nodes) & set(self._running())
@@ -98,6 +87,9 @@ class Kind(Cluster):
             return None
         start = self.run("docker", "inspect", "--format={{.State.StartedAt}}", node)
         return datetime.fromisoformat(start.strip()).timestamp()
+
+    def power_off(self, node: str) -> None:
+        self.run("docker", "kill", node)
 
     def _running(self) -> list[str]:
         return self.run("docker", "ps", "--format", "{{.Names}}").split()
@@ -152,20 +144,13 @@ class Kind(Cluster):
 
 def ready() -> Kind:
     """Prepare kind on this machine, and remove an earlier cluster. Raises TestbedError if a program is missing."""
+    if reason := lacks_kind():
+        raise TestbedError(f"kind cannot run: {reason}")
     if has_docker():
-        for program, hint in _HINTS.items():
-            if shutil.which(program) is None:
-                raise TestbedError(f"{program} is not installed: {hint}")
         (cache() / "kind").mkdir(exist_ok=True)
         kind = Kind(own=False)
         kind.delete()
         return kind
-    if os.geteuid() != 0:
-        raise TestbedError(
-            "Docker does not respond, and a private Docker daemon needs root: start Docker, or run this as root"
-        )
-    if cgroups.IS_V2:
-        raise TestbedError("Docker does not respond, and a private Docker daemon needs cgroup v1: start Docker")
     packages.install()
     images()
     daemon.up()
@@ -188,5 +173,5 @@ def down() -> None:
     """Remove the cluster of a demo or a test, if there is one."""
     if has_docker() and shutil.which("kind"):
         Kind(own=False).delete()
-    if os.geteuid() == 0:
+    if not lacks_root():
         daemon.down()  # kill the daemon: this is faster than `kind delete`

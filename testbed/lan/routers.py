@@ -12,6 +12,7 @@ import dataclasses
 import json
 import os
 import secrets
+import shutil
 import signal
 import subprocess
 import sys
@@ -22,11 +23,12 @@ from typing import Any
 import msgspec
 
 from testbed import netns
-from testbed.lan import wiring
 from testbed.lan.waiting import wait
 from testbed.lan.watcher import Watcher
+from testbed.programs import packages
 from vyos_agent import control_client
 from vyos_api.agent.control_protocol import Problem
+from vyos_cluster.lab import wiring
 
 START_S = 60.0
 """Seconds for a Python process to start on a busy machine, and for the first exchange of frames."""
@@ -74,6 +76,8 @@ class Router:
         return netns.ip(*args, netns=self.place)
 
     def exec(self, *command: str) -> str:
+        if command[0] in packages.TEST_PACKAGES and shutil.which(command[0]) is None:
+            packages.install(command[:1])
         return netns.run("ip", "netns", "exec", self.place, *command)
 
     def macvlans(self) -> dict[str, bool]:

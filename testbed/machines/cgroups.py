@@ -25,15 +25,16 @@ END_S = 30.0
 _FREEZER = ("cgroup.freeze", "0", "1") if IS_V2 else ("freezer.state", "THAWED", "FROZEN")
 
 
-def check() -> None:
-    """Raise TestbedError if the machine lacks a controller."""
+def lacks_controllers() -> str | None:
+    """Return why the testbed cannot create its cgroups, or None."""
     if IS_V2:
         present = (ROOT / "cgroup.controllers").read_text().split()
         absent = [controller for controller in CONTROLLERS if controller not in present]
     else:
         absent = [folder.name for folder in HIERARCHIES if not (folder / "cgroup.procs").exists()]
     if absent:
-        raise TestbedError(f"no cgroup controller {', '.join(absent)} in {ROOT}: the testbed needs all of them")
+        return f"it needs the cgroup controllers {', '.join(absent)} in {ROOT}"
+    return None if os.access(HIERARCHIES[0], os.W_OK) else f"it needs write access to {ROOT}"
 
 
 def make(name: str) -> None:

@@ -5,9 +5,12 @@ change.
 from pathlib import Path
 
 from testbed import layout
-from testbed.lan import wiring
 from testbed.layout import LAN_NETNS, NODES, PORTS, netns
 from testbed.shell import quiet, run
+from vyos_cluster.lab import wiring
+
+BRIDGE_NETFILTER = Path("/proc/sys/net/bridge")
+"""It exists if the kernel has loaded br_netfilter."""
 
 
 def ip(namespace: str, *arguments: str) -> str:
@@ -27,16 +30,15 @@ def exists(namespace: str) -> bool:
 
 def up() -> None:
     """Create the LANs, and connect ctl, client and the root namespace. Nodes are connected when they boot."""
-    _make(LAN_NETNS)
+    wiring.add_namespace(LAN_NETNS)
     for interface in layout.INTERFACES:
         wiring.add_bridge(LAN_NETNS, f"br-{interface}")
-    if not Path("/proc/sys/net/bridge").exists():  # a module in Debian's kernel; the nodes' kube-proxy needs it too
-        run("modprobe", "br_netfilter")
-    # Without this, iptables rules would apply to bridged frames. The default is 1 in each new namespace.
-    off = [f"net.bridge.bridge-nf-call-{table}=0" for table in ("iptables", "ip6tables", "arptables")]
-    run(*inside(LAN_NETNS, "sysctl", "-qw", *off))
+    if BRIDGE_NETFILTER.exists():
+        # Without this, iptables rules would apply to bridged frames. The default is 1 in each new namespace.
+        for table in ("iptables", "ip6tables", "arptables"):
+            wiring.set_sysctl(LAN_NETNS, f"bridge/bridge-nf-call-{table}", 0)
     for name in ("ctl", "client"):
-        _make(netns(name))
+        wiring.add_namespace(netns(name))
         _cable(name)
     root, ctl = layout.ROOT_INTERFACE, netns("ctl")
     run("ip", "link", "add", root, "type", "veth", "peer", "name", root, "netns", ctl)
@@ -51,10 +53,10 @@ def up() -> None:
 def cable(node: str) -> None:
     """Create a node's network namespace, cables, addresses and routes, which a reboot removes."""
     namespace = netns(node)
-    _make(namespace)
+    wiring.add_namespace(namespace)
     _cable(node)
-    settings = ["ip_forward=1", "conf.all.rp_filter=0", "conf.default.rp_filter=0"]
-    run(*inside(namespace, "sysctl", "-qw", *(f"net.ipv4.{setting}" for setting in settings)))
+    for path, value in (("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0)):
+        wiring.set_sysctl(namespace, f"ipv4/{path}", value)
     for other in NODES:
         if other != node:
             ip(namespace, "route", "add", layout.pod_network(other), "via", layout.address(other))
@@ -66,8 +68,8 @@ def cable(node: str) -> None:
 def cable_bare(node: str) -> None:
     """Create a node's network namespace and cables, with interfaces as the kernel and udev leave them."""
     namespace = netns(node)
-    _make(namespace)
-    run(*inside(namespace, "sysctl", "-qw", "net.ipv4.ip_forward=0"))  # a namespace inherits this machine's value
+    wiring.add_namespace(namespace)
+    wiring.set_sysctl(namespace, "ipv4/ip_forward", 0)  # a namespace inherits this machine's value
     for slot, lan in enumerate(PORTS[node], 1):
         name, mac = f"enp{slot}s0", f"02:00:00:00:0{layout.number(node)}:0{slot}"
         wiring.connect(namespace, name, switch=LAN_NETNS, bridge=f"br-{lan}", port=f"{node}.{lan}", mac=mac)
@@ -92,14 +94,9 @@ def down() -> None:
 def leftovers() -> list[str]:
     """Return the testbed's namespaces and interfaces that exist."""
     names = [LAN_NETNS, *(netns(name) for name in PORTS)]
-    listed = {line.split()[0] for line in run("ip", "netns", "list").splitlines() if line}
+    listed = wiring.namespaces()
     namespaces = [name for name in names if name in listed]
     return [*namespaces, layout.ROOT_INTERFACE] if quiet("ip", "link", "show", layout.ROOT_INTERFACE) else namespaces
-
-
-def _make(namespace: str) -> None:
-    run("ip", "netns", "add", namespace)
-    ip(namespace, "link", "set", "lo", "up")
 
 
 def _cable(name: str) -> None:

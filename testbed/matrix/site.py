@@ -12,13 +12,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from testbed import netns
-from testbed.lan import disturbances, wiring
+from testbed.lan import disturbances
 from testbed.lan.gateway import INSIDE, OUTSIDE, Gateway, gateway, pair, talk
 from testbed.lan.routers import Router
 from testbed.matrix.faults import PAIR, PORT_FAULTS, SPLITS, Fault, stopped
 from testbed.matrix.hosts import Client, Impostor
 from testbed.matrix.systems import Recommended
 from vyos_agent.daemon.kernel.rtnetlink import packed
+from vyos_cluster.lab import wiring
 
 PORTS = {"r1.lan": "p-r1", "r1.wan": "p1-r1", "r2.lan": "p-r2", "r2.wan": "p1-r2", "cable": "p2-r1"}
 CONNECTIONS = 5

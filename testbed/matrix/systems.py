@@ -6,7 +6,6 @@ import functools
 
 import msgspec
 
-from testbed.lan import wiring
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway
 from testbed.lan.mistakes import FAR, RULES
 from testbed.lan.routers import Router
@@ -14,6 +13,7 @@ from testbed.matrix import status
 from testbed.matrix.faults import PAIR, Fault
 from vyos_agent.daemon.config import standalone_config
 from vyos_api.agent.control_protocol import Report
+from vyos_cluster.lab import wiring
 
 
 class Recommended:

@@ -1,8 +1,10 @@
-"""Installs Kubernetes and helm from conda-forge, and etcd from Debian."""
+"""Installs Kubernetes and helm from conda-forge, and etcd from there and from Debian."""
 
 import os
 import platform
+import shutil
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 from testbed import debian
@@ -14,9 +16,10 @@ KUBERNETES = "v1.34.3"  # the default version
 OLDEST = "1.31"  # the oldest version that the chart allows, as a value of CHOICE
 CHOICE = "TESTBED_KUBERNETES"  # environment variable that selects the version, for example 1.31
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet")
-_PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm", "helm")
+_PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm", "helm", "etcd")
 _ETCD_SUITE = "trixie"  # it has etcd 3.5; Debian 12 and conda-forge have 3.4, which Kubernetes no longer supports
 _HELM = "kubernetes-helm[sha256='fe3c66055645592d83f85603ad03392cb1df5fa205786f6b3dd5e8548009a899']"  # 3.19.0
+_OLD_ETCD = "etcd[sha256='0ecaf7feef2caa0eb0d9f7fb5054c40a54d269167020ec870f8697617361e8a4']"  # 3.4.16
 # conda packages of each Kubernetes version; the checksum also selects the version
 _PACKAGES = {
     KUBERNETES: (
@@ -47,28 +50,43 @@ def version() -> str:
 
 def bins() -> Path:
     """Return the directory with all programs. Missing programs are installed first, which takes half a minute."""
-    kubernetes = version()
-    out = cache() / "bin" / f"{kubernetes}-{digest(_ETCD_SUITE, *_PACKAGES[kubernetes])}"
+    packages = (*_PACKAGES[version()], _OLD_ETCD)
+    return _cached(f"{version()}-{digest(*packages)}", lambda folder: _install(folder, packages))
+
+
+def etcd_program() -> Path:
+    """Return Debian's etcd if this machine can unpack that, or else the older one of `bins`, which the lab uses."""
+    if shutil.which("mmdebstrap") and shutil.which("apt-get"):
+        return _cached(f"etcd-{_ETCD_SUITE}", _unpack_etcd) / "etcd"
+    return bins() / "etcd"
+
+
+def _cached(name: str, install: Callable[[Path], None]) -> Path:
+    """Return a directory of the cache. If it is missing, `install` creates it as bin in a temporary directory."""
+    out = cache() / "bin" / name
     if out.exists():
         return out
-    with locked("bins"):
+    with locked(f"bins-{name}"):
         if not out.exists():
             out.parent.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=out.parent, prefix=".new-") as folder:
-                work = Path(folder)
-                _install(work, _PACKAGES[kubernetes])
-                with step("install etcd"):
-                    debian.unpack(work / "etcd", "etcd-server", _ETCD_SUITE)
-                    (work / "etcd/usr/bin/etcd").rename(work / "bin/etcd")
-                (work / "bin").rename(out)  # atomic: the directory is complete or does not exist
+                install(Path(folder))
+                Path(folder, "bin").rename(out)  # atomic: the directory is complete or does not exist
     return out
+
+
+def _unpack_etcd(folder: Path) -> None:
+    with step("install etcd"):
+        debian.unpack(folder / "root", "etcd-server", _ETCD_SUITE)
+    (folder / "bin").mkdir()
+    (folder / "root/usr/bin/etcd").rename(folder / "bin/etcd")
 
 
 def _install(folder: Path, packages: tuple[str, ...]) -> None:
     """Install the programs of conda packages in the subdirectory bin."""
     if platform.machine() != "x86_64":
         raise TestbedError(f"this machine is {platform.machine()}; the testbed needs x86_64")
-    with step("install Kubernetes and helm"), wheels.installed(HERE / "rattler.lock") as environment:
+    with step(f"install Kubernetes and helm in {cache()}"), wheels.installed(HERE / "rattler.lock") as environment:
         # -P: this directory's modules must not hide those of a library
         run(str(environment / "bin/python"), "-P", str(HERE / "programs/conda.py"), str(folder), *packages)
     for program in (folder / "bin").iterdir():

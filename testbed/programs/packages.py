@@ -3,11 +3,13 @@ among them: they are only in the nodes' root file system (tree.py), and never ru
 """
 
 import os
+import shutil
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from testbed.shell import TestbedError, run, step
+from testbed import requirements
+from testbed.shell import Unavailable, run, step
 
 # What `make demo` installs. package: purpose
 PACKAGES = {
@@ -46,6 +48,13 @@ SERVICES = {"bird2": "bird.service"} | {
     name: f"{name}.service" for name in ("conntrackd", "fail2ban", "iperf3", "keepalived", "prometheus", "radvd")
 }
 UNITS = Path("/etc/systemd/system")
+# package: the program by which it is recognized on other distributions, if their names differ
+_PROGRAMS = {"bird2": "bird", "dhcpcd-base": "dhcpcd", "dnsmasq-base": "dnsmasq", "nftables": "nft"}
+
+
+def can_install() -> bool:
+    """Return whether this user can install Debian packages."""
+    return not requirements.lacks_root() and shutil.which("apt-get") is not None
 
 
 def missing(wanted: Iterable[str] = tuple(PACKAGES)) -> list[str]:
@@ -56,18 +65,18 @@ def missing(wanted: Iterable[str] = tuple(PACKAGES)) -> list[str]:
             ["dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *names], capture_output=True, text=True
         )
     except FileNotFoundError:
-        raise TestbedError("dpkg-query not found: the testbed needs Debian or Ubuntu; elsewhere, use kind") from None
+        return [package for package in names if shutil.which(_PROGRAMS.get(package, package)) is None]
     installed = {line.split()[0] for line in shown.stdout.splitlines() if line.endswith(" installed")}
     return [package for package in names if package not in installed]
 
 
 def install(wanted: Iterable[str] = tuple(PACKAGES)) -> None:
-    """Install the missing packages. Prints nothing if all are installed."""
+    """Install the missing packages. Prints nothing if all are installed. Raises Unavailable."""
     packages = missing(wanted)
     if not packages:
         return
-    if os.geteuid() != 0:
-        raise TestbedError(f"not installed: {' '.join(packages)}; run as root: testbed/testbed deps")
+    if not can_install():
+        raise Unavailable(f"not installed: {' '.join(packages)} (Debian: sudo apt-get install {' '.join(packages)})")
     env = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     for package in SERVICES.keys() & set(packages):
         _mask(UNITS / SERVICES[package])

@@ -16,7 +16,7 @@ from testbed.containers.images import images
 from testbed.containers.store import store
 from testbed.paths import HERE, REPO, cache, locked
 from testbed.programs import packages
-from testbed.programs.bins import bins
+from testbed.programs.bins import bins, etcd_program
 from testbed.shell import CAGE, TestbedError, exit_code, progress, run, step
 from testbed.tree import node_tree
 
@@ -57,7 +57,7 @@ def _run(name: str, job: str) -> int:
         shutil.rmtree(folder, ignore_errors=True)  # also after a run that was killed
         folder.mkdir(parents=True, mode=0o700)
         try:
-            results = [bins(), node_tree(), images(), store()]
+            results = [bins(), etcd_program().parent, node_tree(), images(), store()]
             with step("build the disk of the virtual machine, 2 to 5 minutes"):
                 _build(folder, results, job)
             return _boot(folder, REPO / f"build/vm-{name}.log")

@@ -28,6 +28,7 @@ from chart.helm import AGENT_NAMESPACE, RELEASE_NAMESPACE
 from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
+from testbed.programs import packages
 from vyos_api import names
 
 ROUTERS = ("r1", "r2")
@@ -160,8 +161,9 @@ def stack(api: ApiServer, folder: Path) -> Iterator[Stack]:
 @contextlib.contextmanager
 def prometheus(stack: Stack, rules: Path, folder: Path) -> Iterator[Prometheus]:
     """Run a Prometheus that scrapes the stack and evaluates these rules every second."""
+    packages.install(["prometheus"])
     program = shutil.which("prometheus")
-    assert program is not None, "prometheus is not installed; `testbed/testbed deps` installs it"
+    assert program is not None
     port = free_port()
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},

@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from chart.helm import AGENT_NAMESPACE, CHART, RELEASE_NAMESPACE, ROOT, one, render
+from testbed.programs import packages
 from vyos_agent.kube_sync import metrics
 from vyos_operator import metrics as operators
 
@@ -254,8 +255,9 @@ def test_missing_operators_are_no_leader(tmp_path: Path) -> None:
 
 def check_alert(name: str, cases: list[tuple[dict[str, str], str, bool]], tmp_path: Path, interval: str = "1m") -> None:
     """Run promtool on cases of (series, time, whether the alert fires)."""
+    packages.install(["prometheus"])
     promtool = shutil.which("promtool")
-    assert promtool is not None, "promtool is not installed; `testbed/testbed deps` installs it"
+    assert promtool is not None
     # Test count(ALERTS) instead of using exp_alerts, which would also compare the annotations.
     tests = [
         {

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 import re
 import signal
 import socket
@@ -26,7 +25,6 @@ from vyos_agent.kube_sync import metrics
 pytestmark = [
     pytest.mark.apiserver,
     pytest.mark.netns,
-    pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root"),
 ]
 WINDOW = "20s"
 """The value of $__rate_interval, which Grafana computes from the displayed time range."""

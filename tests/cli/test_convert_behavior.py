@@ -327,7 +327,7 @@ def test_executable_has_the_result_of_the_script(options: str, codes: list[int])
     ("options", "code"),
     [
         ("weight 0 reverse", 0),
-        pytest.param("user nobody", 1, marks=pytest.mark.skipif(os.geteuid(), reason="needs root")),
+        pytest.param("user nobody", 1, marks=pytest.mark.root("a second user")),
     ],
 )
 def test_pgrep_does_not_find_the_executable_that_runs_it(options: str, code: int) -> None:

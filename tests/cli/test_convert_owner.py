@@ -82,6 +82,7 @@ def test_prefix_length_of_unicast_addresses_is_ignored(network: str, prefix: str
 
 
 @pytest.mark.netns
+@pytest.mark.root("a second user")
 def test_script_of_another_user_passes_with_the_capabilities_of_the_unit(tmp_path: Path) -> None:
     done = pair(tracked("sh -c 'id -un | grep -x nobody'", "user nobody"), None, "--hooks", "hooks")
     cluster = yaml.safe_load(done.stdout)

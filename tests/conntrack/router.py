@@ -18,6 +18,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
+from testbed.shell import Unavailable
 from vyos_agent.conntrack import entry, table
 
 CLIENT, POD, SERVER, INSIDE, PUBLIC = "10.0.1.100", "10.244.0.5", "198.51.100.1", "10.0.1.1", "203.0.113.2"
@@ -67,6 +68,8 @@ class Router:
     """The kernel of one router."""
 
     def __init__(self) -> None:
+        if not os.access("/dev/net/tun", os.W_OK):
+            raise Unavailable("this user cannot open /dev/net/tun (most distributions give it mode 666)")
         self._devices = {name: os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK) for name in ("lan", "wan", "cni0")}
         for name, descriptor in self._devices.items():
             fcntl.ioctl(descriptor, _TUNSETIFF, struct.pack("16sH22x", name.encode(), _TUN_WITHOUT_HEADER))

@@ -389,6 +389,7 @@ async def test_renewal_needs_little_cpu_time(desk: Desk) -> None:
     assert each_us < 60
 
 
+@pytest.mark.root("a netlink batch above net.core.wmem_max")
 async def test_table_may_be_longer_than_one_argument_of_a_program(desk: Desk) -> None:
     names = [f"lan{number}" for number in range(130)]
     netns.run("ip", "-batch", "-", stdin="".join(f"link add {name} link eth0 type macvlan\n" for name in names))

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 import pytest
 
 from testbed.kind.cluster import Kind, running
-from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE, Release
+from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE, Release, secret_for
 from testbed.shell import TestbedError
 
 # The time limit starts after the fixtures: the first build takes minutes
@@ -42,7 +42,8 @@ def product(kind: Kind) -> Release:
 @pytest.fixture(scope="module")
 def address(kind: Kind, product: Release) -> str:
     """Apply the example, wait until it is Available, and return its address."""
-    kind.kubectl("apply", "-f", "-", stdin=kind.example())
+    example = kind.example()
+    product.apply(secret_for(example), example)
     product.wait_condition(CLUSTER, "Available")
     return kind.address().partition("/")[0]
 
@@ -69,7 +70,7 @@ def test_the_primary_owns_the_address(kind: Kind, address: str) -> None:
 
 def test_address_moves_when_the_owners_container_stops(kind: Kind, product: Release, address: str) -> None:
     owner = kind.wait_holder(address)
-    kind.run("docker", "kill", owner)
+    kind.power_off(owner)
     successor = kind.wait_holder(address, other_than=owner)
     assert successor in kind.nodes[:2]
     kind.wait(lambda: kind.answers(address), 10, f"{address} to answer")

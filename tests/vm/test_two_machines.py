@@ -9,13 +9,13 @@ import pytest
 
 from documents import reading
 from testbed import netns
-from testbed.lan import wiring
 from testbed.shell import TestbedError, progress, step, wait
 from testbed.vm import fresh
 from testbed.vm.api import powered, workspace
 from testbed.vm.fresh import FreshMachine
 from testbed.vm.machine import BOOT_S, EXEC_S
 from vm.gateway import INTERNET
+from vyos_cluster.lab import wiring
 
 pytestmark = [pytest.mark.e2e_vm, pytest.mark.timeout(2400, func_only=True)]
 

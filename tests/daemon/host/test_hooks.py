@@ -124,6 +124,7 @@ async def test_hook_writable_by_others_is_not_run(
     assert caplog.text.count(str(desk.directory)) == 1
 
 
+@pytest.mark.root("a second user")
 async def test_hook_that_does_not_belong_to_root_is_not_run(
     desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -120,6 +120,7 @@ def test_missing_interface(kernel: Kernel) -> None:
     ]
 
 
+@pytest.mark.root("a second user")
 def test_missing_capability(kernel: Kernel) -> None:
     entry = KernelAddress(index(kernel), "10.0.0.1", 24)
     os.seteuid(65534)

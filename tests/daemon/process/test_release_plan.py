@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import sys
@@ -184,7 +183,7 @@ def test_guardian_memory_is_limited() -> None:
 
 
 @pytest.mark.rule("GUARD-1")
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.usefixtures("own_netns")
 def test_missing_address_counts_as_removed_but_other_errors_do_not() -> None:
     absent = rtnetlink.removal(KernelAddress(1, "192.0.2.7", 32))
     assert guardian.remove(tuple([absent] * 70))

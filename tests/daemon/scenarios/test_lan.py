@@ -222,6 +222,7 @@ def test_keys_are_in_no_log_or_report(two: Lan) -> None:
             assert path.stat().st_mode & 0o077 == 0
 
 
+@pytest.mark.root("a second user")
 def test_daemon_needs_only_three_capabilities(tmp_path: Path) -> None:
     """The daemon works with the chart's three capabilities, without CHOWN and DAC_OVERRIDE.
 

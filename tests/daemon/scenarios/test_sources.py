@@ -103,6 +103,7 @@ def cpu_limit(pid: int) -> Iterator[None]:
         own.rmdir()
 
 
+@pytest.mark.root("a cgroup")
 def test_agent_problems_are_reported(tmp_path: Path) -> None:
     with lan(tmp_path, "r1") as network:
         router = network["r1"]

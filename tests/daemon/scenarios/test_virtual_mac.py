@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from testbed import netns
+from testbed.instruments.sockets import set_receive_buffer
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
@@ -72,7 +73,7 @@ class Port:
     def __init__(self, routers: Gateway, router: Router) -> None:
         def listen() -> socket.socket:
             sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)
-            sock.setsockopt(socket.SOL_SOCKET, 33, 64 << 20)  # SO_RCVBUFFORCE
+            set_receive_buffer(sock, 64 << 20)
             sock.setsockopt(263, 23, 1)  # PACKET_IGNORE_OUTGOING
             sock.setsockopt(socket.SOL_SOCKET, 35, 1)  # SO_TIMESTAMPNS
             sock.bind((f"p-{router.name}", ETH_P_ALL))

@@ -14,6 +14,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from testbed import requirements
 from testbed.lan.waiting import wait
 
 CGROUPS = Path("/sys/fs/cgroup/systemd")
@@ -125,8 +126,8 @@ def host(directory: Path, netns: str | None = None) -> Iterator[Host]:
 
 def possible() -> str:
     """Return why this machine cannot run such a systemd, or an empty string if it can."""
-    if os.geteuid() != 0:
-        return "namespaces need root"
+    if requirements.lacks_root():
+        return "root is needed for the cgroups of systemd"
     if not os.access(CGROUPS / "cgroup.procs", os.W_OK):
         return f"there is no {CGROUPS}"
     if not os.access("/lib/systemd/systemd", os.X_OK) or not os.access("/usr/bin/dbus-daemon", os.X_OK):

@@ -1,0 +1,99 @@
+"""`make test`: runs each phase that this machine allows, and ends with what was left out, and why.
+
+The Makefile defines the phases. They run one after another, because a daemon that waits for a processor loses its
+addresses. With CI=true, a phase that cannot run is a failure.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from xml.etree import ElementTree
+
+from testbed import requirements
+from testbed.paths import HERE, REPO
+from testbed.programs import bins, packages
+from testbed.shell import TestbedError, end_with_parent, exit_code
+
+
+@dataclasses.dataclass(frozen=True)
+class Phase:
+    """What a phase needs."""
+
+    lacks: Callable[[], str | None] = lambda: None
+    has_namespaces: bool = False
+    """Some of its tests create network namespaces. Without root, it runs in the sandbox, if there is one."""
+
+
+def _lacks_routers() -> str | None:
+    return requirements.lacks_sandbox() or requirements.lacks_programs("nft", "ping")
+
+
+PHASES = {
+    "check": Phase(),
+    "slow": Phase(),
+    "apiserver": Phase(requirements.lacks_api_server, has_namespaces=True),
+    "netns": Phase(_lacks_routers, has_namespaces=True),
+    "e2e": Phase(requirements.lacks_testbed),
+}
+
+
+def run(names: list[str]) -> int:
+    """Run phases, and return 0 if at least one has run and none has failed."""
+    if unknown := set(names) - set(PHASES):
+        raise TestbedError(f"PHASES: {', '.join(unknown)} is not valid; choose from {', '.join(PHASES)}")
+    began_s = time.monotonic()
+    _install()
+    is_ci = requirements.is_ci()
+    verdicts, rows, left_out = [], [], []
+    for name in names:
+        start_s = time.monotonic()
+        if reason := PHASES[name].lacks():
+            verdicts.append("FAILED" if is_ci else "left out")
+            left_out.append(f"{name:10} all tests: {reason}{'; CI=true requires them' if is_ci else ''}")
+        else:
+            report = REPO / f"build/tests/{name}.xml"
+            verdicts.append("passed" if _passes(name, report) else "FAILED")
+            left_out += [f"{name:10} {count} skipped: {why}" for why, count in _skips(report).most_common()]
+        rows.append(f"{name:10} {time.monotonic() - start_s:5.0f} s  {verdicts[-1]}")
+    print("=== phases", *rows, f"{'total':10} {time.monotonic() - began_s:5.0f} s", sep="\n")
+    if left_out:
+        print("=== left out", *left_out, sep="\n")
+    return 0 if "passed" in verdicts and "FAILED" not in verdicts else 1
+
+
+def _install() -> None:
+    """Install what this user can. The sandbox has no network, so the tests cannot do that themselves."""
+    if packages.can_install():
+        packages.install(packages.TEST_PACKAGES)
+    if not requirements.lacks_api_server():
+        for version in (os.environ.get(bins.CHOICE, ""), bins.OLDEST):
+            if subprocess.call([sys.executable, HERE / "testbed", "bins"], env=os.environ | {bins.CHOICE: version}):
+                raise TestbedError("Kubernetes could not be installed; `make check` does not need it")
+
+
+def _passes(name: str, report: Path) -> bool:
+    in_sandbox = PHASES[name].has_namespaces and requirements.lacks_root() and not requirements.lacks_sandbox()
+    print(f"=== {name}{', in a user namespace' if in_sandbox else ''}", flush=True)
+    report.unlink(missing_ok=True)
+    command = ["make", "--no-print-directory", f"phase-{name}", f"REPORT={report.relative_to(REPO)}"]
+    return subprocess.call([*(requirements.sandbox() if in_sandbox else ()), *command]) == 0
+
+
+def _skips(report: Path) -> collections.Counter[str]:
+    """Return how many tests of a JUnit report were skipped, for each reason."""
+    if not report.exists():  # the phase has failed before pytest
+        return collections.Counter()
+    skips = ElementTree.parse(report).iterfind(".//skipped[@type='pytest.skip']")
+    return collections.Counter(skip.attrib["message"] for skip in skips)
+
+
+if __name__ == "__main__":
+    end_with_parent()
+    sys.exit(exit_code("test", lambda: run(sys.argv[1:] or list(PHASES)), "interrupted"))

@@ -1,0 +1,1 @@
+"""The lab of `make demo`: the networks and the control plane of the testbed, without root, images or kubelets."""
