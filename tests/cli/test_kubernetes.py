@@ -165,7 +165,7 @@ def test_wrong_usage(args: tuple[str, ...], message: str) -> None:
 
 def test_missing_source_is_an_error() -> None:
     result = run("show", "status", name="vyos-cluster")
-    assert result.exit_code == 2
+    assert result.exit_code == 1
     assert "--socket (or VYOS_CLUSTER_SOCKET) on a router" in " ".join(result.stderr.replace("│", " ").split())
 
 
