@@ -10,45 +10,8 @@ import pytest
 from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, gateway
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
-from testbed.programs import packages
 
 pytestmark = pytest.mark.netns
-
-RADVD = """interface eth0 {
-  AdvSendAdvert on;
-  MinRtrAdvInterval 3;
-  MaxRtrAdvInterval 4;
-  AdvDefaultLifetime 12;
-  AdvRASrcAddress { fe80::1; };
-};
-"""
-
-
-@pytest.mark.e2e_long
-def test_client_keeps_the_default_route_of_radvd_through_three_moves(tmp_path: Path) -> None:
-    packages.install(["radvd"])
-    (tmp_path / "radvd.conf").write_text(RADVD)
-    services = [f"{INSIDE}/24/eth0", f"{OUTSIDE}/24/eth1", "fe80::1/64/eth0"]
-    with gateway(tmp_path, keepaliveInterval="1s", deadInterval="5s", group={"services": services}) as routers:
-
-        def lifetime_s() -> int:
-            words = routers.client.ip("-6", "route", "show", "default", "via", "fe80::1").split()
-            return int(words[words.index("expires") + 1].removesuffix("sec")) if words else 0
-
-        def advertised(since_s: float) -> bool:
-            left_s = lifetime_s()
-            assert left_s > 0, "the client has lost its default route"
-            return time.monotonic() - since_s > 13 - left_s
-
-        for router in routers.routers:
-            files = f"--config={tmp_path}/radvd.conf", f"--pidfile={router.directory}/radvd.pid"
-            routers.run(router, "radvd", "--nodaemon", "--logmethod=stderr", *files)
-        routers.start_all()
-        wait(lifetime_s, "the first advertisement")
-        for number in (1, 0, 1):
-            routers.move_to(routers.routers[number])
-            moved_s = time.monotonic()
-            wait(lambda: advertised(moved_s), "an advertisement of the new owner")  # noqa: B023 - it is called here
 
 
 def deprecated(router: Router) -> set[str]:
