@@ -49,7 +49,8 @@ def run(names: list[str]) -> int:
     if unknown := set(names) - set(PHASES):
         raise TestbedError(f"PHASES: {', '.join(unknown)} is not valid; choose from {', '.join(PHASES)}")
     began_s = time.monotonic()
-    _install()
+    if any(not PHASES[name].lacks() for name in names):
+        _install()
     is_ci = requirements.is_ci()
     verdicts, rows, left_out = [], [], []
     for name in names:

@@ -147,7 +147,7 @@ def _up(images: Path, start: float) -> None:
 def down() -> None:
     """Stop and remove everything that belongs to the testbed. Does nothing if there is no testbed."""
     # Block signals: a second Ctrl-C must not interrupt this cleanup, which takes a second or two.
-    impatience = {signal.SIGINT, signal.SIGTERM}
+    impatience = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
     signal.pthread_sigmask(signal.SIG_BLOCK, impatience)
     try:
         cgroups.remove_all()  # these cgroups contain all processes of the testbed

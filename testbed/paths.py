@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from testbed.layout import PREFIX
+from testbed.shell import TestbedError
 
 HERE = Path(__file__).resolve().parent
 REPO = HERE.parent
@@ -22,7 +23,10 @@ def cache() -> Path:
     """Return the cache directory, and create it if needed. VYOS_CLUSTER_CACHE overrides its path."""
     xdg = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     path = Path(os.environ.get("VYOS_CLUSTER_CACHE") or f"{xdg}/vyos-cluster")
-    path.mkdir(parents=True, exist_ok=True)
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise TestbedError(f"{path}: {error.strerror}; set XDG_CACHE_HOME to a writable directory") from None
     return path.resolve()
 
 

@@ -39,17 +39,34 @@ _USER_NAMESPACE_SYSCTLS = {
     "kernel.unprivileged_userns_clone": ("0", "1"),  # Debian, Arch Linux
     "kernel.apparmor_restrict_unprivileged_userns": ("1", "0"),  # Ubuntu 24.04
 }
+_INIT = """
+exec 3</run
+mount -t tmpfs -o mode=755 run /run
+for kept in media user; do  # they may have the clone and TMPDIR
+  [ -d /proc/self/fd/3/$kept ] || continue
+  mkdir /run/$kept
+  mount --no-canonicalize --rbind /proc/self/fd/3/$kept /run/$kept
+done
+exec 3<&-
+ip link set lo up
+"$@"
+exit  # bash stays PID 1, and reaps the orphans
+"""
+
+
+def cage(*options: str) -> list[str]:
+    """Return the prefix that runs a command as root of a new PID namespace. `options` are those of unshare.
+
+    Nothing in it outlives the command, or the thread that has started it, even after SIGKILL.
+    """
+    user = ["--map-root-user"] if lacks_root() else []
+    unshare = ["unshare", *user, *options, "--pid", "--fork", "--mount-proc", "--kill-child"]
+    return ["setpriv", "--pdeathsig=KILL", "--", *unshare, "--"]
 
 
 def sandbox() -> list[str]:
-    """Return the prefix that runs a command as root of new network, mount and PID namespaces, with an empty /run.
-
-    Nothing in them outlives the command, or the thread that has started it, even after SIGKILL.
-    """
-    user = ["--map-root-user"] if lacks_root() else []
-    unshare = ["unshare", *user, "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
-    init = 'mount -t tmpfs -o mode=755 run /run; ip link set lo up; "$@"; exit'  # as PID 1, bash reaps the orphans
-    return ["setpriv", "--pdeathsig=KILL", "--", *unshare, "--", "bash", "-ec", init, "sandbox"]
+    """Return the prefix that runs a command in a `cage` with its own network and /run."""
+    return [*cage("--net"), "bash", "-ec", _INIT, "sandbox"]
 
 
 def lacks_programs(*programs: str) -> str | None:

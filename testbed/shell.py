@@ -144,8 +144,10 @@ def wait(condition: Callable[[], T | None], timeout_s: float, what: str, every_s
 
 
 def exit_code(name: str, work: Callable[[], int | None], interrupted: str) -> int:
-    """Run a program and return its exit code. SIGTERM is handled like Ctrl-C, so that cleanup runs."""
+    """Run a program and return its exit code. SIGTERM and SIGHUP are handled like Ctrl-C, so that cleanup runs."""
     signal.signal(signal.SIGTERM, _interrupt)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # nohup
+        signal.signal(signal.SIGHUP, _interrupt)
     try:
         code = work() or 0
         sys.stdout.flush()

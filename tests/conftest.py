@@ -1,7 +1,7 @@
 """Fixtures that several test folders share: an API server without nodes, the complete testbed, and a release on it.
 
 A test is skipped if it needs privileges that this user lacks, or a package that this user cannot install. With CI=true,
-a missing package is a failure. `make test` ends with the reasons of all skips.
+a missing package or network namespace is a failure. `make test` ends with the reasons of all skips.
 """
 
 import gc
@@ -77,7 +77,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Skip the tests that need more privileges."""
     if item.get_closest_marker("netns") and requirements.lacks_capabilities():
-        pytest.skip("network namespaces need root, or the user namespace of `make test`")
+        raise Unavailable("network namespaces need root, or the user namespace of `make test`")
     if (marker := item.get_closest_marker("root")) and requirements.lacks_root():
         pytest.skip(f"root is needed for {marker.args[0]}")
 

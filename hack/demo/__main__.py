@@ -6,18 +6,20 @@ This runs before .venv exists, so it uses only the standard library.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
 
 from testbed import requirements
-from testbed.paths import REPO
-from testbed.programs.bins import bins
+from testbed.paths import REPO, cache
 from testbed.shell import TestbedError, end_with_parent, exit_code, in_parallel, progress, run, step
 
 FORMS = {"testbed": requirements.lacks_testbed, "kind": requirements.lacks_kind, "lab": requirements.lacks_lab}
 """The most real form comes first."""
+SETUP = ("make", "--silent", "setup")
 TOUR = (str(REPO / ".venv/bin/python"), "-m", "hack.demo.tour")
 ALWAYS_WORKS = """What does work here:
   make check   runs the fast tests, with failovers in the simulator
@@ -44,10 +46,16 @@ def _run(wanted: str | None, keep: str) -> int:
         raise TestbedError("KEEP=1 needs ON=lab. To keep a cluster with kubelets, run `testbed/testbed up`")
     form = _choose("lab" if keep == "1" else wanted)
     if form != "lab":
-        _set_up()
+        with step("install the Python packages in .venv"):
+            run(*SETUP)
         os.execv(TOUR[0], [*TOUR, form])
-    in_parallel(_set_up, bins)  # the sandbox has no network
-    code = subprocess.call([*requirements.sandbox(), *TOUR, form, *(["--keep"] if keep == "1" else [])])
+    _install_for_lab()
+    command = [*requirements.sandbox(), *TOUR, form]
+    if keep == "1":
+        with _terminal_restored():
+            code = subprocess.call([*command, "--keep"])
+    else:
+        code = subprocess.call(command)
     if code < 0:
         raise TestbedError(f"ended by {signal.Signals(-code).name}; everything was removed")
     return code
@@ -71,9 +79,25 @@ def _choose(wanted: str | None) -> str:
     raise TestbedError("\n".join(lines))
 
 
-def _set_up() -> None:
-    with step("install the Python packages in .venv"):
-        run("make", "--silent", "-C", str(REPO), "setup")
+@contextlib.contextmanager
+def _terminal_restored() -> Iterator[None]:
+    """Take the terminal back from the lab's shell, which cannot name a process group outside of its PID namespace."""
+    was_foreground = False
+    with contextlib.suppress(OSError):  # there is no terminal
+        was_foreground = os.tcgetpgrp(0) == os.getpgrp()
+    yield
+    if was_foreground:
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+        with contextlib.suppress(OSError):  # it has hung up
+            os.tcsetpgrp(0, os.getpgrp())
+
+
+def _install_for_lab() -> None:
+    """Install everything beforehand, because the sandbox has no network."""
+    cage = requirements.cage()
+    download = (sys.executable, "-m", "testbed.programs.bins")
+    with step(f"install the Python packages in .venv, and Kubernetes in {cache()}"):
+        in_parallel(lambda: run(*cage, *SETUP), lambda: run(*cage, *download))
 
 
 if __name__ == "__main__":

@@ -39,7 +39,8 @@ You are in the lab. `exit` removes it. Try:
   kubectl edit vyoscluster          vyos-cluster force standby
   power off node2                   on node1 ip address
   power on node2                    on client ping {address}
-Without a kubelet, `kubectl exec` and `kubectl logs` do not work. The logs are in $LOGS.
+Without a kubelet, `kubectl exec` and `kubectl logs` do not work; the logs are in $LOGS.
+Only `power on` starts a pod, so the DaemonSet and the Deployment count none.
 """
 
 
@@ -97,7 +98,8 @@ def _in_lab(*, keep: bool) -> None:
 def _open_shell(lab: Lab, address: str) -> None:
     progress("switching the power on again ...")
     for node in lab.nodes:
-        lab.power_on(node)
+        if lab.on_since_s(node) is None:
+            lab.power_on(node)
     (resource,) = lab.get("vyosclusters")["items"]
     Release(lab).wait_condition(resource["metadata"]["name"], "FailoverReady")
     print(SHELL_HELP.format(address=address), flush=True)

@@ -27,7 +27,7 @@ from vyos_cluster.lab import wiring
 
 _IS_GATEWAY = STATE / "is-gateway"
 """If this file exists, the routers boot with the firewall and the routes of a gateway."""
-_FOREIGN = ("HELM_", "KUBERNETES_", "KUBECTL_", "VYOS_CLUSTER_SOCKET")
+_FOREIGN = ("ETCD_", "HELM_", "KUBERNETES_", "KUBECTL_", "VYOS_CLUSTER_SOCKET")
 """Prefixes of environment variables that could point to the user's own cluster."""
 
 
@@ -37,9 +37,9 @@ class Lab(LocalCluster):
     nodes = gateway.ROUTERS
 
     def power_on(self, node: str) -> None:
-        """Connect a router and start its agent, unless it is on."""
+        """Connect a router and start its agent. Raises TestbedError if it is on."""
         if self.on_since_s(node) is not None:
-            return
+            raise TestbedError(f"{node} is on; to restart it, first run `power off {node}`")
         network.cable(node)
         if _IS_GATEWAY.exists():
             gateway.prepare(node)
@@ -102,7 +102,7 @@ def _start() -> Lab:
         lab = Lab()
         lab.wait(lab.api.ready, lifecycle.STAGE_S, "/readyz of the API server")
     with step("helm install, and start the operator and the agents"):
-        values = f"--values={REPO / 'examples/values.yaml'}"
+        values = f"--values={os.path.relpath(REPO / 'examples/values.yaml')}"  # helm splits a path at each comma
         lab.helm("install", NAME, str(CHART), f"--namespace={NAMESPACE}", "--create-namespace", values)
         lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
         # After the chart, because the garbage collector looks for new CRDs only every 30 s

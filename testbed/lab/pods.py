@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from pathlib import Path
 
 from testbed import gateway, layout
 from testbed.apiserver import ApiServer
@@ -17,6 +18,11 @@ from vyos_cluster.lab.namespaces import Lab
 
 TOKEN_S = 365 * 24 * 3600
 """The lifetime of a token. Nothing renews it."""
+
+
+def directory_of(node: str) -> Path:
+    """Return the directory of a node's volumes. `vyos-cluster` looks for control sockets there."""
+    return Lab("demo").directory / node
 
 
 def register(api: ApiServer, node: str, *, is_ready: bool) -> None:
@@ -37,6 +43,7 @@ def start(api: ApiServer, namespace: str, workload: str, node: str) -> None:
     owner = api.get(f"/apis/apps/v1/namespaces/{namespace}/{workload}")
     template = owner["spec"]["template"]
     template["spec"]["nodeName"] = node
+    template["spec"]["terminationGracePeriodSeconds"] = 0  # no kubelet would confirm a deletion
     containers = template["spec"]["containers"]
     status = {
         "phase": "Running",
@@ -70,7 +77,7 @@ def _kubeconfig(api: ApiServer, pod: Manifest) -> str:
 
 def _run(pod: Manifest, container: Manifest, kubeconfig: str) -> None:
     node = pod["spec"]["nodeName"]
-    directory = Lab("demo").directory / node  # `vyos-cluster` looks for control sockets there
+    directory = directory_of(node)
     directory.mkdir(parents=True, exist_ok=True)
     volumes = {"/run/vyos-cluster": directory, "/var/lib/vyos-cluster": directory / "state"}
     variables = {"KUBECONFIG": kubeconfig}

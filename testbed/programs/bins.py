@@ -3,6 +3,7 @@
 import os
 import platform
 import shutil
+import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 from testbed import debian
 from testbed.paths import HERE, cache, digest, locked
 from testbed.programs import wheels
-from testbed.shell import TestbedError, run, step
+from testbed.shell import TestbedError, exit_code, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
 OLDEST = "1.31"  # the oldest version that the chart allows, as a value of CHOICE
@@ -69,7 +70,9 @@ def _cached(name: str, install: Callable[[Path], None]) -> Path:
     with locked(f"bins-{name}"):
         if not out.exists():
             out.parent.mkdir(exist_ok=True)
-            with tempfile.TemporaryDirectory(dir=out.parent, prefix=".new-") as folder:
+            for abandoned in out.parent.glob(f".new-{name}-*"):  # by a process that was killed
+                shutil.rmtree(abandoned, ignore_errors=True)
+            with tempfile.TemporaryDirectory(dir=out.parent, prefix=f".new-{name}-") as folder:
                 install(Path(folder))
                 Path(folder, "bin").rename(out)  # atomic: the directory is complete or does not exist
     return out
@@ -86,9 +89,20 @@ def _install(folder: Path, packages: tuple[str, ...]) -> None:
     """Install the programs of conda packages in the subdirectory bin."""
     if platform.machine() != "x86_64":
         raise TestbedError(f"this machine is {platform.machine()}; the testbed needs x86_64")
-    with step(f"install Kubernetes and helm in {cache()}"), wheels.installed(HERE / "rattler.lock") as environment:
+    with (
+        step(f"install Kubernetes and helm in {cache()}"),
+        wheels.installed(HERE / "rattler.lock", folder) as environment,
+    ):
         # -P: this directory's modules must not hide those of a library
         run(str(environment / "bin/python"), "-P", str(HERE / "programs/conda.py"), str(folder), *packages)
     for program in (folder / "bin").iterdir():
         if program.name not in _PROGRAMS:
             program.unlink()
+
+
+def _main() -> None:
+    print(bins())
+
+
+if __name__ == "__main__":
+    sys.exit(exit_code("bins", _main, "interrupted"))

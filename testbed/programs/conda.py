@@ -4,6 +4,7 @@ It runs in an environment with the packages of rattler.lock.
 """
 
 import asyncio
+import os
 import sys
 
 import rattler
@@ -20,3 +21,4 @@ async def install(folder: str, packages: list[str]) -> None:
 
 if __name__ == "__main__":
     asyncio.run(install(sys.argv[1], sys.argv[2:]))
+    os._exit(0)  # rattler's threads can crash while Python shuts down (pyo3-async-runtimes, issue 40)

@@ -130,8 +130,9 @@ def test_commands_find_the_lab_and_a_busy_machine_is_no_outage(
         patch.setattr(options, "DEFAULT_SOCKET", tmp_path / "missing/control.sock")
         assert command("status").exit_code == 1
         (tmp_path / "first").symlink_to(directory)
-        assert command("force cluster active --node node2").exit_code == 0
+        assert command("force cluster active edge/cluster").exit_code == 0
         assert json.loads(command("show cluster status -o json").stdout)["node"] == "node2", "the owner is the default"
+        assert json.loads(command("status --node node1 -o json").stdout)["node"] == "node1"
         assert command("status --node node9").exit_code == 1
         (tmp_path / "second").symlink_to(directory)
         assert command("force standby").exit_code == 1, "it must not choose between two labs"
@@ -146,7 +147,11 @@ def test_restart_hands_over_and_keeps_the_process(up: Callable[[], Up]) -> None:
     there = Lab(lab.name)
     pids, socket = there.pids("node1"), str(there.directory / "r0" / "control.sock")
     done = subprocess.run(
-        [*COMMAND[:-1], "restart", "--socket", socket], capture_output=True, text=True, timeout=90, check=False
+        [*COMMAND[:-1], "restart", "cluster", "--socket", socket],
+        capture_output=True,
+        text=True,
+        timeout=90,
+        check=False,
     )
     assert (done.returncode, done.stdout, done.stderr) == (0, "Restarting cluster node...Success!\n", "")
     lab.says("node2 owns 192.168.0.123 (PeerLeft)")

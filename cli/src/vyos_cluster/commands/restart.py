@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 import typer
 
@@ -27,6 +27,7 @@ POLL_S = 0.2
 
 @selects_target
 def command(
+    word: Annotated[Literal["cluster"] | None, typer.Argument(metavar="cluster", help="Optional, as on VyOS.")] = None,
     *,
     where: Path | Kubectl,
     node: Annotated[

@@ -15,6 +15,7 @@ from typing import Annotated, Any
 
 import typer
 
+from vyos_api.states_and_reasons import State
 from vyos_cluster.connect.kubectl import AGENTS, Kubectl
 from vyos_cluster.lab import discovery
 from vyos_cluster.output.diagnostics import CommandError
@@ -24,6 +25,8 @@ PLUGIN = "kubectl-"
 """Prefix of the names of kubectl plugins."""
 DEFAULT_SOCKET = Path("/run/vyos-cluster/control.sock")
 """The control socket of the chart's agents, the static pod and the systemd unit."""
+_ON_STANDBY = ("active", "watch")
+"""The commands that prefer a lab's standby: one takes a group over, and the other must outlive the owner."""
 
 
 def selects_target(command: Callable[..., None]) -> Callable[..., None]:
@@ -32,11 +35,12 @@ def selects_target(command: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(**given: Any) -> None:
-        command_name = given["ctx"].command_path.partition(" ")[2]
+        ctx = given["ctx"]
         where = _where(**{name: given.pop(name) for name in options})
         if where is None:
-            with exit_on_error(command_name):
-                where = _lab_socket(named(given.pop("node", None), "--node"))
+            preferred = State.STANDBY if ctx.info_name in _ON_STANDBY else State.OWNER
+            with exit_on_error(ctx.command_path.removeprefix(f"{ctx.find_root().command_path} ")):
+                where = _lab_socket(named(given.pop("node", None), "--node"), given.get("target"), preferred)
         command(where=where, **given)
 
     parameters: list[inspect.Parameter] = []
@@ -94,12 +98,12 @@ def _where(
     return socket or DEFAULT_SOCKET
 
 
-def _lab_socket(node: str | None) -> Path:
+def _lab_socket(node: str | None, target: str | None, preferred: State) -> Path:
     """Return the control socket of a router in the running lab, and name that on stderr. Raises CommandError."""
-    daemon = discovery.find(node)
+    daemon = discovery.find(node, target, preferred)
     if daemon is None:
         raise CommandError(
-            f"no daemon runs at {DEFAULT_SOCKET}, and this user sees no lab: "
+            f"no daemon runs at {DEFAULT_SOCKET}, or in a lab of this user: "
             "give --socket (or VYOS_CLUSTER_SOCKET) on a router, or --api, --context or --kubeconfig"
         )
     typer.echo(f"(querying {daemon.node} of the lab)", err=True)

@@ -7,8 +7,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vyos_agent import control_client
-from vyos_api.agent.control_protocol import ReportAnswer, ReportRequest
+from vyos_api.agent.control_protocol import Report, ReportAnswer, ReportRequest
 from vyos_api.states_and_reasons import State
+from vyos_cluster.connect.target import Selection, select
 from vyos_cluster.lab import namespaces
 from vyos_cluster.output.diagnostics import CommandError
 
@@ -22,13 +23,18 @@ class LabDaemon(NamedTuple):
     lab: str
     node: str
     socket: Path
-    is_owner: bool
+    report: Report
+
+    def state_rank(self, selection: Selection, state: State) -> tuple[bool, bool]:
+        """Return whether the router is in this state for a selected group, and whether it is a member of one."""
+        states = [g.state for c in self.report.clusters for g in c.groups if selection.has(c.cluster, g.name)]
+        return state in states, bool(states)
 
 
-def find(node: str | None) -> LabDaemon | None:
-    """Return the daemon of `node`, or by default the first owner of a group; None if no lab runs.
+def find(node: str | None, target: str | None, preferred: State) -> LabDaemon | None:
+    """Return the daemon of `node`, or else one that has the preferred state in CLUSTER[/GROUP]; None if no lab runs.
 
-    Raises CommandError if several labs run and none has the default name, or if `node` does not.
+    Raises CommandError if several labs run and none has the default name, or if the node or the target is unknown.
     """
     daemons = _replying(namespaces.DEFAULT_NAME) or _replying("*")
     if not daemons:
@@ -40,7 +46,9 @@ def find(node: str | None) -> LabDaemon | None:
     if not candidates:
         nodes = ", ".join(daemon.node for daemon in daemons)
         raise CommandError(f"no daemon of {node} runs in the lab: give --node with one of {nodes}")
-    return max(candidates, key=lambda daemon: daemon.is_owner)
+    groups = {(c.cluster, g.name) for daemon in daemons for c in daemon.report.clusters for g in c.groups}
+    selection = select(target, sorted(groups), None)
+    return max(candidates, key=lambda daemon: daemon.state_rank(selection, preferred))
 
 
 def _replying(lab_pattern: str) -> list[LabDaemon]:
@@ -49,6 +57,5 @@ def _replying(lab_pattern: str) -> list[LabDaemon]:
         session = control_client.Session(socket, REPLY_S)
         with contextlib.suppress(control_client.ControlError), contextlib.closing(session):
             report = session.ask(ReportRequest(), ReportAnswer).report
-            is_owner = any(group.state == State.OWNER for cluster in report.clusters for group in cluster.groups)
-            daemons.append(LabDaemon(socket.parent.parent.name, report.node, socket, is_owner))
+            daemons.append(LabDaemon(socket.parent.parent.name, report.node, socket, report))
     return daemons
