@@ -17,7 +17,6 @@ _PACKAGES = [
     *("iproute2", "iputils-ping", "iputils-arping", "procps", "kmod", "ethtool", "tcpdump"),
     "keepalived",  # for the test of a migration; it does not start without a configuration
     "busybox",  # its udhcpc is the DHCP client of an example
-    "haproxy",  # for the test of its example
 ]
 
 # Units that have no use here, or that would change settings of the shared kernel

@@ -105,8 +105,11 @@ def _units_started(node: str) -> bool:
     return True
 
 
-def command(node: str, *words: str) -> list[str]:
-    """Return the command line that runs a command in a node's namespaces and cgroups."""
+def command(node: str, *words: str, online: bool = False) -> list[str]:
+    """Return the command line that runs a command in a node's namespaces and cgroups.
+
+    With `online`, it stays in this machine's network namespace, so that it can download packages.
+    """
     supply = daemons.pid(f"power-{check(node)}")
     # power.py -> unshare -> PID 1
     pid1 = next((pid for unshare in children(supply) for pid in children(unshare)), None)
@@ -114,7 +117,8 @@ def command(node: str, *words: str) -> list[str]:
         raise TestbedError(f"{node} is off")
     if cgroups.is_frozen(node):
         raise TestbedError(f"{node} hangs: no command can run on it")
-    enter = ["nsenter", f"--target={pid1}", "--all", "--", "env", "-i", f"PATH={_PATH}", "TERM=dumb", *words]
+    namespaces = ["--mount", "--uts", "--ipc", "--pid", "--cgroup"] if online else ["--all"]
+    enter = ["nsenter", f"--target={pid1}", *namespaces, "--", "env", "-i", f"PATH={_PATH}", "TERM=dumb", *words]
     script = cgroups.enter_script(cgroups.of_commands(node))
     return ["sh", "-c", f'{script}; exec "$@"', "sh", *enter]
 

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import http.server
 import json
 import socket
 import ssl
-import threading
 from collections.abc import Iterator
 
 import pytest
 import yaml
 
 from e2e.test_services import PATIENCE_S, WORD, ask, web
-from testbed import layout, netns
+from testbed import layout
 from testbed.api import Testbed
 from testbed.product import ROOT, Product, secret_for
 
@@ -61,46 +59,6 @@ def test_seed_moves_the_address_and_ssh(product: Product) -> None:
         wait_only_holder(testbed, "192.168.0.123", "node2")
         testbed.wait(lambda: runs_ssh("node2"), 30, "ssh to run on node2")
     testbed.wait(lambda: all(map(runs_ssh, PAIR)), 30, "ssh to run on both nodes after the deletion")
-
-
-@pytest.fixture
-def haproxy(testbed: Testbed) -> Iterator[None]:
-    """Run haproxy on both nodes, and its web server on the client."""
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(f"through {self.client_address[0]}".encode())
-
-    with netns.within(layout.netns("client"), lambda: http.server.ThreadingHTTPServer(("", 8080), Handler)) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        for node in PAIR:
-            testbed.exec(node, "tee", "/etc/haproxy/haproxy.cfg", stdin=(ROOT / "examples/haproxy.cfg").read_text())
-            testbed.exec(node, "systemctl", "start", "haproxy")
-        yield
-        for node in PAIR:
-            testbed.exec(node, "systemctl", "stop", "haproxy")
-        server.shutdown()
-
-
-@pytest.mark.usefixtures("haproxy")
-def test_address_leaves_a_haproxy_that_has_stopped_or_hangs(product: Product) -> None:
-    testbed, shared = product.testbed, "192.168.0.80"
-
-    def served_by(node: str) -> None:
-        wait_only_holder(testbed, shared, node)
-        assert ask(testbed, 80, shared) == f"through {layout.address(node)}"
-
-    with applied(product, "haproxy.yaml"):
-        served_by("node1")
-        testbed.exec("node1", "systemctl", "stop", "haproxy")
-        served_by("node2")
-        testbed.exec("node1", "systemctl", "start", "haproxy")
-        product.wait_condition("proxy", "Degraded", reason="CheckFailed")
-        product.wait_condition("proxy", "Degraded", "False")
-        testbed.exec("node2", "systemctl", "kill", "--signal=STOP", "haproxy")
-        served_by("node1")
 
 
 @pytest.mark.usefixtures("web")

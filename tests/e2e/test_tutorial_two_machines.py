@@ -71,11 +71,15 @@ class Reader:
             script = script.replace(placeholder, value)
         script = f"set -eo pipefail; cd {self.directories.get(node, '')}\n{script}\npwd"
         command = nodes.command(
-            node, "HOME=/root", "PIP_CERT=/srv/ca.crt", "SSL_CERT_FILE=/srv/ca.crt", "bash", "-lc", script
+            node,
+            "HOME=/root",
+            "PIP_CERT=/srv/ca.crt",
+            "SSL_CERT_FILE=/srv/ca.crt",
+            "bash",
+            "-lc",
+            script,
+            online=online,
         )
-        if online:
-            position = command.index("--all")
-            command[position : position + 1] = ["--mount", "--uts", "--ipc", "--pid", "--cgroup"]
         printed, _, self.directories[node] = run(*command, timeout_s=600).rstrip().rpartition("\n")
         return printed
 

@@ -68,16 +68,21 @@ def _configure_nodes(testbed: Testbed, config: str) -> None:
         testbed.exec(node, "sh", "-c", f"cat >{_CONTAINERD} && systemctl restart containerd", stdin=config)
 
 
+def copy_sources(target: Path) -> None:
+    """Copy the working tree, without the files that git ignores."""
+    listed = run("git", "-C", str(REPO), "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    for name in listed.split("\0"):
+        if (REPO / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(REPO / name, target / name)
+
+
 class User:
     """The user nobody, with a clone, helm, kubectl and a kubeconfig in the directory `home`."""
 
     def __init__(self, home: Path, kubeconfig: str) -> None:
         self.clone = home / "clone"
-        listed = run("git", "-C", str(REPO), "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-        for name in listed.split("\0"):
-            if (REPO / name).is_file():
-                (self.clone / name).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy(REPO / name, self.clone / name)
+        copy_sources(self.clone)
         for program in ("helm", "kubectl"):
             shutil.copy(bins() / program, home)
         (home / "kubeconfig").write_text(kubeconfig)

@@ -1,0 +1,222 @@
+"""Follow both ways of docs/floating-ip.md behind a default-drop firewall, and judge them with the page's curl command.
+
+The test differs from a reader only in this:
+
+* It fills in SECRET and REGISTRY. Its registry has no TLS, so it sets PLAIN_HTTP.
+* The machines' commands use this machine's network, package sources and certificates, for their downloads.
+* The workstation's user has no sudo, so the test installs the packages of that line.
+"""
+
+import contextlib
+import functools
+import http.server
+import re
+import secrets
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from documents import reading
+from documents.test_run import marked
+from e2e.test_tutorial_two_machines import wait_for_boot
+from release.publishing import User, copy_sources
+from release.test_release_publish import REGISTRY, bare, user
+from testbed import debian, layout, netns
+from testbed.api import Testbed
+from testbed.machines import bare as bare_nodes
+from testbed.machines import network, nodes
+from testbed.product import Product
+from testbed.programs import packages
+from testbed.shell import TestbedError, in_parallel, run, step, wait
+
+__all__ = ["bare", "user"]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
+
+PAGE = "docs/floating-ip.md"
+PAIR = ("node1", "node2")
+VIP = "192.168.0.80"
+VALUES = marked(PAGE, "values")[0].script + f"SECRET={secrets.token_hex(16)} REGISTRY={REGISTRY}\n"
+INSTALL_HAPROXY, WITH_SYSTEMD = (block.script for block in marked(PAGE, *PAIR))
+(PAGE_RULES,) = (block.text for block in reading.fences(PAGE) if block.language == "nft")
+KUBERNETES_RULES = "tcp dport 10250 accept\n"  # the kubelet
+FIREWALL = """table inet host {
+    chain input {
+        type filter hook input priority filter; policy drop
+        iif lo accept
+        ct state established,related accept
+        %s
+    }
+}
+"""
+LOAD_FIREWALL = """
+    if ! command -v nft; then
+        apt-get update
+        apt-get install --yes -o Dpkg::Options::=--force-confold nftables
+    fi
+    systemctl enable --now nftables
+"""
+CERTIFICATES = "/srv/ca.crt"
+STEADY_S = 10
+"""Longer than a failed health check takes to move the address."""
+
+
+def test_with_systemd_alone(fresh_debian: Testbed) -> None:
+    script = f"{INSTALL_HAPROXY}cd /srv/clone\n{WITH_SYSTEMD}"
+    with web_server():
+        set_up_machines(script, PAGE_RULES)
+        stop_and_hang_haproxy()
+        nodes.power_off("node1")
+        wait_served_by("node2")
+        bare_nodes.power_on("node1")
+        wait_for_boot("node1")
+        assert_node1_stands_by(fresh_debian)
+
+        nodes.execute("node2", "systemctl", "start", "haproxy")
+        nodes.execute("node1", "ip", "address", "delete", f"{VIP}/32", "dev", "eth0")
+        wait_served_by("node1")
+        nodes.execute("node1", "systemctl", "reload", "haproxy")
+        assert_stays_on("node1")
+        assert "haproxy" in nodes.execute("node1", "vyos-cluster", "status")
+    wait_served_by("node1", status=503)
+    assert_stays_on("node1", status=503)
+
+
+def test_on_kubernetes(kubernetes: Testbed, user: User) -> None:
+    apt_command, _, script = marked(PAGE, "workstation")[0].script.partition("\n")
+    packages.install(apt_command.removeprefix("sudo apt-get install --yes ").split())
+    with web_server():
+        set_up_machines(INSTALL_HAPROXY, PAGE_RULES + KUBERNETES_RULES)
+        user.run(f"export PLAIN_HTTP=1\n{VALUES}{script}")
+        Product(kubernetes).wait_condition("web", "FailoverReady")
+        stop_and_hang_haproxy()
+        nodes.power_off("node1")
+        wait_served_by("node2")
+        kubernetes.mend()
+        Product(kubernetes).wait_rollout()
+        assert_node1_stands_by(kubernetes)
+
+
+def stop_and_hang_haproxy() -> None:
+    wait_served_by("node1")
+    nodes.execute("node1", "sh", "-ec", marked(PAGE, "owner")[0].script)
+    wait_served_by("node2")
+    nodes.execute("node1", "systemctl", "start", "haproxy")
+    nodes.execute("node2", "systemctl", "kill", "--signal=STOP", "haproxy")
+    wait_served_by("node1")
+    nodes.execute("node2", "systemctl", "kill", "--signal=CONT", "haproxy")
+
+
+def assert_node1_stands_by(testbed: Testbed) -> None:
+    """After its boot, node1 leaves the address alone, but can serve without a command."""
+    assert_stays_on("node2")
+    assert testbed.holders(VIP) == {"node2"}
+    nodes.execute("node2", "systemctl", "stop", "haproxy")
+    wait_served_by("node1")
+
+
+def request() -> tuple[str, int] | None:
+    """Return the machine that responds to the client and the HTTP status, or None without a response."""
+    script = VALUES + marked(PAGE, "client")[0].script
+    try:
+        headers = run(*network.inside(layout.netns("client"), "env", "no_proxy=*", "sh", "-ec", script))
+    except TestbedError:
+        return None
+    (node,) = re.findall(r"x-served-by: (\S+)", headers)
+    return node, int(headers.split()[1])
+
+
+def wait_served_by(node: str, status: int = 200) -> None:
+    with step(f"status {status} from {node}"):
+        wait(lambda: request() == (node, status), 30, f"status {status} from {node}", every_s=0.2)
+
+
+def assert_stays_on(node: str, status: int = 200) -> None:
+    end_s = time.monotonic() + STEADY_S
+    while time.monotonic() < end_s:
+        assert request() == (node, status)
+        time.sleep(0.2)
+
+
+@contextlib.contextmanager
+def web_server() -> Iterator[None]:
+    """Run the page's BACKEND."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_HEAD(self) -> None:
+            self.send_response_only(200)
+            self.end_headers()
+
+        def handle(self) -> None:
+            with contextlib.suppress(ConnectionResetError):  # haproxy's checks end with a reset
+                super().handle()
+
+    with netns.within(layout.netns("client"), lambda: http.server.ThreadingHTTPServer(("", 8080), Handler)) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def set_up_machines(script: str, rules: str) -> None:
+    """On both machines, load a firewall with these rules and run the script."""
+    files = {
+        "/etc/nftables.conf": FIREWALL % rules,
+        "/etc/resolv.conf": Path("/etc/resolv.conf").read_text(),
+        CERTIFICATES: Path("/etc/ssl/certs/ca-certificates.crt").read_text(),
+        **{source: Path(source).read_text() for source in debian.sources()},
+    }
+
+    def set_up(node: str) -> None:
+        for path, text in files.items():
+            nodes.execute(node, "tee", path, stdin=text)
+        run_online(node, LOAD_FIREWALL)
+        with step(f"the page's commands on {node}"):
+            run_online(node, VALUES + script)
+
+    in_parallel(*(functools.partial(set_up, node) for node in PAIR))
+
+
+def run_online(node: str, script: str) -> None:
+    run(*nodes.command(node, "HOME=/root", f"PIP_CERT={CERTIFICATES}", "bash", "-euc", script, online=True))
+
+
+@pytest.fixture
+def fresh_debian(testbed: Testbed) -> Iterator[Testbed]:
+    """Swap the disks of both nodes for a fresh Debian with a static address and a clone."""
+    with contextlib.ExitStack() as undo:
+        undo.callback(testbed.mend)
+        for node in PAIR:
+            nodes.power_off(node)
+            disk = nodes.disk(node)
+            original = disk.rename(Path(undo.enter_context(tempfile.TemporaryDirectory(dir=nodes.disks()))) / node)
+            undo.callback(original.rename, disk)
+            undo.callback(nodes.wipe, node)
+            undo.callback(nodes.power_off, node)
+
+            bare_nodes.install(node)
+            copy_sources(disk / "upper/srv/clone")
+            interfaces = f"rename enp1s0=eth0\nauto eth0\niface eth0 inet static\n address {layout.address(node)}/24\n"
+            (disk / "upper/etc/network/interfaces").write_text(interfaces)
+            bare_nodes.power_on(node)
+            wait_for_boot(node)
+        yield testbed
+
+
+@pytest.fixture
+def kubernetes(bare: Product) -> Iterator[Testbed]:
+    """Return a cluster without VyosCluster, and restore its nodes for the next test."""
+    yield bare.testbed
+    bare.testbed.mend()
+    script = """
+        systemctl disable nftables
+        nft delete table inet host
+        truncate --size=0 /etc/resolv.conf
+        apt-get purge --yes --autoremove haproxy pipx
+    """
+    for node in PAIR:
+        nodes.execute(node, "sh", "-c", script)
