@@ -15,7 +15,10 @@ theme:
 extra_css: [site.css]
 extra:
   generator: false
-plugins: [meta, search]  # meta applies decisions/.meta.yml
+plugins:
+  - meta  # applies decisions/.meta.yml
+  - search:
+      separator: '[\s\-,()\[\]{}"/=]+|[.:](?!\d)'  # also punctuation, so that "quorum" finds spec.quorum
 
 markdown_extensions:
   - toc: {permalink: true}

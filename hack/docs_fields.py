@@ -15,7 +15,7 @@ from vyos_api.schema import durations
 from vyos_api.schema.field_types import CEL_KEY
 
 _HEAD = f"""\
-# Every field of a VyosCluster
+# API reference: the fields of the CRD
 
 <!-- Generated from api/src/vyos_api by `make generate`; do not edit. -->
 
