@@ -80,7 +80,6 @@ def _finish(root: Path) -> None:
         (units / unit).symlink_to("/dev/null")
     (units / "default.target").unlink(missing_ok=True)
     (units / "default.target").symlink_to("/lib/systemd/system/multi-user.target")
-    (units / "multi-user.target.wants/haproxy.service").unlink()
     for unit, where in _ENABLED.items():
         link = units / "multi-user.target.wants" / f"{unit}.service"
         link.unlink(missing_ok=True)
