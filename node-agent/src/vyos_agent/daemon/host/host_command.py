@@ -18,6 +18,8 @@ KILL_S = 1.0
 """Time for the unit to end after SIGTERM, before systemd sends SIGKILL."""
 SLACK_S = 5.0
 """The extra time that systemd gets to end a unit on a busy host."""
+DESCRIPTION_MAX = 200
+"""How many characters of a command the journal shows. Without a limit, it would get all rules of a fence."""
 QUIET: Properties = {
     "StandardOutput": Variant("s", "null"),
     "StandardError": Variant("s", "null"),
@@ -73,7 +75,7 @@ async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:
 
 def _properties(argv: list[str], environment: dict[str, str], limit_s: float) -> dict[str, Variant]:
     return {
-        "Description": Variant("s", f"Hook of the heartbeat daemon: {' '.join(argv):.200}"),
+        "Description": Variant("s", f"Hook of the heartbeat daemon: {' '.join(argv):.{DESCRIPTION_MAX}}"),
         "Type": Variant("s", "oneshot"),
         "ExecStartEx": Variant("a(sasas)", [[argv[0], argv, ["no-env-expand"]]]),
         "Environment": Variant("as", [f"{name}={value}" for name, value in environment.items()]),
