@@ -22,7 +22,7 @@ from testbed.machines import network
 from testbed.paths import REPO, STATE, cache
 from testbed.product import AGENT, AGENTS_NAMESPACE, CHART, NAME, NAMESPACE
 from testbed.programs.bins import bins
-from testbed.shell import TestbedError, progress, step
+from testbed.shell import TestbedError, progress, run, step
 from vyos_cluster.lab import wiring
 
 _IS_GATEWAY = STATE / "is-gateway"
@@ -48,6 +48,10 @@ class Lab(LocalCluster):
 
     def power_off(self, node: str) -> None:
         wiring.kill_together(wiring.pids(layout.netns(node)))
+        # All at once: while the cables are deleted, the kernel would reply to the standby over the last one
+        ports_down = "".join(f"link set {node}.{interface} down\n" for interface in layout.INTERFACES)
+        with contextlib.suppress(TestbedError):  # the router is off already
+            run("ip", "-n", layout.LAN_NETNS, "-batch", "-", stdin=ports_down)
         network.uncable(node)
         pods.register(self.api, node, is_ready=False)
 

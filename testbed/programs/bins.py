@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from testbed import debian
+from testbed import debian, requirements
 from testbed.paths import HERE, cache, digest, locked
 from testbed.programs import wheels
 from testbed.shell import TestbedError, exit_code, run, step
@@ -56,8 +56,8 @@ def bins() -> Path:
 
 
 def etcd_program() -> Path:
-    """Return Debian's etcd if this machine can unpack that, or else the older one of `bins`, which the lab uses."""
-    if shutil.which("mmdebstrap") and shutil.which("apt-get"):
+    """Return Debian's etcd for root on Debian, or else the older one of `bins`, which the lab always uses."""
+    if not requirements.lacks_root() and shutil.which("mmdebstrap") and shutil.which("apt-get"):
         return _cached(f"etcd-{_ETCD_SUITE}", _unpack_etcd) / "etcd"
     return bins() / "etcd"
 

@@ -108,7 +108,8 @@ def test_errors_cause_no_traceback(words: tuple[str, ...]) -> None:
     assert isinstance(done.exception, SystemExit | None)
 
 
-def test_full_disk_causes_no_traceback() -> None:
+def test_full_disk_causes_no_traceback(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     with open("/dev/full", "w") as full:
         done = subprocess.run([PROGRAM, "--version"], stdout=full, stderr=subprocess.PIPE, text=True, check=False)
     assert (done.returncode, done.stderr) == (1, "vyos-cluster: No space left on device\n")

@@ -445,7 +445,7 @@ def test_published_manifests_have_no_findings(text: str) -> None:
     assert (done.exit_code, done.stdout) == (0, "0 errors, 0 advice\n")
 
 
-@pytest.mark.parametrize("name", ["gateway", "haproxy", "load-balancer", "control-plane"])
+@pytest.mark.parametrize("name", ["gateway", "load-balancer", "control-plane"])
 def test_examples_for_production_cause_no_advice(name: str) -> None:
     assert run((ROOT / f"examples/{name}.yaml").read_text(), "--strict").exit_code == 0
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from typing import Annotated
 
@@ -70,6 +71,8 @@ def main() -> None:
     try:
         app()
     except OSError as error:  # such as a full disk
+        # Python would fail to flush the buffered output again, and exit with 120
+        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
         sys.exit(f"vyos-cluster: {error.strerror or error}")
 
 

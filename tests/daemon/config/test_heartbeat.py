@@ -230,6 +230,7 @@ def test_kernel_that_is_too_old(
     assert "Linux 5.3" in capsys.readouterr().err
 
 
+@pytest.mark.usefixtures("own_netns")
 def test_os_error_at_runtime_is_logged_with_its_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -248,3 +249,10 @@ def test_os_error_at_runtime_is_logged_with_its_traceback(
     assert "vyos-cluster-heartbeat: " in error
     assert str(tmp_path / "file") in error
     assert "Traceback" not in error
+
+
+@pytest.mark.usefixtures("own_netns")
+def test_missing_capability_is_named(tmp_path: Path) -> None:
+    daemon = [sys.executable, "-m", "vyos_agent.heartbeat", "--node=r1", f"--control={tmp_path}/socket"]
+    result = subprocess.run(["setpriv", "--bounding-set=-net_raw", *daemon], capture_output=True, text=True, timeout=60)
+    assert (result.returncode, "CAP_NET_RAW" in result.stderr, "Traceback" in result.stderr) == (1, True, False)

@@ -96,9 +96,12 @@ async def _run(
         _watch_guardian(plans.guardian, shutdown)
     services = HostServices(allowed=HostUnits(options.host_services))
     state = StateStore(options.state)
-    daemon = Daemon(
-        options.node, state, keep_configs=desired is None, services=services, hooks=options.hooks, plans=plans
-    )
+    try:
+        daemon = Daemon(
+            options.node, state, keep_configs=desired is None, services=services, hooks=options.hooks, plans=plans
+        )
+    except PermissionError as error:  # for its packet socket
+        raise StartupError(f"{error}: run it as root, with CAP_NET_ADMIN and CAP_NET_RAW") from None
     daemon.file_unread = options.initial_config is not None
     file = None if options.config is None else str(options.config)
     routes = handlers.handlers(daemon, file=file, restart=lambda: _restart(options, shutdown))
