@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 
 import pytest
@@ -73,3 +74,21 @@ def test_edits_of_the_addresses_move_nothing_although_one_member_is_late(tmp_pat
         wait(lambda: "NoAddress" in {state for _, _, state in r1.problems()}, "the report of a wrong address")
         routers.settle(r1)
         assert routers.claims(r2) == []
+
+
+@pytest.mark.rule("PORT-2")
+@pytest.mark.e2e_long
+def test_member_that_starts_late_is_not_taken_for_a_neighbor(tmp_path: Path) -> None:
+    """Its kernel replies to the owner, and it cannot reply to itself."""
+    with gateway(tmp_path, interfaces=list(FORMS), unicastAddresses=addresses(FORMS)) as routers:
+        r1, r2 = routers.routers
+        drop(routers, "", "p-r1")
+        routers.start(r1)
+        time.sleep(3)  # r1 is alone, and names its neighbors
+        routers.start(r2)
+        routers.settle(r1)
+        time.sleep(7)  # twice the rounds that a verdict needs
+        assert "PortFailed" not in r1.log + r2.log
+        r1.kill_daemon()
+        routers.settle(r2)
+        assert routers.claims(r2) == ["PeerLeft"]

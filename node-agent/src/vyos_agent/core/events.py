@@ -103,7 +103,7 @@ class ConflictEnded:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class NeighborsReplied:
-    """The result of `AskNeighbors`. Hosts are packed addresses, and no member is among them."""
+    """The result of `AskNeighbors`. Hosts are packed addresses, and no known member is among the neighbors."""
 
     interface: str
     replied: Mapping[bytes, bool | None]
@@ -116,6 +116,8 @@ class NeighborsReplied:
     """The neighbors that have just asked for a shared address."""
     idle: tuple[bytes, ...] = ()
     """The other neighbors that the kernel knows."""
+    members: tuple[bytes, ...] = ()
+    """The hosts that have turned out to be members. They were named before their daemons were heard."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -101,6 +101,10 @@ class PortSurvey:
         """Apply the result of a round."""
         for host in self._replies.keys() & result.replied.keys():
             self._replies[host] = self._replies[host].after(result.replied[host])
+        if self._leader is None:  # a member cannot reply to itself, so its port would seem damaged
+            members = set(result.members).difference(self._next_hops)
+            self._tried |= members
+            self._name(host for host in self._replies if host not in members)
         has_reply = any(result.replied.values())
         self._had_traffic |= bool(result.active)
         self.has_had_reply |= has_reply

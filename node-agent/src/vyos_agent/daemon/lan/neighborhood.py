@@ -49,6 +49,10 @@ class Members(NamedTuple):
     are_known: bool
     """Whether `macs` has all MAC addresses of the living members."""
 
+    def has(self, address: bytes, mac: bytes | None) -> bool:
+        """Return whether a host is a member."""
+        return address in self.addresses or mac in self.macs
+
 
 class _Request(NamedTuple):
     sender: Neighbor
@@ -65,6 +69,8 @@ class _Port:
         self.replied: dict[IpAddress, bool] = {}
         """Whether each of the hosts that were last asked has replied since its last result."""
         self.asked_ms: dict[IpAddress, int] = {}
+        self.macs: dict[IpAddress, bytes] = {}
+        """The MAC address in each host's first reply. An ARP proxy replies later."""
         self.owner_macs: dict[IpAddress, Collection[bytes]] = {}
         """The MAC addresses whose replies count for a shared address, if they are known. Others are ARP proxies."""
         self.expiry: asyncio.TimerHandle | None = None
@@ -79,6 +85,7 @@ class _Port:
             is_proxy = bool(macs) and reply.mac not in macs
             if reply.asker is not None and not reply.receiver[0] & GROUP_BIT and not is_proxy:
                 self.replied[reply.ip] = True
+                self.macs.setdefault(reply.ip, reply.mac)
 
     def requests(self) -> list[_Request]:
         """Return the latest requests of other hosts, newest first. Only surveys listen for them. Raises OSError."""
@@ -158,6 +165,9 @@ class Neighborhood:
             active=self._usable((neighbor for neighbor in known if neighbor.active), link, shared, excluded),
             asking=self._usable(asking, link, shared, excluded),
             idle=self._usable(idle, link, shared, excluded),
+            members=tuple(
+                host for host in request.hosts if members.has(host, port.macs.get(ipaddress.ip_address(host)))
+            ),
         )
 
     def close(self) -> None:
@@ -214,6 +224,7 @@ class Neighborhood:
                 port.replied[host] = False
             port.asked_ms = {other: at_ms for other, at_ms in port.asked_ms.items() if other in port.replied}
             port.asked_ms[host] = now()
+            port.macs = {other: mac for other, mac in port.macs.items() if other in port.replied}
             port.owner_macs = {other: macs for other, macs in port.owner_macs.items() if other in port.replied}
             self._budget.enqueue(sent, Waiting(link.index, 1, send_now, urgent))
             if not await sent:
