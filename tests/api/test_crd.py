@@ -162,7 +162,8 @@ def test_manifests_in_the_documents(client: Client) -> None:
     blocks = [
         fence for page in reading.pages() for fence in reading.fences(page) if "\nkind: VyosCluster" in fence.text
     ]
-    texts = [reading.PROMPT.sub("", fence.text) for fence in blocks]  # some are the output of a command
+    # Some are the output of a command. Those in a script have shell variables, and the page's own test applies them.
+    texts = [reading.PROMPT.sub("", fence.text) for fence in blocks if fence.language != "sh"]
     clusters = [d for text in texts for d in yaml.safe_load_all(text) if d.get("kind") == "VyosCluster"]
     assert len(clusters) >= 6
     for document in clusters:

@@ -127,7 +127,7 @@ STATES = {
 """Clusters for each row of the table in docs/operations.md."""
 
 
-@pytest.mark.apiserver  # needs Go, like the API server
+@pytest.mark.install  # downloads Go modules
 def test_kstatus_result_matches_the_documentation(kstatus: Path) -> None:
     table = re.findall(r"^\| (.+) \| (InProgress|Failed|Current)\b", reading.text("docs/operations.md"), re.MULTILINE)
     assert [state for state, _ in table] == list(STATES)
