@@ -16,11 +16,11 @@ from collections.abc import Sequence
 from testbed.product import ROOT
 
 PICTURE = ROOT / "docs/pictures/failover.svg"
-FIRST, LAST = "get configmaps", "has taken over"
-"""The recording begins after `kubectl apply`. It omits the Events and the cleanup."""
+FIRST, LAST = "$ kubectl get vyosclusters", "has taken over"
+"""The recording begins when the gateway is ready. It omits the Events and the cleanup."""
 POWER_CUT = "cutting the power"
 """The lines before this one are there from the start, so that the picture is never empty."""
-COLUMNS, COLUMN_PX, LINE_PX, MARGIN_PX = 92, 8.4, 18, 16
+COLUMNS, COLUMN_PX, LINE_PX, MARGIN_PX = 96, 8.4, 18, 16
 PAUSE_MAX_S, HOLD_S = 4.0, 12.0
 """Longer waits are shortened, and the last screen stays before the recording repeats."""
 
