@@ -19,6 +19,7 @@ from testbed.matrix.systems import SYSTEMS
 from testbed.matrix.trial import Outcome
 from testbed.programs import packages
 from testbed.shell import TestbedError
+from vyos_cluster.output.diagnostics import CommandError
 
 EVERYTHING = (
     "gateway,plain,keepalived=singles",
@@ -37,7 +38,7 @@ def judge(system: str, row: Row, results: Path) -> Outcome | None:
     try:
         if not path.exists():
             path.write_bytes(msgspec.json.encode(run(system, row, path.parent)))
-    except (AssertionError, OSError, TestbedError) as error:
+    except (AssertionError, CommandError, OSError, TestbedError) as error:
         print(f"error {system} {faults.name(row)}: {error}", flush=True)
         return None
     outcome = msgspec.json.decode(path.read_bytes(), type=Outcome)
