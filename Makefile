@@ -103,7 +103,7 @@ E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -
 # These tests run alone, because they fill the conntrack table, load the CPUs, step the clock, build images, or start
 # another cluster
 ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale or test_false_takeovers \
-  or test_demo
+  or test_demo or test_floating_ip
 
 .PHONY: e2e-long
 e2e-long: setup ## run the end-to-end tests that take minutes each, two to three hours
