@@ -8,9 +8,10 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from testbed import debian, requirements
+from testbed import debian
 from testbed.paths import HERE, cache, digest, locked
 from testbed.programs import wheels
+from testbed.programs.packages import can_install
 from testbed.shell import TestbedError, exit_code, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
@@ -57,7 +58,7 @@ def bins() -> Path:
 
 def etcd_program() -> Path:
     """Return Debian's etcd for root on Debian, or else the older one of `bins`, which the lab always uses."""
-    if not requirements.lacks_root() and shutil.which("mmdebstrap") and shutil.which("apt-get"):
+    if can_install() and shutil.which("mmdebstrap"):
         return _cached(f"etcd-{_ETCD_SUITE}", _unpack_etcd) / "etcd"
     return bins() / "etcd"
 

@@ -118,7 +118,7 @@ def test_commands_find_the_lab_and_a_busy_machine_is_no_outage(
     wait_for_peers(lab.name)
     for pid in (lab.process.pid, *wiring.pids(Lab(lab.name).lan)):  # the reader of ping's lines, and ping
         os.kill(pid, signal.SIGSTOP)
-        time.sleep(0.6)
+        time.sleep(0.6)  # twice as long as the three lost requests that make an outage
         os.kill(pid, signal.SIGCONT)
 
     def command(line: str) -> Result:

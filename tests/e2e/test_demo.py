@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -13,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from documents import reading
-from testbed.paths import REPO
+from release.publishing import copy_sources
 from testbed.shell import children, run, wait
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600), pytest.mark.root("a second user")]
@@ -26,10 +25,7 @@ WITHOUT_NFT = ("unshare", "--mount", "sh", "-ec", 'mount --bind /dev/null "$(com
 @pytest.fixture(scope="module")
 def home() -> Iterator[Path]:
     with tempfile.TemporaryDirectory() as folder:
-        for name in run("git", "-C", str(REPO), "ls-files").splitlines():
-            copy = Path(folder, "clone", name)
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(REPO / name, copy, follow_symlinks=False)
+        copy_sources(Path(folder, "clone"))
         run("chown", "-R", f"{USER}:{USER}", folder)
         yield Path(folder)
 
