@@ -15,14 +15,14 @@ import msgspec
 from testbed.matrix import faults, trial
 from testbed.matrix.faults import Row
 from testbed.matrix.runner import run, select
-from testbed.matrix.systems import SYSTEMS
+from testbed.matrix.systems import SYSTEMS, Keepalived
 from testbed.matrix.trial import Outcome
 from testbed.programs import packages
 from testbed.shell import TestbedError
 from vyos_cluster.output.diagnostics import CommandError
 
 EVERYTHING = (
-    "gateway,plain,keepalived=singles",
+    "sync-group,keepalived,gateway,plain=singles",
     "ipv6,virtual-mac,fast,three,second-lan=ports",
     "gateway=hard",
     "gateway=traps",
@@ -65,7 +65,7 @@ def main() -> int:
         selected = select(options.rows, seed.read_text())
     except ValueError as error:
         parser.error(str(error))
-    if any(system == "keepalived" for system, _ in selected):
+    if any(issubclass(SYSTEMS[system], Keepalived) for system, _ in selected):
         packages.install(["keepalived"])
     with ThreadPoolExecutor(options.sites) as threads:
         outcomes = list(threads.map(lambda job: judge(job[0], job[1], options.results), selected))
@@ -75,7 +75,8 @@ def main() -> int:
     for system, counts in verdicts.items():
         summary = ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common())
         print(f"{system}: {summary}; logs are in {options.results / system}")
-    return int(None in outcomes or any(counts["wrong"] for name, counts in verdicts.items() if name != "keepalived"))
+    ours = (counts for system, counts in verdicts.items() if not issubclass(SYSTEMS[system], Keepalived))
+    return int(None in outcomes or any(counts["wrong"] for counts in ours))
 
 
 def _verdict(system: str, row: Row, outcome: Outcome | None) -> str:

@@ -138,10 +138,8 @@ class Keepalived(Recommended):
     def has_part(fault: Fault) -> bool:
         return fault.part != "cable"
 
-    def start(self, router: Router) -> None:
-        priority = 120 if router.name == "r1" else 100
-        (router.directory / "use-file").write_text(
-            f"""vrrp_instance gateway {{
+    def configuration(self, priority: int) -> str:
+        return f"""vrrp_instance gateway {{
               interface eth0
               virtual_router_id 51
               priority {priority}
@@ -158,7 +156,9 @@ class Keepalived(Recommended):
               }}
             }}
             """
-        )
+
+    def start(self, router: Router) -> None:
+        (router.directory / "use-file").write_text(self.configuration(120 if router.name == "r1" else 100))
         for stale in ("pid", "vrrp_pid"):
             (router.directory / stale).unlink(missing_ok=True)
         files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
@@ -166,6 +166,56 @@ class Keepalived(Recommended):
 
     def reports(self, running: list[Router]) -> set[str]:
         return set()
+
+
+class KeepalivedSyncGroup(Keepalived):
+    """An instance on each side, in a sync group. Each router has an address on the uplink, and pings the target."""
+
+    def prepare(self) -> None:
+        super().prepare()
+        for router in self.routers.routers:
+            own = self.routers.own_address(router, 1)
+            router.ip("address", "add", own, "dev", "eth1")
+            router.ip("route", "replace", "default", "via", SERVER, "metric", "1000")
+            router.exec("nft", "add rule inet gateway allow_input ip protocol vrrp accept")
+            router.exec("nft", f"insert rule inet gateway postrouting ip saddr {own.partition('/')[0]} accept")
+
+    def configuration(self, priority: int) -> str:
+        group = f"""global_defs {{
+              script_user root
+            }}
+            vrrp_script internet {{
+              script "/bin/ping -c 1 -i 0.3 -w 1 {self.target}"
+              interval 2
+              fall 3
+              rise 2
+              weight -50
+            }}
+            vrrp_sync_group gateway {{
+              group {{
+                eth0
+                eth1
+              }}
+              sync_group_tracking_weight
+              track_script {{
+                internet
+              }}
+            }}
+            """
+        instances = (
+            f"""vrrp_instance {link} {{
+              interface {link}
+              virtual_router_id 51
+              priority {priority}
+              advert_int 1
+              virtual_ipaddress {{
+                {address}/32
+              }}
+            }}
+            """
+            for link, address in (("eth0", INSIDE), ("eth1", OUTSIDE))
+        )
+        return group + "".join(instances)
 
 
 SYSTEMS: dict[str, type[Recommended]] = {
@@ -177,4 +227,5 @@ SYSTEMS: dict[str, type[Recommended]] = {
     "three": Three,
     "second-lan": SecondLan,
     "keepalived": Keepalived,
+    "sync-group": KeepalivedSyncGroup,
 }
