@@ -29,7 +29,6 @@ class Mistake(NamedTuple):
     on_standby: str | None
     """The reason that is reported; None: only a drill finds it there, or it needs the owner's addresses."""
     undo: str = 'nft "$RULES"'
-    spares_pings: bool = False
 
 
 MISTAKES = {
@@ -39,8 +38,8 @@ MISTAKES = {
     ),
     "forward chain drops": Mistake(f"{_INSERT} forward drop", "RulesetDiffers"),
     "new connections are dropped": Mistake(f"{_INSERT} forward ct state new drop", "RulesetDiffers"),
-    "TCP is dropped": Mistake(f"{_INSERT} forward meta l4proto tcp drop", "RulesetDiffers", spares_pings=True),
-    "no port forward": Mistake("nft flush chain inet gateway port_forwards", "RulesetDiffers", spares_pings=True),
+    "TCP is dropped": Mistake(f"{_INSERT} forward meta l4proto tcp drop", "RulesetDiffers"),
+    "no port forward": Mistake("nft flush chain inet gateway port_forwards", "RulesetDiffers"),
     "iptables-legacy drops": Mistake("iptables-legacy -P FORWARD DROP", None, "iptables-legacy -P FORWARD ACCEPT"),
     "forwarding off": Mistake(
         "sysctl -qw net.ipv4.conf.$WAN.forwarding=0", "NotForwarding", "sysctl -qw net.ipv4.conf.$WAN.forwarding=1"

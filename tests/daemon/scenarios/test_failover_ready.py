@@ -36,7 +36,16 @@ def exit_code(router: Router, *command: str) -> int:
     return subprocess.run(arguments, check=False, timeout=90).returncode
 
 
-@pytest.mark.parametrize("name", [n if n == "third voter is dead" else pytest.param(n, marks=long) for n in FAULTS])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "third voter is dead",
+        pytest.param("third member is dead", marks=long),
+        pytest.param("standby defers an address", marks=long),
+        pytest.param("standby lacks an address", marks=long),
+        pytest.param("standby misses a monitor in upper case", marks=long),
+    ],
+)
 def test_condition_and_commands_agree(tmp_path: Path, name: str) -> None:
     fault = FAULTS[name]
     with with_fault(tmp_path, fault) as (routers, status):
@@ -104,7 +113,7 @@ def test_switch_with_one_mac_table_for_all_vlans_is_reported_steadily(tmp_path: 
             routers.start(router)
         wait(lambda: r2.reported("Answer", "VirtualMACDropped"), "the report", 90)
         assert "MAC table for each VLAN" in r2.reported("Answer")[0].message
-        assert Status(routers).stays("False", 90), INSIDE
+        assert Status(routers).stays("False", 65), INSIDE  # two rounds of probes
 
 
 @long

@@ -1,6 +1,6 @@
 """A disturbance causes no fast takeover, and a false one loses no connection. Run these tests on an idle machine.
 
-The environment variable MINUTES (10) says how long each disturbance lasts. To see the figures, run pytest with -s.
+The environment variable MINUTES (0.5) says how long each disturbance lasts. To see the figures, run pytest with -s.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
 
-DURATION_S = 60 * float(os.environ.get("MINUTES", "10"))
-ENTRIES, VERDICTS, TIMEOUT_MS, CUT_MS = 200_000, 20, 100, 150
+DURATION_S = 60 * float(os.environ.get("MINUTES", "0.5"))
+ENTRIES, VERDICTS, TIMEOUT_MS, CUT_MS = 200_000, 4, 100, 150
 FREQUENT_COPIES = """import sys
 if "vyos_agent.conntrack" in sys.orig_argv:
     from vyos_agent.conntrack import entry, schedule

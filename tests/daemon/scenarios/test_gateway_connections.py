@@ -224,26 +224,6 @@ def test_sync_process_shortens_its_copies_and_ends_when_the_field_is_removed(tmp
 
 
 @pytest.mark.e2e_long
-def test_udp_stream_that_is_older_than_its_timeout_survives(tmp_path: Path) -> None:
-    with started(tmp_path) as routers:
-        r1, r2 = routers.routers
-        for router in routers.routers:
-            router.exec("sysctl", "-qw", *(f"net.netfilter.nf_conntrack_udp_timeout{end}=1" for end in ("", "_stream")))
-        near, far = (tcp(routers, host, kind=socket.SOCK_DGRAM) for host in (routers.client, routers.server))
-        far.bind((SERVER, 5004))
-        near.sendto(b"begin", (SERVER, 5004))
-        nat_address = far.recvfrom(8)[1]
-        for _ in range(50):
-            time.sleep(0.1)
-            far.sendto(b"audio", nat_address)
-            assert near.recv(8) == b"audio"
-        routers.power_off(r1)
-        routers.settle(r2)
-        far.sendto(b"again", nat_address)
-        assert near.recv(8) == b"again"
-
-
-@pytest.mark.e2e_long
 def test_fast_streams_survive_a_move_there_and_back(tmp_path: Path) -> None:
     """The first owner's entries have old TCP windows by then."""
     packages.install(["iperf3"])

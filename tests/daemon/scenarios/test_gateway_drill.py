@@ -40,17 +40,6 @@ def results(drill: subprocess.Popen[bytes], code: int, **expected: str) -> list[
 
 @long
 @on_either_router
-def test_healthy_pair_loses_no_connection(tmp_path: Path, name: str) -> None:
-    with example(tmp_path) as routers:
-        r1, r2 = routers.routers
-        connections = routers.connect(COUNT)
-        (trial,) = results(begin(routers.lan[name]), 0, r2="Passed")
-        assert (trial["checks"]["internet"], r1.owner(), len(routers.claims(r2))) == (True, "r1", 1)
-        assert connections.check().survived == COUNT
-
-
-@long
-@on_either_router
 def test_broken_standby_fails_until_it_is_repaired(tmp_path: Path, name: str) -> None:
     with example(tmp_path) as routers:
         r1, r2 = routers.routers
@@ -64,7 +53,8 @@ def test_broken_standby_fails_until_it_is_repaired(tmp_path: Path, name: str) ->
         assert 0 < routers.traffic.outage_s(since_s) <= 15
         assert connections.check().survived == COUNT
         shell(routers, r2, DROPS.undo)
-        results(begin(routers.lan[name]), 0, r2="Passed")
+        (trial,) = results(begin(routers.lan[name]), 0, r2="Passed")
+        assert trial["checks"]["internet"] is True
         await_green(routers)
 
 

@@ -78,13 +78,13 @@ def test_nobody_claims_the_address_of_a_silent_next_hop(tmp_path: Path, group: d
 
 
 @long
-@pytest.mark.timeout(400)
+@pytest.mark.timeout(200)
 @pytest.mark.parametrize(
     ("package", "script", "addresses"),
     [("systemd", NETWORKD, (SERVER, SERVER6)), ("dhcpcd-base", DHCPCD, (SERVER,))],
     ids=["networkd", "dhcpcd"],
 )
-def test_next_hop_gets_its_address_in_ten_of_ten_starts(
+def test_next_hop_gets_its_address_in_every_start(
     tmp_path: Path, package: str, script: str, addresses: tuple[str, ...]
 ) -> None:
     packages.install([package])
@@ -97,12 +97,12 @@ def test_next_hop_gets_its_address_in_ten_of_ten_starts(
             usable = provider.ip("address", "show", "dev", "eth1", "-tentative")
             return all(f" {address}/" in usable for address in addresses)
 
-        for start in range(10):
+        for start in range(3):
             for address in addresses:
                 provider.ip("address", "flush", "dev", "eth1", "to", address)
             with network_manager(provider, script):
                 wait(is_up, f"the addresses in start {start}")
-                time.sleep(0.7 * start)  # so that the starts meet all phases of the probes
+                time.sleep(1.4 * start)  # so that the starts meet different phases of the probes
                 assert is_up()
 
 

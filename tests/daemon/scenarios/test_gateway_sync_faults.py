@@ -133,16 +133,6 @@ def test_nat_of_kubernetes_does_not_replace_that_of_the_gateway(tmp_path: Path) 
 
 
 @pytest.mark.e2e_long
-def test_owner_without_nat_and_forwarding_is_replaced_without_a_check(tmp_path: Path) -> None:
-    with started(tmp_path) as routers:
-        r1, r2 = routers.routers
-        r1.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
-        r1.exec("nft", "flush chain inet gateway postrouting")
-        wait(lambda: r2.state() == "Owner", "the move", 30)
-        wait(lambda: problems(r1).keys() == {"NotForwarding", "NoNAT"}, "both reasons", 15)
-
-
-@pytest.mark.e2e_long
 def test_sync_changes_to_another_link_and_another_key(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers

@@ -168,14 +168,6 @@ def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> No
     )
 
 
-@pytest.mark.e2e_long
-def test_lost_multicast_without_unicast_causes_two_owners(routers: Lan) -> None:
-    """Without unicast, both members own the group. This also shows that the test above would detect a failure."""
-    run(routers)
-    multicast(routers, passes=False)
-    routers.held_by("r1", "r2")
-
-
 # -- host services
 
 

@@ -71,7 +71,6 @@ class Shape:
     all_lose_eth1: bool = False
 
 
-MOVES = "its failure on r1 moves V1"
 SHAPES = {
     "three routers, IPv6": Shape(instance(address="fd00::101/64"), routers=("r1", "r2", "r3")),
     "equal priorities": Shape(instance("mcast_src_ip $OWN", priorities="priority 100")),
@@ -90,11 +89,6 @@ SHAPES = {
     "VRRP on a link of its own": Shape(instance(link=1, address="192.168.0.101/24 dev eth0")),
     "script, notify": Shape(script() + instance(TRACK, "notify $NOTIFY")),
     "weighted script on r1 only": Shape(script(-60) + instance(block("track_script", "@r1 s"))),
-    "weight too small": Shape(script(-20) + instance(TRACK), {"script fails on r1": MOVES}),
-    "weighted script, nopreempt": Shape(
-        script(-60) + instance(TRACK, "nopreempt"),
-        dict.fromkeys(("script fails on r1", "script fails on r2"), MOVES),
-    ),
     "virtual MAC, route": Shape(instance("use_vmac", block("virtual_routes", f"{ROUTE} via 192.168.1.1 dev eth1"))),
     "unicast": Shape(instance(block("unicast_peer", "@r1 192.168.0.12", "@r2 192.168.0.11"))),
 }

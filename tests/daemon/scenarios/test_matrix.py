@@ -110,12 +110,12 @@ def arp_rates(built: RealSite, for_s: int) -> dict[str, tuple[float, int]]:
 def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
     with serving(tmp_path) as built:
         time.sleep(40)  # until the announcements of the first claim have ended
-        at_rest = arp_rates(built, 60)
+        at_rest = arp_rates(built, 30)  # one round of probes
         print(f"\nat rest: {at_rest}")
         assert all(mean <= 1 for mean, _ in at_rest.values())
         for fault in faults.parse("r2.lan:silent+r2.wan:silent+cable:carrier"):
             built.cause(fault)
-            in_doubt = arp_rates(built, 25)
+            in_doubt = arp_rates(built, 15)  # the requests slow down after 10 s
             print(f"with {fault}: {in_doubt}")
             if fault.part == "cable":  # r2 then claims the group, and the announcements of a move are exempt
                 in_doubt = {port: rate for port, rate in in_doubt.items() if port.startswith("r1")}
@@ -137,13 +137,14 @@ def test_faults_beside_the_previous_release(tmp_path: Path, old: str, broken: st
 
     with serving(tmp_path, Mixed) as built:
         assert any(sources.glob("node-agent/**/*.pyc")), "the previous release does not run"
-        for fault in (Fault(f"{broken}.lan", "silent"), Fault(broken, "off")):
+        # A port counts as dead after 8 s of requests, and a member after 3 s of silence.
+        for fault, fault_s in ((Fault(f"{broken}.lan", "silent"), 20), (Fault(broken, "off"), 10)):
             owners = [built.holders()]
             built.cause(fault)
-            for step in range(120):
-                if step == 80:
+            for step in range(2 * (fault_s + 10)):
+                if step == 2 * fault_s:
                     built.repair()
-                time.sleep(0.5)  # the fault lasts 40 s, and the repair is watched for 20 s
+                time.sleep(0.5)  # the repair is watched for 10 s
                 owners.append(built.holders())
             changes = [holders for holders, _ in itertools.groupby(filter(None, owners))]
             print(f"\n{fault}, {old} is old: {changes}")

@@ -116,7 +116,7 @@ def test_clients_with_permanent_entries_keep_their_connections(tmp_path: Path) -
 
 
 @pytest.mark.rule("ARP-8")
-@pytest.mark.parametrize("rest_s", [5, pytest.param(70, marks=[pytest.mark.e2e_long, pytest.mark.timeout(200)])])
+@pytest.mark.parametrize("rest_s", [5, pytest.param(40, marks=[pytest.mark.e2e_long, pytest.mark.timeout(200)])])
 def test_only_the_owner_uses_the_virtual_mac_and_only_for_the_shared_addresses(tmp_path: Path, rest_s: int) -> None:
     with network(tmp_path) as routers:
         (r1, r2), client = routers.routers, routers.client
@@ -134,7 +134,7 @@ def test_only_the_owner_uses_the_virtual_mac_and_only_for_the_shared_addresses(t
         client.ip("neighbor", "flush", "all")  # the announcements are over, so the client needs a reply
         client.exec("ping", "-c1", "-w10", INSIDE)
         assert standby.frames_s() == []
-        assert owner.frames_s()[-1] > time.time() - rest_s / 2, "a switch would forget the address"
+        assert owner.frames_s()[-1] > time.time() - 2.5, "a switch would forget the address"
         assert r1.problems() + r2.problems() == []
 
 
