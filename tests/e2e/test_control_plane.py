@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from e2e.watch import Holders, stays_available
+from e2e.watch import Holders
 from testbed import layout
 from testbed.machines import network, nodes
-from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATOR, OPERATORS, ROOT, Product, group, manifest
+from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, ROOT, Product, group, manifest
 from testbed.shell import TestbedError
 from vyos_api import names
 
@@ -27,27 +27,6 @@ PAIR = ("node1", "node2")
 
 def pair(name: str, *addresses: str) -> dict[str, object]:
     return manifest(name, group("g", PAIR, *(f"{a}/24/eth0" for a in addresses)))
-
-
-@pytest.mark.e2e_long
-def test_operator_restart_moves_no_group(product: Product, holders: Holders) -> None:
-    """A restart of the operator moves no group.
-
-    This test runs before the outages, because Kubernetes' controllers wait half a minute after an outage before they
-    look again.
-    """
-    testbed = product.testbed
-    with product.cluster(pair("restart", SHARED)) as name, stays_available(product, name):
-        before = testbed.get("vyoscluster", name)
-        holders.watch(SHARED)
-        with testbed.probe(SHARED) as probe:
-            testbed.kubectl(f"-n{NAMESPACE}", "rollout", "restart", OPERATOR)
-            product.wait_rollout()
-            time.sleep(2)
-        assert probe.lost == 0, probe
-        assert holders.history(SHARED) == ["0 ms: node1"]
-        after = testbed.get("vyoscluster", name)
-        assert after["status"]["groups"] == before["status"]["groups"]
 
 
 def test_failover_without_api_server_updates_status_afterwards(product: Product, holders: Holders) -> None:

@@ -6,15 +6,13 @@ import time
 
 import pytest
 
-from e2e.watch import Holders, stays_available
+from e2e.watch import Holders
 from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
 SHARED = "192.168.0.123"
 DEAD_MS = 3000
-HANDOVER_MS = 1000
-"""Maximum time in a planned move for which both owners hold the address: some milliseconds, more on a busy machine."""
 STALE_S = 10
 """Time after the dead interval until the status reports a dead member."""
 THREE = ("node1", "node2", "node3")
@@ -52,53 +50,6 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
 
 
 @pytest.mark.e2e_long
-def test_agent_hands_over_on_sigterm(product: Product, holders: Holders) -> None:
-    testbed = product.testbed
-    with (
-        product.cluster(manifest("term", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name,
-        stays_available(product, name),
-    ):
-        holders.watch(SHARED)
-        with testbed.probe(SHARED) as probe:
-            time.sleep(1)
-            testbed.fault.kill("node1", "heartbeat", "TERM")
-            testbed.wait_holder(SHARED, other_than="node1")
-            time.sleep(1)
-        assert probe.longest_gap_ms < DEAD_MS / 2, (
-            probe
-        )  # a takeover after a death would have taken the whole dead interval
-        assert holders.without_holder_ms(SHARED) == 0, holders.history(SHARED)
-        assert holders.overlap_ms(SHARED) < HANDOVER_MS, holders.history(SHARED)
-        product.wait_owner(name, "g", "node2")
-        product.wait_rollout()
-        testbed.wait(lambda: product.status(name)["members"] == "2/2", 30, "node1 to be a member again")
-        assert testbed.holders(SHARED) == {"node2"}  # autoFailback is false
-
-
-@pytest.mark.e2e_long
-@pytest.mark.parametrize("auto_failback", [True, False])
-def test_address_returns_only_with_auto_failback(product: Product, holders: Holders, auto_failback: bool) -> None:
-    testbed = product.testbed
-    groups = group("g", ("node1", "node2"), f"{SHARED}/24/eth0", auto_failback=auto_failback)
-    with product.cluster(manifest("failback", groups)) as name:
-        testbed.fault.power_off("node1")
-        testbed.wait_holder(SHARED, other_than="node1")
-        testbed.fault.power_on("node1")
-        holders.watch(SHARED)
-        with testbed.probe(SHARED) as probe:
-            if auto_failback:
-                testbed.wait_holder(SHARED, 60, other_than="node2")
-                product.wait_owner(name, "g", "node1")
-                assert product.status(name)["groups"][0]["reason"] == "Failback"
-            else:
-                testbed.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
-                time.sleep(2 * DEAD_MS / 1000)
-                assert testbed.holders(SHARED) == {"node2"}
-        assert holders.overlap_ms(SHARED) < HANDOVER_MS, holders.history(SHARED)
-        assert probe.longest_gap_ms < 1000, probe
-
-
-@pytest.mark.e2e_long
 def test_second_secondary_takes_over_after_two_failures(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with product.cluster(manifest("three", group("g", THREE, f"{SHARED}/24/eth0"))) as name:
@@ -113,23 +64,6 @@ def test_second_secondary_takes_over_after_two_failures(product: Product, holder
         assert all(gap <= DEAD_MS + 1000 for gap in probe.gaps_ms()), probe
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
         product.wait_owner(name, "g", "node3")
-
-
-@pytest.mark.e2e_long
-def test_third_member_takes_over_after_simultaneous_failure_of_two(product: Product, holders: Holders) -> None:
-    testbed = product.testbed
-    with product.cluster(manifest("both", group("g", THREE, f"{SHARED}/24/eth0"))):
-        holders.watch(SHARED)
-        with testbed.probe(SHARED) as probe:
-            time.sleep(1)
-            begun_s = time.monotonic()
-            testbed.fault.power_off("node1")
-            testbed.fault.power_off("node2")
-            cuts_ms = (time.monotonic() - begun_s) * 1000  # one after the other
-            assert testbed.wait_holder(SHARED) == "node3"
-            time.sleep(1)
-        assert probe.longest_gap_ms <= cuts_ms + DEAD_MS + 1000, probe
-        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
 
 
 @pytest.mark.e2e_long

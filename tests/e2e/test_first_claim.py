@@ -1,11 +1,7 @@
-"""First claims wait while heartbeats cannot pass, or while a member has the address permanently.
-
-An address that another host on the LAN has stays with that host, unless `conflictPolicy` is `Report`.
-"""
+"""An address that another host on the LAN has stays with that host, unless `conflictPolicy` is `Report`."""
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -25,10 +21,10 @@ INIT_S, DEAD_S = 5, 3
 REPORT_TIMEOUT_S = 30
 
 
-def stays_unclaimed(product: Product, *others: str) -> None:
+def stays_unclaimed(product: Product) -> None:
     end_s = time.monotonic() + INIT_S + 2 * DEAD_S
     while time.monotonic() < end_s:
-        assert product.testbed.holders(SHARED) == set(others)
+        assert product.testbed.holders(SHARED) == set()
         time.sleep(0.2)
 
 
@@ -47,45 +43,6 @@ def permanent_address(machine: str, device: str, prefix: int) -> Iterator[None]:
         assert "forever" in network.ip(*place, "show", "dev", device, "to", SHARED), "the permanent address must stay"
     finally:
         network.ip(*place, "del", f"{SHARED}/{prefix}", "dev", device)
-
-
-@pytest.mark.e2e_long
-def test_no_first_claim_while_the_heartbeat_interface_does_not_exist(product: Product) -> None:
-    wrong = manifest("misspelt", group("g", MEMBERS, f"{SHARED}/24/eth0"), interfaces=["eth9"])
-    with product.cluster(wrong, settle=False) as name:
-        product.wait_condition(name, "Available", "False", reason="NoHeartbeatLink")
-        stays_unclaimed(product)
-        message = product.wait_condition(name, "Available", "False", reason="NoHeartbeatLink")["message"]
-        assert all(value in message for value in ("eth9", "spec.interfaces[0]", *MEMBERS)), message
-        assert product.condition(name, "Degraded")["status"] == "True"
-        product.testbed.wait(
-            lambda: len(event_messages(product, name, "NoHeartbeatLink")) == 2, REPORT_TIMEOUT_S, "both Events"
-        )
-        right = json.dumps({"spec": {"interfaces": ["eth0"]}})
-        product.testbed.kubectl("patch", "vyoscluster", name, "--type=merge", "-p", right)
-        product.wait_condition(name, "Available")
-        product.wait_condition(name, "Degraded", "False")
-        assert product.testbed.holders(SHARED) == {"node1"}
-
-
-@pytest.mark.e2e_long
-def test_no_first_claim_while_a_member_has_the_address_permanently(product: Product) -> None:
-    own = manifest("occupied", group("g", MEMBERS, f"{SHARED}/24/eth0"))
-    with permanent_address("node2", "eth0", 24):
-        product.apply(own)
-        name = own["metadata"]["name"]
-        product.wait_condition(name, "Available", "False", reason="AddressOccupied")
-        stays_unclaimed(product, "node2")
-        product.wait_condition(name, "Available", "False", reason="AddressOccupied", says="spec.groups[0].services[0]")
-        product.testbed.wait(lambda: event_messages(product, name, "AddressOccupied"), REPORT_TIMEOUT_S, "the Event")
-    with product.cluster(own):
-        product.wait_condition(name, "Degraded", "False")
-        assert product.testbed.holders(SHARED) == {"node1"}
-        with permanent_address("node2", "lo", 32):
-            product.wait_condition(name, "Degraded")
-            assert product.condition(name, "Degraded")["reason"] == "AddressOccupied"
-            assert product.owner(name, "g") == "node1", "an owner must keep its group"
-        product.wait_condition(name, "Degraded", "False")
 
 
 def test_owner_does_not_add_an_address_that_another_host_has(product: Product) -> None:

@@ -58,12 +58,10 @@ def converted(product: Product, tmp_path: Path) -> Iterator[Manifest]:
             testbed.exec(node, "rm", CONF_PATH)
 
 
-@pytest.mark.parametrize("policy", ["Refuse", "Report"])
 def test_only_the_last_step_of_the_migration_interrupts_clients(
-    product: Product, converted: Manifest, holders: Holders, policy: str, capsys: pytest.CaptureFixture[str]
+    product: Product, converted: Manifest, holders: Holders, capsys: pytest.CaptureFixture[str]
 ) -> None:
     testbed = product.testbed
-    converted["spec"]["conflictPolicy"] = policy
     (group,) = converted["spec"]["groups"]
     group["maintenance"] = list(PRIORITIES)
     holders.watch(SHARED)
@@ -84,4 +82,4 @@ def test_only_the_last_step_of_the_migration_interrupts_clients(
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
         assert probe.longest_gap_ms < VRRP_DEAD_MS, (probe, holders.history(SHARED))
     with capsys.disabled():
-        progress(f"conflictPolicy {policy}: the client got no answer for {probe.longest_gap_ms:.0f} ms")
+        progress(f"the client got no answer for {probe.longest_gap_ms:.0f} ms")

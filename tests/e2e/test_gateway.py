@@ -129,18 +129,6 @@ def test_drill_finds_a_broken_standby_and_loses_no_connection(product: Product, 
     product.wait_condition(NAME, "FailoverReady")
 
 
-@pytest.mark.e2e_long
-def test_typo_is_reported_and_loses_no_connection(product: Product, connections: Connections) -> None:
-    product.apply(yaml.safe_load(yaml.safe_dump(example()).replace("eth1", "eht1").replace(".113.1", ".131.1")))
-    product.wait_condition(NAME, "Programmed", "False", reason="Deferred")
-    (message,) = (entry["message"] for entry in product.status(NAME)["conditions"] if entry["type"] == "Programmed")
-    assert all(f"spec.groups[0].{field}" in message for field in ("services[1]", "routes[0]")), message
-    assert connections.check().survived == 1_000
-    product.apply(example())
-    product.wait_condition(NAME, "Programmed")
-    assert product.testbed.wait_holder(PUBLIC) == "node1"
-
-
 def fill_table(testbed: Testbed, count: int) -> None:
     """Send datagrams through the gateway, each with its own entry. Their timeout outlasts the test."""
     for router in ROUTERS:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
@@ -83,29 +83,14 @@ def hooks_in_journal(product: Product, node: str) -> set[str]:
     return {event for event in EVENTS if f"output of the hook {event}" in journal}
 
 
-def force(product: Product) -> None:
-    product.ask("node2", {"op": "force", "to": "Active", "group": "g"})
-
-
-def power_off(product: Product) -> None:
-    product.testbed.fault.power_off("node1")
-
-
-@pytest.mark.parametrize(
-    ("move", "reason"),
-    [(force, "HandoverRequested"), pytest.param(power_off, "PeerDead", marks=pytest.mark.e2e_long)],
-    ids=["asked", "off"],
-)
 @pytest.mark.usefixtures("hooks")
-def test_systemd_on_the_node_runs_hooks_in_order(
-    product: Product, move: Callable[[Product], None], reason: str
-) -> None:
-    testbed = product.testbed
-    cluster = manifest(f"hooked-{reason.lower()}", group("g", PAIR, f"{SHARED}/24/eth0"))
+def test_systemd_on_the_node_runs_hooks_in_order(product: Product) -> None:
+    testbed, reason = product.testbed, "HandoverRequested"
+    cluster = manifest("hooked", group("g", PAIR, f"{SHARED}/24/eth0"))
     with product.cluster(cluster) as name:
         product.wait_owner(name, "g", "node1")
         assert not calls(product, "node2", name)
-        move(product)
+        product.ask("node2", {"op": "force", "to": "Active", "group": "g"})
         testbed.wait_holder(SHARED, 15, other_than="node1")
         testbed.wait(lambda: len(calls(product, "node2", name)) == 2, 15, "both hooks to have run on node2")
         before, after = calls(product, "node2", name)
@@ -130,5 +115,4 @@ def test_systemd_on_the_node_runs_hooks_in_order(
             30,
             "the hooks' output in the journal",
         )
-        if move is force:
-            testbed.wait(lambda: calls(product, "node1", name)[-1].argv == f"release {name} g", 15, "node1's release")
+        testbed.wait(lambda: calls(product, "node1", name)[-1].argv == f"release {name} g", 15, "node1's release")

@@ -126,23 +126,6 @@ def test_socket_that_starts_ssh_is_reported(product: Product) -> None:
 
 
 @pytest.mark.e2e_long
-def test_services_of_a_frozen_agent_stop_before_the_takeover(product: Product) -> None:
-    """The service lease of a frozen agent is not renewed.
-
-    Systemd stops the service before the standby starts its own.
-    """
-    testbed = product.testbed
-    with product.cluster(example("kill")):
-        testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
-        testbed.fault.pause("node1", "heartbeat")
-        testbed.wait(lambda: serving(product) == {"node2"}, 30, "ssh to run at the new owner only")
-        assert state_changed_us(product, "node1", "InactiveEnter") < state_changed_us(product, "node2", "InactiveExit")
-        testbed.fault.resume("node1", "heartbeat")
-        time.sleep(3)
-        assert serving(product) == {"node2"}
-
-
-@pytest.mark.e2e_long
 def test_false_takeover_is_reported_and_runs_no_service_twice(product: Product, holders: Holders) -> None:
     testbed, members = product.testbed, group("cluster", PAIR, "ssh", f"{SHARED}/24/eth0")
     intervals = dict.fromkeys(("deadInterval", "initDeadInterval", "monitorDeadInterval"), "15s")

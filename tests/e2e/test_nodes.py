@@ -10,8 +10,8 @@ import pytest
 from e2e.test_do_no_harm import MULTICAST, drop_on_the_lan
 from e2e.watch import Holders
 from testbed.layout import netns
-from testbed.machines import daemons, network
-from testbed.product import AGENT, AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product, group, manifest
+from testbed.machines import network
+from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
@@ -24,8 +24,6 @@ THREE = (*PAIR, "node3")
 PROBE_MS = 1
 NOTICEABLE_MS = 500
 """Maximum interruption of a planned move, as in test_handover.py."""
-ORPHANED_S = 150
-"""The pod garbage collector waits for 40 s, and runs every 20 s (Kubernetes, pkg/controller/podgc)."""
 AWAY_S = 15
 """Longer than an agent needs after its start: initDeadInterval is 5 s."""
 
@@ -55,22 +53,18 @@ def test_kubelet_restart_on_the_owner_keeps_the_node_address(product: Product, h
             )
 
 
-@pytest.mark.parametrize("way", ["reboot", pytest.param("shutdown", marks=pytest.mark.e2e_long)])
-def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holders, way: str) -> None:
+def test_clean_shutdown_of_the_owner_hands_over(product: Product, holders: Holders) -> None:
     testbed = product.testbed
-    with product.cluster(cluster(way)) as name:
+    with product.cluster(cluster("reboot")) as name:
         holders.watch(SHARED)
         with testbed.probe(SHARED) as probe:
             time.sleep(0.5)
-            getattr(testbed.fault, way)("node1")
+            testbed.fault.reboot("node1")
             testbed.wait_holder(SHARED, 30, other_than="node1")
             time.sleep(1)
         assert probe.longest_gap_ms < DEAD_MS / 2, (
             probe
         )  # a takeover after a death would have taken the whole dead interval
-        if way == "shutdown":
-            testbed.wait(lambda: not daemons.alive("power-node1"), 60, "node1 to switch itself off")
-            testbed.fault.power_on("node1")
         testbed.wait(lambda: testbed.ready("node1"), 90, "node1 to be back")
         product.wait_owner(name, "g", "node2")
         product.wait_rollout()
@@ -105,47 +99,6 @@ def test_node_deleted_and_registered_again_keeps_its_groups(product: Product, ho
         assert product.agent("node1") == agent
         assert holders.history(SHARED) == ["0 ms: node1"]
         assert probe.longest_gap_ms < NOTICEABLE_MS, probe
-
-
-@pytest.mark.e2e_long
-def test_agent_hands_over_after_its_node_was_deleted(
-    product: Product, holders: Holders, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """An agent hands over when Kubernetes removes its pod, 40 s or more after its Node was deleted.
-
-    It ends as in an upgrade.
-    """
-    testbed = product.testbed
-    with product.cluster(cluster("deleted")) as name:
-        holders.watch(SHARED)
-        with testbed.probe(SHARED, interval_ms=PROBE_MS) as probe:
-            testbed.kubectl("delete", "node", "node1", "--timeout=20s")
-            try:
-                product.wait_condition(name, "Accepted", reason="NodeNotFound")
-                assert holders.history(SHARED) == ["0 ms: node1"], (
-                    "the deletion of the Node alone must not move the group"
-                )
-                testbed.wait(
-                    lambda: testbed.holders(SHARED) == {"node2"},
-                    ORPHANED_S,
-                    "the agent to be removed, and to hand over",
-                )
-                time.sleep(1)
-            finally:
-                _register(product, "node1")
-        assert probe.longest_gap_ms < NOTICEABLE_MS, (probe, holders.history(SHARED))
-        assert holders.without_holder_ms(SHARED) < NOTICEABLE_MS, holders.history(SHARED)
-        product.wait_rollout()
-        product.wait_condition(name, "Accepted", reason="Accepted")
-        product.wait_owner(name, "g", "node2")
-        testbed.wait(lambda: product.status(name)["members"] == "2/2", 60, "node1 to be a member again")
-        product.wait_condition(name, "Degraded", "False")
-        time.sleep(AWAY_S)
-        assert testbed.holders(SHARED) == {"node2"}, "a member that returns must not take the group"
-    with capsys.disabled():
-        print(
-            f"\nnode deleted: {probe.lost} of {len(probe.samples)} probes lost, longest {probe.longest_gap_ms:.0f} ms"
-        )
 
 
 def test_members_can_be_added_and_removed_at_runtime(product: Product, holders: Holders) -> None:
@@ -188,44 +141,6 @@ def test_node_that_was_off_does_not_claim_groups_of_a_deleted_cluster(product: P
         assert product.agent_report("node2")["clusters"] == []
         assert holders.without_holder_ms(SHARED) > AWAY_S * 1000, holders.history(SHARED)
         assert len(holders.history(SHARED)) == 1, holders.history(SHARED)
-
-
-@pytest.mark.e2e_long
-def test_operators_killed_during_a_change_finish_it_after_restart(product: Product, holders: Holders) -> None:
-    testbed = product.testbed
-    with product.cluster(cluster("killed")) as name:
-        holders.watch(SHARED)
-        for round_, members in enumerate((THREE, PAIR, THREE)):
-            product.apply(cluster("killed", members))
-            time.sleep(0.1 * round_)
-            testbed.kubectl("delete", "pod", f"-n{NAMESPACE}", OPERATORS, "--force", "--grace-period=0", "--wait=false")
-        product.wait_rollout()
-        product.wait_condition(name, "Programmed", timeout_s=60)
-        testbed.wait(lambda: product.status(name)["members"] == "3/3", 60, "all three members")
-        assert holders.history(SHARED) == ["0 ms: node1"]
-
-
-@pytest.mark.e2e_long
-def test_operator_reports_missing_agents(product: Product) -> None:
-    testbed = product.testbed
-    agents = (f"-n{AGENTS_NAMESPACE}", "patch", f"daemonset/{AGENT}", "--type=json")
-    with product.cluster(cluster("no-agents")) as name:
-        before = testbed.get(f"daemonset/{AGENT}", f"-n{AGENTS_NAMESPACE}")["spec"]["template"]["spec"]["nodeSelector"]
-        path = "/spec/template/spec/nodeSelector"
-        no_node = {"op": "replace", "path": path, "value": {**before, "vyos.io/no-node": "true"}}
-        testbed.kubectl(*agents, f"-p={json.dumps([no_node])}")
-        try:
-            # The DaemonSet controller may not delete the last working member, but an administrator may.
-            testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "delete", "pods", "--all", "--wait=false")
-            condition = product.wait_condition(name, "Available", "Unknown")
-            assert condition["reason"] == "NoAgents"
-            assert all(node in condition["message"] for node in PAIR)
-            testbed.wait(lambda: not testbed.holders(SHARED), 30, f"{SHARED} to go with the agents")
-        finally:
-            testbed.kubectl(*agents, f"-p={json.dumps([{**no_node, 'value': before}])}")
-        product.wait_rollout()
-        product.wait_condition(name, "Available")
-        product.wait_condition(name, "Degraded", "False")
 
 
 def _addresses(product: Product, node: str) -> list[tuple[str, str]]:

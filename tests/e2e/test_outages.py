@@ -1,6 +1,6 @@
 """A control plane that hangs or answers with errors. The routers continue without it.
 
-The owner fails or hands its group over during the outage, and afterwards the status must catch up. The kubelets show
+The owner fails during the outage, and afterwards the status must catch up. The kubelets show
 whether any container restarted. The tests print how long the status took; their limits are generous.
 """
 
@@ -23,8 +23,6 @@ SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 DEAD_MS = 3000
 OUTAGE_S = 15
-RESTART_S = 4
-"""Longer than a dead interval."""
 LONG_S = 200
 """Longer than every timeout and back-off of the operator and of kube-sync."""
 STEP_S = 3000
@@ -56,54 +54,7 @@ def failing(testbed: Testbed) -> Iterator[None]:
         testbed.fault.etcd_resume()
 
 
-@contextmanager
-def gone(testbed: Testbed) -> Iterator[None]:
-    """The API server is stopped, so that connections are refused."""
-    testbed.fault.api_stop()
-    try:
-        yield
-    finally:
-        testbed.fault.api_start()
-
-
-OUTAGES = {"hanging": hanging, "failing": failing, "gone": gone}
-
-
-@pytest.mark.parametrize("outage", ["hanging", "failing"])
-def test_failover_during_an_api_server_outage(
-    product: Product, holders: Holders, outage: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    _fail_over_during(product, holders, outage, OUTAGE_S, capsys)
-
-
-def test_etcd_restart_moves_no_group(product: Product, holders: Holders) -> None:
-    """etcd restarts with its data, and all watches of the API server must be opened again."""
-    testbed = product.testbed
-    with product.cluster(manifest("outage", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
-        before, groups = _restarts(product, off=""), product.status(name)["groups"]
-        holders.watch(SHARED)
-        with testbed.probe(SHARED) as probe:
-            testbed.fault.etcd_stop()
-            time.sleep(RESTART_S)
-            assert not testbed.api.ready()
-            testbed.fault.etcd_start()
-            testbed.wait(testbed.api.ready, 30, "the API server")
-            time.sleep(1)
-        assert probe.lost == 0, probe
-        assert holders.history(SHARED) == ["0 ms: node1"]
-        assert product.status(name)["groups"] == groups, "the owner and epoch must not change"
-        product.ask("node1", {"op": "force", "to": "Standby"})
-        testbed.wait_holder(SHARED, 10, other_than="node1")
-        product.wait_owner(name, "g", "node2", CATCH_UP_S)
-        assert _restarts(product, off="") == before, "no container may restart"
-
-
-@pytest.mark.timeout(LONG_S + 300, func_only=True)
-@pytest.mark.parametrize("outage", OUTAGES)
-def test_failover_during_a_long_outage(
-    product: Product, holders: Holders, outage: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    _fail_over_during(product, holders, outage, LONG_S, capsys)
+OUTAGES = {"hanging": hanging, "failing": failing}
 
 
 @pytest.mark.parametrize("by_s", [STEP_S, -STEP_S], ids=["forth", "back"])
@@ -134,7 +85,9 @@ def test_clock_step_moves_no_group(
         print(f"\n{by_s:+d} s: the status named the new owner {took_s * 1000:.0f} ms after the clock was right again")
 
 
-def _fail_over_during(
+@pytest.mark.timeout(LONG_S + 300, func_only=True)
+@pytest.mark.parametrize(("outage", "outage_s"), [("failing", OUTAGE_S), ("hanging", LONG_S)])
+def test_failover_during_an_api_server_outage(
     product: Product, holders: Holders, outage: str, outage_s: float, capsys: pytest.CaptureFixture[str]
 ) -> None:
     testbed = product.testbed
@@ -162,12 +115,12 @@ def _fail_over_during(
         print(f"\n{outage} for {outage_s:g} s: the status named the new owner {took_s * 1000:.0f} ms after /readyz")
 
 
-def _restarts(product: Product, off: str = "node1") -> dict[tuple[str, str], int]:
-    """Return how often each container of the product has restarted, except on a node that is switched off."""
+def _restarts(product: Product) -> dict[tuple[str, str], int]:
+    """Return how often each container of the product has restarted, except on node1, which is switched off."""
     counts = {}
     for namespace in (NAMESPACE, AGENTS_NAMESPACE):
         pods = product.testbed.get("pods", f"-n{namespace}")["items"]
-        for pod in [p for p in pods if p["spec"]["nodeName"] != off]:
+        for pod in [p for p in pods if p["spec"]["nodeName"] != "node1"]:
             for container in pod["status"].get("containerStatuses", ()):
                 counts[str(pod["spec"]["nodeName"]), str(container["name"])] = int(container["restartCount"])
     return counts

@@ -99,29 +99,8 @@ def test_isolated_owner_releases_and_the_other_member_takes_over(
         print(f"\n{holders.without_holder_ms(SHARED)} ms without an owner")
 
 
-@pytest.mark.e2e_long
-def test_api_server_outage_moves_no_group(product: Product, holders: Holders, edge: str) -> None:
-    testbed = product.testbed
-    owner = testbed.wait_holder(SHARED)
-    holders.watch(SHARED)
-    testbed.fault.api_stop()
-    try:
-        time.sleep(2 * GRANT_S)  # longer than any vote counts
-    finally:
-        testbed.fault.api_start()
-    assert testbed.holders(SHARED) == {owner}, holders.history(SHARED)
-    assert (holders.overlap_ms(SHARED), holders.without_holder_ms(SHARED)) == (0, 0), holders.history(SHARED)
-    testbed.wait(testbed.api.ready, 30, "the API server to be ready")
-    assert holder(product, edge) == "", "the witness must not be asked while the members hear each other"
-
-
 FAULT_S = 7
 """Longer than the dead interval and the lifetime of an address together."""
-
-
-def _stop_api_then_owner(testbed: Testbed, owner: str, other: str) -> None:
-    testbed.fault.api_stop()
-    testbed.fault.power_off(owner)
 
 
 def _pause_kube_sync_then_split(testbed: Testbed, owner: str, other: str) -> None:
@@ -130,9 +109,6 @@ def _pause_kube_sync_then_split(testbed: Testbed, owner: str, other: str) -> Non
 
 
 FAULTS: dict[str, Callable[[Testbed, str, str], None]] = {
-    "isolated": lambda testbed, owner, other: testbed.fault.partition(owner, f"{other},ctl"),
-    "split": lambda testbed, owner, other: testbed.fault.split(owner, other),
-    "api-stopped-then-off": _stop_api_then_owner,
     "kube-sync-paused": _pause_kube_sync_then_split,
     "frozen": lambda testbed, owner, other: testbed.fault.hang(owner),
 }

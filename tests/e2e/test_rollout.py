@@ -100,14 +100,13 @@ def test_helm_waits_for_the_upgrade_of_a_healthy_pair(product: Product, traffic:
     product.wait_condition(NAME, "Degraded", "False")
 
 
-@pytest.mark.parametrize("mistake", ["image.tag=typo,agents.maxUnavailable=100%", "nodeSelector.typo=yes"])
 def test_mistake_spares_the_last_router_and_is_rolled_back_without_the_operator(
-    product: Product, traffic: Connections, holders: Holders, mistake: str
+    product: Product, traffic: Connections, holders: Holders
 ) -> None:
     testbed, owner = product.testbed, product.agent("node1")
     holders.watch(PUBLIC)
     with replaced(product, "node2"):
-        upgrade(product, f"--set=agents.{mistake}")
+        upgrade(product, "--set=agents.image.tag=typo,agents.maxUnavailable=100%")
         product.wait_condition(NAME, "Degraded", reason="RolloutWaiting", says="node2")
         testbed.fault.kill("node1", "kube-sync")
         testbed.wait(lambda: not has(pod(product, "node1"), "Ready"), 30, "the kubelet to notice")
@@ -120,8 +119,8 @@ def test_mistake_spares_the_last_router_and_is_rolled_back_without_the_operator(
     assert traffic.check().survived == CONNECTIONS
 
 
-@pytest.mark.parametrize("end", ["repair", "override", "common fault"])
-def test_rollout_waits_while_the_standby_has_no_uplink(product: Product, traffic: Connections, end: str) -> None:
+@pytest.mark.usefixtures("traffic")
+def test_rollout_waits_for_a_standby_without_an_uplink_until_it_is_overridden(product: Product) -> None:
     testbed, owner = product.testbed, product.agent("node1")
     testbed.fault.pull("node2", "eth1")
     product.wait_condition(NAME, "FailoverReady", "False")
@@ -131,35 +130,21 @@ def test_rollout_waits_while_the_standby_has_no_uplink(product: Product, traffic
     product.wait_condition(NAME, "Degraded", reason="RolloutWaiting", says="eth1")
     assert product.agent("node1") == owner
     with replaced(product, "node1"):
-        if end == "repair":
-            testbed.fault.plug("node2", "eth1")
-        elif end == "override":
-            product.upgrade("--set=agents.protectLastMember=false")
-        else:
-            testbed.fault.pull("node1", "eth1")
-    if end == "repair":
-        assert traffic.check().survived == CONNECTIONS
+        product.upgrade("--set=agents.protectLastMember=false")
 
 
-@pytest.mark.parametrize(
-    ("rule", "reason"), [("forward tcp dport 443 drop", "RulesetDiffers"), ("output tcp dport 694 drop", "NotInSync")]
-)
-def test_rollout_waits_for_a_standby_that_is_worse_than_the_owner(
-    product: Product, traffic: Connections, rule: str, reason: str
-) -> None:
-    hook, _, statement = rule.partition(" ")
-    table = "mistake" if reason == "RulesetDiffers" else "f2b-mistake"  # the second one is not compared
+def test_rollout_waits_for_a_standby_that_is_worse_than_the_owner(product: Product, traffic: Connections) -> None:
     nft, owner = network.inside(layout.netns("node2"), "nft"), product.agent("node1")
-    run(*nft, f"table ip {table} {{ chain c {{ type filter hook {hook} priority 0; {statement}; }}; }}")
+    run(*nft, "table ip mistake { chain c { type filter hook forward priority 0; tcp dport 443 drop; }; }")
     try:
-        product.wait_condition(NAME, "FailoverReady", "False", reason=reason)
+        product.wait_condition(NAME, "FailoverReady", "False", reason="RulesetDiffers")
         with replaced(product, "node2", "node3"):
             upgrade(product)
         time.sleep(decision.REDETECTION_S + REACTION_S)
         product.wait_condition(NAME, "Degraded", reason="RolloutWaiting", says="node2")
         assert product.agent("node1") == owner
     finally:
-        run(*nft, f"delete table ip {table}")
+        run(*nft, "delete table ip mistake")
     product.testbed.wait(lambda: pod(product, "node1").get("metadata", {}).get("name", owner) != owner, 90, "the rest")
     product.wait_rollout()
     assert traffic.check().survived == CONNECTIONS

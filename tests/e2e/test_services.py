@@ -138,9 +138,9 @@ def kube_proxy(testbed: Testbed, mode: str) -> Iterator[None]:
         testbed.mend()
 
 
-@pytest.fixture(params=["iptables", *(pytest.param(m, marks=pytest.mark.e2e_long) for m in ("nftables", "ipvs"))])
+@pytest.fixture(params=["iptables", pytest.param("ipvs", marks=pytest.mark.e2e_long)])
 def proxy_mode(product: Product, request: pytest.FixtureRequest) -> Iterator[None]:
-    """Run kube-proxy in each mode."""
+    """Run kube-proxy in these modes. test_uplink.py has the mode nftables."""
     if request.param == "ipvs" and not Path("/proc/net/ip_vs").exists():
         pytest.skip("the kernel module ip_vs is not loaded: load it, or run `make e2e ON=ipvs`")
     with kube_proxy(product.testbed, request.param):

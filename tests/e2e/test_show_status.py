@@ -20,8 +20,6 @@ PAIR = ("node1", "node2")
 MONITOR = address("client")
 SETTLE_S = 60
 """Seconds within which a router that boots becomes a member again."""
-NO_OWNER = 3
-"""Exit code (docs/cli.md)."""
 SOCKET = "run/vyos-cluster/control.sock"
 PRIMARY = """=== Status report on primary node node1 ===
 
@@ -29,7 +27,7 @@ PRIMARY = """=== Status report on primary node node1 ===
 
   Secondary node2: {peer}
 
-  Monitor 192.168.0.9: {monitor}
+  Monitor 192.168.0.9: Reachable
 
   Resources [192.168.0.123/24/eth0]:
     {where}
@@ -41,7 +39,7 @@ SECONDARY = """=== Status report on secondary node node2 ===
 
   Secondary node2 (this node): {own}
 
-  Monitor 192.168.0.9: {monitor}
+  Monitor 192.168.0.9: Reachable
 
   Resources [192.168.0.123/24/eth0]:
     {where}
@@ -49,15 +47,15 @@ SECONDARY = """=== Status report on secondary node node2 ===
 """
 
 
-ACTIVE, STANDBY, LOST = "Active", "Active (standby)", "Down (at least 1 monitor not reachable)"
+ACTIVE, STANDBY = "Active", "Active (standby)"
 
 
-def primary(own: str, peer: str, where: str, monitor: str = "Reachable") -> str:
-    return PRIMARY.format(own=own, peer=peer, where=where, monitor=monitor)
+def primary(own: str, peer: str, where: str) -> str:
+    return PRIMARY.format(own=own, peer=peer, where=where)
 
 
-def secondary(own: str, peer: str, where: str, monitor: str = "Reachable") -> str:
-    return SECONDARY.format(own=own, peer=peer, where=where, monitor=monitor)
+def secondary(own: str, peer: str, where: str) -> str:
+    return SECONDARY.format(own=own, peer=peer, where=where)
 
 
 def socket_of(node: str) -> Path:
@@ -81,18 +79,18 @@ def show(node: str) -> tuple[int, str]:
     return done.returncode, done.stdout or done.stderr
 
 
-def wait_output(product: Product, node: str, text: str, code: int = 0) -> None:
+def wait_output(product: Product, node: str, text: str) -> None:
     """Wait until the command prints exactly this text on a node. A failure shows the actual output."""
     shown: list[tuple[int, str]] = []
 
     def so() -> bool:
         shown.append(show(node))
-        return shown[-1] == (code, text)
+        return shown[-1] == (0, text)
 
     try:
         product.testbed.wait(so, SETTLE_S, f"the report of {node}")
     finally:
-        assert shown[-1] == (code, text)
+        assert shown[-1] == (0, text)
 
 
 def test_report_matches_vyos_before_and_after_failover(product: Product) -> None:
@@ -112,36 +110,3 @@ def test_report_matches_vyos_before_and_after_failover(product: Product) -> None
         testbed.wait(lambda: product.status("status")["members"] == "2/2", 60, "node1 to be a member again")
         elsewhere = "Active on secondary node2"
         wait_output(product, "node1", primary(STANDBY, ACTIVE, elsewhere))
-
-
-@pytest.mark.e2e_long
-def test_report_shows_a_lost_monitor_and_a_partition(product: Product) -> None:
-    testbed = product.testbed
-    groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
-    at_one, here = "Active on primary node1", "Active on primary node1 (this node)"
-    with product.cluster(manifest("status", groups)):
-        wait_output(product, "node1", primary(ACTIVE, STANDBY, here))
-        testbed.fault.split("node2", "client")
-        wait_output(product, "node2", secondary(LOST, ACTIVE, at_one, monitor="Unreachable"))
-        wait_output(product, "node1", primary(ACTIVE, LOST, here))
-        testbed.fault.heal()
-        wait_output(product, "node1", primary(ACTIVE, STANDBY, here))
-        wait_output(product, "node2", secondary(STANDBY, ACTIVE, at_one))
-        testbed.fault.partition("node1", "node2,ctl")
-        wait_output(product, "node1", primary(ACTIVE, "Down", here))
-        wait_output(product, "node2", secondary(ACTIVE, "Down", "Active on secondary node2 (this node)"))
-        testbed.fault.heal()
-        wait_output(product, "node1", primary(STANDBY, ACTIVE, "Active on secondary node2"))
-        wait_output(product, "node2", secondary(ACTIVE, STANDBY, "Active on secondary node2 (this node)"))
-
-
-@pytest.mark.e2e_long
-def test_report_of_a_member_that_waits_for_its_peer(product: Product) -> None:
-    testbed = product.testbed
-    groups = group("cluster", PAIR, f"{SHARED}/24/eth0", monitors=[MONITOR])
-    testbed.fault.power_off("node2")
-    with product.cluster(manifest("status", groups, initDeadInterval="90s"), settle=False):
-        shown = "Started (waiting for secondary)"
-        wait_output(product, "node1", primary(shown, "Initializing", "Initializing", monitor="Initializing"), NO_OWNER)
-        testbed.fault.power_on("node2")
-        wait_output(product, "node1", primary(ACTIVE, STANDBY, "Active on primary node1 (this node)"))

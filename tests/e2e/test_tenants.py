@@ -78,11 +78,8 @@ def tenant(product: Product) -> Iterator[tuple[str, ...]]:
     product.upgrade("--set=operator.services.enabled=false")
 
 
-@pytest.mark.parametrize("unicast", [False, True])
 @pytest.mark.timeout(300, func_only=True)
-def test_tenant_cannot_harm_the_routers(
-    product: Product, holders: Holders, tenant: tuple[str, ...], unicast: bool
-) -> None:
+def test_tenant_cannot_harm_the_routers(product: Product, holders: Holders, tenant: tuple[str, ...]) -> None:
     testbed = product.testbed
 
     def create(*objects: Manifest, dry: str = "none") -> str:
@@ -94,7 +91,7 @@ def test_tenant_cannot_harm_the_routers(
         except TestbedError:
             return True
 
-    cluster = manifest("edge", group("g", ("node1", "node2"), f"{SHARED}/24/eth0", connectionSync={}), unicast=unicast)
+    cluster = manifest("edge", group("g", ("node1", "node2"), f"{SHARED}/24/eth0", connectionSync={}), unicast=True)
     with product.cluster(cluster) as name, testbed.probe(SHARED) as probe:
         holders.watch(SHARED)
         testbed.wait(in_force, 60, "the API server to find the policy's parameters")

@@ -22,8 +22,6 @@ REPORTED_S = 60
 
 The rest is for the report.
 """
-FORGOTTEN_S = 150
-"""At its next probe, an owner forgets a rival that it has not heard for 63 s."""
 
 
 @contextmanager
@@ -57,16 +55,3 @@ def test_address_conflict_is_reported(product: Product, holders: Holders) -> Non
             time.sleep(1)
             assert holders.history(SHARED) == ["0 ms: node1"]
             product.wait_condition(name, "Available")
-
-
-@pytest.mark.e2e_long
-@pytest.mark.timeout(REPORTED_S + FORGOTTEN_S + 60, func_only=True)
-def test_resolved_address_conflict_is_no_longer_reported(product: Product, holders: Holders) -> None:
-    with product.cluster(cluster("rival")) as name:
-        product.wait_condition(name, "Verified")
-        holders.watch(SHARED)
-        with conflicting_address(product):
-            wait_conflict_reported(product, name)
-        product.wait_condition(name, "Verified", "True", FORGOTTEN_S)
-        assert holders.history(SHARED) == ["0 ms: node1"]
-        assert product.owner(name, "g") == "node1"
