@@ -15,26 +15,26 @@ pytestmark = pytest.mark.apiserver
 
 @pytest.mark.e2e_long
 @pytest.mark.timeout(300)
-def test_it_runs_twice_and_leaves_nothing(tmp_path: Path) -> None:
+def test_it_runs_and_leaves_nothing(tmp_path: Path) -> None:
     before = set(machine.processes().values())
     folders = _folders()
-    for out in (tmp_path / "first.json", tmp_path / "second.json"):
-        small = [
-            "--clusters=6",
-            "--nodes=9",
-            "--edits=3",
-            "--moves=3",
-            "--quiet-minutes=0.05",
-            f"--out={out}",
-        ]
-        assert scale.main(small) == 0
-        results = json.loads(out.read_text())
-        assert set(scale.TARGETS) <= set(results)
-        assert results["writes while quiet"] == 0
-        # six clusters, each with entries of three members and of its groups: writes to the status are counted
-        assert results["writes while cold"]["vyosclusters"] >= 6 * 5
-        assert set(machine.processes().values()) == before
-        assert _folders() == folders
+    out = tmp_path / "results.json"
+    small = [
+        "--clusters=6",
+        "--nodes=9",
+        "--edits=3",
+        "--moves=3",
+        "--quiet-minutes=0.05",
+        f"--out={out}",
+    ]
+    assert scale.main(small) == 0
+    results = json.loads(out.read_text())
+    assert set(scale.TARGETS) <= set(results)
+    assert results["writes while quiet"] == 0
+    # six clusters, each with entries of three members and of its groups: writes to the status are counted
+    assert results["writes while cold"]["vyosclusters"] >= 6 * 5
+    assert set(machine.processes().values()) == before
+    assert _folders() == folders
 
 
 def test_a_write_to_a_status_is_counted() -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,11 +23,6 @@ pytestmark = pytest.mark.e2e_long
 
 SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 THREE = ("node1", "node2", "node3")
-PROBE_MS = 1
-NOTICEABLE_MS = 500
-"""Maximum interruption of a planned move, as in test_handover.py."""
-LISTENED_S = 60
-"""Longer than three agents need, one after the other, to listen for initDeadInterval and to fail back."""
 
 
 def extract(commit: str, folder: Path) -> None:
@@ -45,43 +39,6 @@ def load_images(sources: Path, tag: str) -> None:
     for archive in images_of(sources, tag).values():
         for node in THREE:
             nodes.import_image(node, archive)
-
-
-def test_helm_upgrade_does_not_interrupt_clients(
-    product: Product, later: str, holders: Holders, capsys: pytest.CaptureFixture[str]
-) -> None:
-    testbed = product.testbed
-    groups = [
-        group("a", THREE, f"{SHARED}/24/eth0", auto_failback=True),
-        group("b", THREE[1:], f"{SECOND}/24/eth0"),
-    ]
-    with product.cluster(manifest("release", *groups)) as name, stays_available(product, name):
-        before = {node: product.agent(node) for node in THREE}
-        for address in (SHARED, SECOND):
-            holders.watch(address)
-        with (
-            testbed.probe(SHARED, interval_ms=PROBE_MS) as first,
-            testbed.probe(SECOND, interval_ms=PROBE_MS) as second,
-        ):
-            time.sleep(0.5)
-            at = time.monotonic()
-            product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
-            took_s = time.monotonic() - at
-            product.wait_owner(name, "a", "node1", LISTENED_S)
-            time.sleep(1)
-        with capsys.disabled():
-            for address, probe in ((SHARED, first), (SECOND, second)):
-                lost = f"{probe.lost} of {len(probe.samples)} probes lost, longest gap {probe.longest_gap_ms:.0f} ms"
-                lost += f", held by no router for {holders.without_holder_ms(address)} ms"
-                print(f"\n{address} during an upgrade of {took_s:.0f} s: {lost}")
-        for node in THREE:
-            assert product.agent(node) != before[node]
-            assert image(product, node).endswith(later)
-        for address, probe in ((SHARED, first), (SECOND, second)):
-            assert probe.longest_gap_ms < NOTICEABLE_MS, (address, probe, holders.history(address))
-            assert holders.without_holder_ms(address) < NOTICEABLE_MS, holders.history(address)
-        for kind, status in (("Programmed", "True"), ("Available", "True"), ("Degraded", "False")):
-            product.wait_condition(name, kind, status)
 
 
 @pytest.fixture

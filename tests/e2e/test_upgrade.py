@@ -19,7 +19,7 @@ SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 THREE = ("node1", "node2", "node3")
 PODS = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
 PROBE_MS = 10
-"""Probes have real-time priority, so a shorter interval delays the pods. test_release_upgrade.py uses 1 ms."""
+"""Probes have real-time priority, so a shorter interval delays the pods."""
 NOTICEABLE_MS = 500
 """Maximum interruption of a planned move, as in test_handover.py."""
 

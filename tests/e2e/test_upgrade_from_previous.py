@@ -24,7 +24,7 @@ from vyos_cluster.lab.traffic import Connections
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
 PREVIOUS = "e61c0042"
-"""The commit of 0.2.0, and the tag of its images. Until the next release, these sources have the same version."""
+"""The commit of 0.2.0, and the tag of its images."""
 
 
 @pytest.fixture

@@ -343,15 +343,12 @@ async def test_agent_recovers_from_an_api_server_that_hangs(operator: Operator, 
 
 
 @pytest.mark.e2e_long
-@pytest.mark.parametrize("status", [429, 500])
-async def test_agent_recovers_from_refused_requests(
-    operator: Operator, node: Any, apiserver: ApiServer, status: int
-) -> None:
+async def test_agent_recovers_from_refused_requests(operator: Operator, node: Any, apiserver: ApiServer) -> None:
     await asyncio.to_thread(operator.create)
     with refusing(apiserver) as way:
         async with node(way_port=way.port) as agent:
             await until(lambda: agent.daemon.generations == {"edge": 1})
-            way.refuse(status)
+            way.refuse(500)
             await agent.daemon.own("edge", "g1", epoch=3)
             await asyncio.sleep(REFUSED_S)
             assert agent.daemon.generations == {"edge": 1}

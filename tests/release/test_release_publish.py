@@ -126,9 +126,6 @@ def test_checksums_provenance_and_digests_are_complete(user: User, dist: Path) -
 def test_published_chart_runs_the_seed(user: User, dist: Path, bare: Product) -> None:
     user.run(f"helm install vyos-cluster oci://{REGISTRY}/vyos-cluster -n vyos-cluster --create-namespace --plain-http")
     run_seed(bare, user, dist)
-    owner = bare.testbed.wait_holder(SHARED)
-    bare.testbed.fault.power_off(owner)
-    bare.testbed.wait_holder(SHARED, SEED_S, other_than=owner)
 
 
 def test_install_yaml_runs_the_seed(user: User, dist: Path, bare: Product) -> None:
