@@ -49,8 +49,10 @@ def run(names: list[str]) -> int:
     if unknown := set(names) - set(PHASES):
         raise TestbedError(f"PHASES: {', '.join(unknown)} is not valid; choose from {', '.join(PHASES)}")
     began_s = time.monotonic()
+    if packages.can_install():  # first, because a phase may lack only these
+        packages.install(packages.TEST_PACKAGES)
     if any(not PHASES[name].lacks() for name in names):
-        _install()
+        _install_kubernetes()
     is_ci = requirements.is_ci()
     verdicts, rows, left_out = [], [], []
     for name in names:
@@ -69,10 +71,8 @@ def run(names: list[str]) -> int:
     return 0 if "passed" in verdicts and "FAILED" not in verdicts else 1
 
 
-def _install() -> None:
-    """Install what this user can. The sandbox has no network, so the tests cannot do that themselves."""
-    if packages.can_install():
-        packages.install(packages.TEST_PACKAGES)
+def _install_kubernetes() -> None:
+    """Install Kubernetes if it can run. The sandbox has no network, so the tests cannot do that themselves."""
     if not requirements.lacks_api_server():
         for version in (os.environ.get(bins.CHOICE, ""), bins.OLDEST):
             if subprocess.call([sys.executable, HERE / "testbed", "bins"], env=os.environ | {bins.CHOICE: version}):
