@@ -129,10 +129,15 @@ chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (
 	@$(RUN) hack.chaos --minutes $${MINUTES:-10} $${SEED:+--seed $$SEED}
 
 .PHONY: matrix
-matrix: setup ## cause each fault of a router pair, or ROWS, and judge the clients' traffic (testbed/matrix/README.md)
+matrix: setup ## cause each fault of a router pair, or ROWS, judge the clients' traffic, and write docs/matrix.md (testbed/matrix/README.md)
 	@$(TESTBED) deps
 	@set -f; $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \
-	  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD; } | sha256sum | cut -c1-8)
+	  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD -- ':!docs'; } | sha256sum | cut -c1-8)
+
+.PHONY: soak
+soak: setup ## run a gateway on the testbed for MINUTES (120; at most 180), with traffic, changing pods and six faults
+	@$(TESTBED) deps
+	$(PYTEST) -q -s tests/e2e/test_soak.py
 
 .PHONY: mutants
 mutants: setup ## remove each safeguard of the core, and check that a test fails
@@ -157,10 +162,6 @@ BENCH_gateway = $(BENCH_all)
 BENCH_takeover = $(BENCH_all)
 BENCH_draw = $(BENCH_all)
 BENCH_scale = $(RUN) benchmarks.scale --clusters $${CLUSTERS:-1000} --quiet-minutes $${QUIET:-10}
-
-.PHONY: soak
-soak: setup ## check that no group moves and no memory grows: REST_MINUTES (30) at rest, LOAD_MINUTES (10) with busy CPUs
-	@$(RUN) benchmarks.soak --rest-minutes $${REST_MINUTES:-30} --load-minutes $${LOAD_MINUTES:-10}
 
 ##@ Edit
 

@@ -568,7 +568,7 @@ def _round(seed: str, events: list[str], end_s: float, drawn: collections.Counte
 def _matrix_round(seed: str, drawn: collections.Counter[str]) -> bool:
     """Run two random faults of the matrix on a random system. Returns whether the row is right."""
     rng = random.Random(seed)
-    system = rng.choice([name for name, kind in SYSTEMS.items() if kind.has_status])
+    system = rng.choice([name for name, kind in SYSTEMS.items() if kind.is_ours])
     ((_, row),) = rng.sample(runner.select([f"{system}=random"], seed), 1)
     print(f"chaos: round {seed}: {system}={faults.name(row)}", flush=True)
     drawn.update(map(str, row))

@@ -54,8 +54,6 @@ class TrialWatcher(AddressListener):
         self.changes: list[Change] = []
         self.addresses: dict[str, set[str]] = {node: set() for node in places}
         """All shared addresses that each router has, including those that are not probed."""
-        self.counts = dict.fromkeys(places, 0)
-        """How often each router has added or removed one of them."""
 
     def owners(self) -> set[str]:
         """Return the routers that have the probed address now."""
@@ -64,7 +62,6 @@ class TrialWatcher(AddressListener):
     def record(self, events: Iterator[AddressEvent]) -> None:
         at_ns = time.time_ns()
         for node, _, address, _, holds, _ in events:
-            self.counts[node] += holds != (address in self.addresses[node])
             (self.addresses[node].add if holds else self.addresses[node].discard)(address)
             if address == SHARED and self.holds[node] != holds:  # a renewal of the lifetime is not a change
                 self.holds[node] = holds

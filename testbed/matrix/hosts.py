@@ -13,8 +13,8 @@ from testbed import netns
 from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, ARP_REQUEST, BROADCAST, ETH_P_ARP, checksum
 
 STEP_S = 0.2
-STEPS_MAX = 18_000
-"""An hour."""
+STEPS_MAX = 65_535
+"""The largest sequence number. That is three and a half hours."""
 REPLY_S = 1.0
 """A later reply counts as lost. The kernel queues requests while it resolves the gateway."""
 _ECHO = struct.Struct("!BxHHH")

@@ -38,7 +38,7 @@ class RealSite:
     def __init__(self, routers: Gateway, system: Recommended, hosts: dict[str, str]) -> None:
         """`hosts` has the namespace of each host on the LAN."""
         self.routers, self.system, self._hosts = routers, system, hosts
-        self.members, self.limit_s, self.has_status = system.members, system.limit_s, system.has_status
+        self.members, self.limit_s, self.has_status = system.members, system.limit_s, system.is_ours
         self.clients = [
             routers.keep(Client(hosts["client"], system.destination, new_flows=False)),
             routers.keep(Client(hosts["visitor"], system.destination, new_flows=True)),
@@ -53,7 +53,7 @@ class RealSite:
     def connect(self) -> list[Callable[[], bool]]:
         routers, ports = self.routers, range(7000, 7000 + CONNECTIONS) if self.system.keeps_connections else ()
         pairs = [pair(routers, routers.client, routers.server, (self.system.destination, port)) for port in ports]
-        return [functools.partial(_works, ends) for ends in pairs]
+        return [functools.partial(works, ends) for ends in pairs]
 
     def holders(self) -> set[str]:
         return {router.name for router in self.running if router.ip("address", "show", "to", self.system.shared)}
@@ -106,10 +106,7 @@ class RealSite:
                 router.ip("address", "flush", "to", address)
 
     def _program_switches(self) -> None:
-        drops = "".join(f"{match} drop\n" for fault in self._faults for match in self._dropped(fault))
-        chain = f"chain forward {{ type filter hook forward priority 0\n{drops} }}"
-        table = "table bridge faults"
-        netns.run(*self.routers.lan.inside("nft", f"{table}\ndelete {table}\n{table} {{\n{chain}\n}}"))
+        drop(self.routers.lan.place, [match for fault in self._faults for match in self._dropped(fault)])
         down = {port for fault in self._faults for port in self._without_carrier(fault)}
         batch = self.routers.hooks.parent / "carriers"  # one process, so that the ports change together
         batch.write_text("".join(f"link set {port} {'down' if port in down else 'up'}\n" for port in down ^ self._down))
@@ -119,8 +116,7 @@ class RealSite:
     def _dropped(self, fault: Fault) -> list[str]:
         """Return what the switches drop, as matches of nftables."""
         if fault.kind in PORT_FAULTS:
-            directions = _DIRECTIONS.get(fault.kind, ("iifname", "oifname"))
-            return [f"{direction} {PORTS[fault.part]} {_MATCHES.get(fault.kind, '')}" for direction in directions]
+            return dropped_at(PORTS[fault.part], fault.kind)
         if fault.kind in SPLITS:
             side = "{ " + ", ".join(f"p-{host}" for host in ("r2", *SPLITS[fault.kind])) + " }"
             return [f"iifname {side} oifname != {side}", f"iifname != {side} oifname {side}"]
@@ -180,7 +176,22 @@ def site(directory: Path, kind: type[Recommended]) -> Iterator[RealSite]:
             yield built
 
 
-def _works(ends: tuple[socket.socket, socket.socket]) -> bool:
+def dropped_at(port: str, kind: str) -> list[str]:
+    """Return what a switch port with one of PORT_FAULTS drops, as matches of nftables."""
+    directions = _DIRECTIONS.get(kind, ("iifname", "oifname"))
+    return [f"{direction} {port} {_MATCHES.get(kind, '')}" for direction in directions]
+
+
+def drop(switch: str, matches: list[str]) -> None:
+    """Let the bridges in the namespace `switch` drop the matching frames, instead of those of the previous call."""
+    rules = "".join(f"{match} drop\n" for match in matches)
+    chain = f"chain forward {{ type filter hook forward priority 0\n{rules} }}"
+    table = "table bridge faults"
+    netns.ip("netns", "exec", switch, "nft", f"{table}\ndelete {table}\n{table} {{\n{chain}\n}}")
+
+
+def works(ends: tuple[socket.socket, socket.socket]) -> bool:
+    """Return whether a TCP connection carries data in both directions."""
     try:
         talk(ends)
     except (AssertionError, OSError):

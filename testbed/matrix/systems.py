@@ -19,11 +19,12 @@ from vyos_cluster.lab import wiring
 class Recommended:
     """examples/gateway.yaml, with its firewall."""
 
+    title = "the gateway"
     members: tuple[str, ...] = PAIR
     shared, destination, target = INSIDE, FAR, "198.51.100.9"
     """The clients' gateway, what they ping, and what the check pings."""
     limit_s = 15
-    keeps_connections = has_status = has_cable = True
+    keeps_connections = is_ours = has_cable = True
 
     def __init__(self, routers: Gateway) -> None:
         self.routers, self.group = routers, routers.spec["groups"][0]
@@ -69,6 +70,7 @@ class Recommended:
 class Plain(Recommended):
     """One link and one address, which the clients ping."""
 
+    title = "a floating IP on one link"
     destination = INSIDE
     keeps_connections = has_cable = False
 
@@ -84,6 +86,7 @@ class Plain(Recommended):
 class Ipv6(Recommended):
     """The gateway without shared IPv4 addresses."""
 
+    title = "only IPv6"
     shared, destination, target = "fd00::1", "2001:db8:9::1", "2001:db8:9::9"
 
     def prepare(self) -> None:
@@ -95,12 +98,16 @@ class Ipv6(Recommended):
 
 
 class VirtualMac(Recommended):
+    title = "a virtual MAC"
+
     def prepare(self) -> None:
         super().prepare()
         self.group["virtualMAC"] = {"vrid": 51}
 
 
 class Fast(Recommended):
+    title = "fast takeover"
+
     def prepare(self) -> None:
         super().prepare()
         self.routers.spec["fastTakeover"] = {"timeout": "300ms"}
@@ -109,12 +116,14 @@ class Fast(Recommended):
 class Three(Recommended):
     """Three members. A switch takes the place of the direct cable."""
 
+    title = "three routers"
     members = (*PAIR, "r3")
 
 
 class SecondLan(Recommended):
     """The clients' LAN has neither heartbeats nor a check. Both are on another LAN, eth3."""
 
+    title = "clients on a LAN without heartbeats, who may wait 60 s"
     limit_s = 60
 
     def prepare(self) -> None:
@@ -132,7 +141,7 @@ class SecondLan(Recommended):
 class Keepalived(Recommended):
     """One instance on the LAN, which tracks the uplink. It runs without conntrackd."""
 
-    keeps_connections = has_status = False
+    keeps_connections = is_ours = False
 
     @staticmethod
     def has_part(fault: Fault) -> bool:
