@@ -18,6 +18,7 @@ from benchmarks.gateway import plan as gateway_plan
 from benchmarks.gateway import systems as gateway_systems
 from benchmarks.gateway import trials as gateway_trials
 from benchmarks.results import BUILD, Results
+from testbed import commits
 from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code, progress
 
@@ -84,7 +85,7 @@ def _measure(options: argparse.Namespace) -> Results:
         results.run["failed"] += _in_turn(takeovers, deadline_s, results.takeover.extend)
         results.run["complete"] = what == "all" and not (limited or n) and time.monotonic() < deadline_s
     finally:
-        if facts["commit"] and not machine.is_code_of(facts["commit"]):  # the daemons start from the working tree
+        if facts["commit"] and not commits.is_checked_out(facts["commit"]):  # the daemons start from the working tree
             results.run["commit"] = facts["commit"] = None
         took_s = time.monotonic() - begun_s
         results.run |= {"minutes": round(took_s / 60), "steal": round((machine.stolen_s() - stolen_s) / took_s, 4)}

@@ -11,12 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.failover.systems import SYSTEMS
-from testbed.paths import REPO
+from testbed import commits
 from testbed.programs import packages
-from testbed.shell import TestbedError, quiet, run
+from testbed.shell import TestbedError, run
 from vyos_api import __version__
 
-GIT = ("git", "-C", str(REPO))
 TOOLS = ("git", "iproute2", "procps", "util-linux")
 POLICY = Path("/usr/sbin/policy-rc.d")
 """A script that exits with 101 prevents packages from starting services (Debian policy 9.3.3.1)."""
@@ -34,23 +33,12 @@ def prepare(systems: Sequence[str], more_packages: Sequence[str] = ()) -> dict[s
     versions = {name: SYSTEMS[name].build() or _version(SYSTEMS[name].packages) for name in systems}
     versions |= {name: _version([name]) for name in more_packages}
     started = time.strftime("%Y-%m-%dT%H:%M:%S")
-    return {"machine": _machine(), "versions": versions, "commit": _commit(), "started": started}
+    return {"machine": _machine(), "versions": versions, "commit": commits.current(), "started": started}
 
 
 def stolen_s() -> float:
     """Return for how long a hypervisor has kept the CPUs waiting since the boot, as an average over the CPUs."""
     return int(_first("/proc/stat", "cpu ").split()[8]) / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
-
-
-def is_code_of(commit: str) -> bool:
-    """Return True if the working tree has the code of this commit. Documents do not count."""
-    code = ("--", ".", ":!docs", ":!*.md")
-    return quiet(*GIT, "diff", "--quiet", commit, *code) and not run(*GIT, "status", "--porcelain", *code)
-
-
-def _commit() -> str | None:
-    """Return the commit of the code, or None if it has uncommitted changes or is not in Git."""
-    return run(*GIT, "rev-parse", "--short=8", "HEAD").strip() if is_code_of("HEAD") else None
 
 
 @contextlib.contextmanager

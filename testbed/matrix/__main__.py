@@ -7,16 +7,19 @@ import collections
 import os
 import secrets
 import sys
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import msgspec
 
-from testbed.matrix import faults, trial
+from testbed import commits
+from testbed.matrix import faults, page, trial
 from testbed.matrix.faults import Row
 from testbed.matrix.runner import run, select
-from testbed.matrix.systems import SYSTEMS, Keepalived
+from testbed.matrix.systems import SYSTEMS
 from testbed.matrix.trial import Outcome
+from testbed.paths import REPO
 from testbed.programs import packages
 from testbed.shell import TestbedError
 from vyos_cluster.output.diagnostics import CommandError
@@ -65,8 +68,9 @@ def main() -> int:
         selected = select(options.rows, seed.read_text())
     except ValueError as error:
         parser.error(str(error))
-    if any(issubclass(SYSTEMS[system], Keepalived) for system, _ in selected):
+    if not all(SYSTEMS[system].is_ours for system, _ in selected):
         packages.install(["keepalived"])
+    commit = commits.current()
     with ThreadPoolExecutor(options.sites) as threads:
         outcomes = list(threads.map(lambda job: judge(job[0], job[1], options.results), selected))
     verdicts: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
@@ -75,8 +79,22 @@ def main() -> int:
     for system, counts in verdicts.items():
         summary = ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common())
         print(f"{system}: {summary}; logs are in {options.results / system}")
-    ours = (counts for system, counts in verdicts.items() if not issubclass(SYSTEMS[system], Keepalived))
-    return int(None in outcomes or any(counts["wrong"] for counts in ours))
+    if None in outcomes:
+        return 1
+    if options.rows == EVERYTHING:
+        _write_page(zip(selected, filter(None, outcomes), strict=True), commit, options.results)
+    return int(any(counts["wrong"] for system, counts in verdicts.items() if SYSTEMS[system].is_ours))
+
+
+def _write_page(outcomes: Iterable[tuple[tuple[str, Row], Outcome]], commit: str | None, results: Path) -> None:
+    """Write to docs/ if the code of `commit` has run, and otherwise to `results`."""
+    by_system: dict[str, dict[Row, Outcome]] = collections.defaultdict(dict)
+    for (system, row), outcome in outcomes:
+        by_system[system][row] = outcome
+    if commit and commits.is_checked_out(commit):
+        print(f"wrote {page.write(by_system, commit, REPO / 'docs')}")
+    else:
+        print(f"wrote {page.write(by_system, 'none', results)}; the code has uncommitted changes")
 
 
 def _verdict(system: str, row: Row, outcome: Outcome | None) -> str:
@@ -84,7 +102,7 @@ def _verdict(system: str, row: Row, outcome: Outcome | None) -> str:
         return "not run"
     if not outcome.marks:
         return "right"
-    is_open = SYSTEMS[system].has_status and trial.is_left_open(row, outcome, has_cable=SYSTEMS[system].has_cable)
+    is_open = SYSTEMS[system].is_ours and trial.is_left_open(row, outcome, has_cable=SYSTEMS[system].has_cable)
     return "left open" if is_open else "wrong"
 
 

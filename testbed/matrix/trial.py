@@ -67,6 +67,10 @@ class Mark(enum.StrEnum):
     STAYS_RED = "stays-red"
 
 
+NOT_SERVED = {Mark.UNSERVED, Mark.SLOW, Mark.INTERRUPTED}
+"""The marks that the clients' pings during the fault decide."""
+
+
 class Outcome(msgspec.Struct):
     """The result of a row, which is right if it has no marks."""
 
@@ -112,7 +116,7 @@ def is_left_open(row: Row, outcome: Outcome, *, has_cable: bool) -> bool:
     """Return whether docs/limits.md excuses all marks of a row, because its only heartbeat link is lossy."""
     is_lossy = any(fault.kind == "loss" and fault.part.endswith(".lan") for fault in row)
     has_second_link = has_cable and all(fault.part != "cable" for fault in row)
-    return is_lossy and not has_second_link and set(outcome.marks) <= {Mark.UNSERVED, Mark.SLOW, Mark.INTERRUPTED}
+    return is_lossy and not has_second_link and set(outcome.marks) <= NOT_SERVED
 
 
 def _last_fault(site: Site, row: Row, watch_s: float) -> Outcome:

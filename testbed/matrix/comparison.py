@@ -1,0 +1,69 @@
+"""What the page and its picture compare: the single faults in words, and what clients experience in each. Pure."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+
+from testbed.matrix import faults
+from testbed.matrix.faults import PAIR, Fault, Row
+from testbed.matrix.systems import Recommended
+from testbed.matrix.trial import NOT_SERVED, WATCH_S, Outcome
+
+Outcomes = Mapping[str, Mapping[Row, Outcome]]
+"""The results of a run, by the name of the system."""
+
+WINDOW_S = Recommended.limit_s + WATCH_S
+COMPARED = {"gateway": "VyosCluster", "keepalived": "keepalived, one instance", "sync-group": "keepalived, sync group"}
+_PARTS = {
+    "r1": "Owner",
+    "r1.lan": "Owner's LAN port",
+    "r1.wan": "Owner's uplink",
+    "r2": "Standby",
+    "r2.lan": "Standby's LAN port",
+    "r2.wan": "Standby's uplink",
+    "cable": "Direct cable",
+}
+_KINDS = {
+    "off": "loses power",
+    "killed": "all daemons killed",
+    "frozen": "all daemons frozen",
+    "no-forward": "forwarding off",
+    "carrier": "no carrier",
+    "silent": "drops everything",
+    "no-rx": "receives nothing",
+    "no-tx": "sends nothing",
+    "no-mcast": "drops multicast",
+    "loss": "50 % loss",
+}
+_ELSEWHERE = {
+    "target": "ping target down",
+    "provider": "provider down",
+    "lan": "LAN switch off",
+    "wan": "WAN switch off",
+}
+
+
+class Service(enum.Enum):
+    """What the clients experience during a fault."""
+
+    SERVED = "served"
+    NOT_SERVED = "not served"
+    IMPOSSIBLE = "no router could"
+
+
+def service(row: Row, outcome: Outcome) -> Service:
+    if NOT_SERVED & set(outcome.marks):
+        return Service.NOT_SERVED
+    return Service.SERVED if faults.able(row, PAIR) else Service.IMPOSSIBLE
+
+
+def sections() -> dict[str, dict[Fault, str]]:
+    """Return the label of each single fault, by the heading of its part."""
+    labels: dict[str, dict[Fault, str]] = {heading: {} for heading in (*_PARTS.values(), "Elsewhere")}
+    for fault in faults.SINGLES:
+        if fault.part in _PARTS:
+            labels[_PARTS[fault.part]][fault] = _KINDS[fault.kind]
+        else:
+            labels["Elsewhere"][fault] = _ELSEWHERE[fault.part]
+    return labels
