@@ -1,4 +1,5 @@
-# A tag such as v0.2.0 publishes the release. CONTRIBUTING.md lists the repository's settings for it.
+# A tag such as v0.2.0 publishes the release, if `make test` passes. This workflow has never run.
+# CONTRIBUTING.md lists the repository's settings for it.
 # Each job has only the permissions that it needs, and can be repeated by itself.
 name: release
 on:
@@ -10,7 +11,12 @@ defaults:
   run:
     shell: bash  # with pipefail
 jobs:
-  check:
+  test:
+    uses: ./.github/workflows/test.yaml
+    permissions:
+      contents: read
+
+  docs:
     runs-on: ubuntu-24.04
     permissions:
       contents: read
@@ -19,12 +25,12 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
-      - run: make check docs PYTHON=python3.11
+      - run: make docs PYTHON=python3.11
       - uses: actions/upload-pages-artifact@v4
         with: {path: build/site, retention-days: 30}
 
   publish:
-    needs: check
+    needs: [test, docs]
     runs-on: ubuntu-24.04
     permissions:
       contents: read

@@ -1,0 +1,33 @@
+# Runs each night what is too long for a merge, on the machine of test.yaml. The simulator and the matrix draw new
+# seeds, and print how to repeat a failure. This workflow has never run (CONTRIBUTING.md).
+name: scheduled
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+concurrency: scheduled
+jobs:
+  long:
+    name: make ${{ matrix.target }}
+    runs-on: [self-hosted, vyos-cluster]
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [e2e-long, matrix, sim]
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false, fetch-depth: 0}  # the upgrade tests build the previous release
+      - run: apt-get -q update
+      - run: make ${{ matrix.target }}
+        env:
+          HOURS: "50"  # of simulated time
+      - if: ${{ !cancelled() && matrix.target == 'matrix' }}
+        run: tar -czf matrix.tar.gz build/matrix  # an artifact's file names cannot have colons
+      - if: ${{ !cancelled() && matrix.target == 'matrix' }}
+        uses: actions/upload-artifact@v4
+        with: {name: matrix, path: matrix.tar.gz}
+      - if: always()
+        run: make down
