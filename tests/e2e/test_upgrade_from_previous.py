@@ -72,8 +72,6 @@ def test_helm_upgrade_loses_no_connection(product: Product, connections: Connect
     holders.watch(PUBLIC)
     product.upgrade("--wait")
     wait_ready(product, dict.fromkeys(ROUTERS, VERSION))
-    for router in ROUTERS:  # as the changelog advises
-        gateway.load_firewall(router)
     assert holders.without_holder_ms(PUBLIC) == 0, holders.history(PUBLIC)
     print(survival := connections.check())
     assert survival.survived == 1_000
