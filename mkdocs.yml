@@ -67,6 +67,7 @@ nav:
       - fields.md
       - cli.md
       - conditions.md
+      - matrix.md
       - limits.md
       - benchmarks.md
       - stability.md
