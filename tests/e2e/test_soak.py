@@ -13,7 +13,6 @@ import itertools
 import os
 import re
 import socket
-import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -110,8 +109,10 @@ class KubernetesSite:
             inject.hang(node)
             self._repairs.callback(inject.unhang, node)
         elif fault.kind == "no-forward":
-            wiring.set_sysctl(layout.netns(node), "ipv4/ip_forward", 0)
-            self._repairs.callback(wiring.set_sysctl, layout.netns(node), "ipv4/ip_forward", 1)
+            for interface in layout.INTERFACES:  # the CNI plugin would turn ip_forward on again for the next pod
+                sysctl = layout.netns(node), f"ipv4/conf/{interface}/forwarding"
+                wiring.set_sysctl(*sysctl, 0)
+                self._repairs.callback(wiring.set_sysctl, *sysctl, 1)
         else:
             port = f"{node}.{'eth0' if link == 'lan' else 'eth1'}"
             site.drop(layout.LAN_NETNS, site.dropped_at(port, fault.kind))
@@ -183,7 +184,7 @@ def rest(built: KubernetesSite, holders: Holders, until_s: float, samples: list[
 
 
 def growth(samples: list[dict[str, Usage]]) -> Iterator[str]:
-    """Compare the medians of the first and the last tenth, and yield each process that has ended or grown too much."""
+    """Compare the minima of the first and the last tenth, and yield each process that has ended or grown too much."""
     assert samples[0], "no process was found"
     tenth = max(1, len(samples) // 10)
     for process in sorted(samples[0].keys() & samples[1].keys()):  # a child has its parent's name until its exec
@@ -191,7 +192,7 @@ def growth(samples: list[dict[str, Usage]]) -> Iterator[str]:
             yield f"{process} has ended"
             continue
         first, last = (
-            Usage(*map(statistics.median, zip(*(sample[process] for sample in part), strict=True)))
+            Usage(*map(min, zip(*(sample[process] for sample in part), strict=True)))
             for part in (samples[:tenth], samples[-tenth:])
         )
         more_kib, more_descriptors = last.memory_kib - first.memory_kib, last.descriptors - first.descriptors
