@@ -123,3 +123,13 @@ def test_udp_flow_of_a_pod_on_a_member_works_after_each_planned_move(product: Pr
             assert product.ask(owner, {"op": "force", "to": "Active"})["ok"]
             product.wait_owner(NAME, NAME, owner)
             wait_round_trip(server, owner.encode(), 10)
+
+
+def test_connections_of_other_nodes_survive_a_loss_of_power(product: Product) -> None:
+    with connected("node3", "node2") as traffic:
+        assert_stays_green(product, NAME)
+        product.testbed.fault.power_off("node1")
+        product.wait_owner(NAME, NAME, "node2")
+        assert survivors(traffic) == {"node3": COUNT, "node2": 0}
+    with connected("node3", "node2"):
+        product.wait_condition(NAME, "FailoverReady", "False", reason="NoStandby")

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from testbed import netns
-from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, tcp
+from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, pair, talk, tcp
 from testbed.lan.mistakes import (
     FAR,
     MISTAKES,
@@ -223,3 +223,22 @@ def test_ipv6_has_its_own_check_and_next_hop(tmp_path: Path, gateway: str, more:
         routers.settle(r2)
         routers.port(r1, "blocked", 1)
         await_report(routers, "NextHopUnreachable", "fd01::14")
+
+
+@long
+@pytest.mark.timeout(800)
+def test_outage_of_the_provider(tmp_path: Path) -> None:
+    with example(tmp_path) as routers:
+        routers.traffic.probe_s = 0.2
+        idle = [pair(routers, routers.client, routers.server, (FAR, port)) for port in range(7000, 7020)]
+        routers.port(routers.server, "blocked", 1)
+        time.sleep(600)
+        routers.port(routers.server, "forwarding", 1)
+        ended_s = time.monotonic()
+        wait(lambda: client_works(routers, 0.2), "the traffic", 5)
+        back_s = time.monotonic() - ended_s
+        talk(*idle)
+        await_green(routers)
+        moves = sum(len(routers.claims(router)) for router in routers.routers) - 1
+        print(f"\n{moves} moves; traffic is back after {back_s:.1f} s")
+        assert moves <= 4
