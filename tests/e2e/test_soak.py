@@ -30,7 +30,7 @@ from testbed.gateway import INSIDE, NAME, ROUTERS, SERVER
 from testbed.machines import cgroups
 from testbed.matrix import faults, site, trial
 from testbed.matrix.faults import PAIR, Fault
-from testbed.matrix.hosts import Client
+from testbed.matrix.hosts import STEP_S, STEPS_MAX, Client
 from testbed.matrix.systems import Recommended
 from testbed.product import Product
 from testbed.shell import progress
@@ -39,6 +39,7 @@ from vyos_cluster.lab import wiring
 pytestmark = pytest.mark.soak
 
 DURATION_S = int(os.environ.get("MINUTES", "120")) * 60
+EXTRA_S = 1_200
 FAULTS = faults.parse("r1:off+r1.lan:silent+r1:frozen+r1.wan:no-tx+r2.lan:no-rx+r1:no-forward")
 BUSY, IDLE = 5, 100
 SAMPLE_S, POD_S = 5, 20
@@ -46,7 +47,8 @@ GROWTH_MAX_KIB = 2_048
 """Two arenas of Python's allocator. In 90 minutes, this is 100 bytes for each received heartbeat."""
 GROWTH_MAX_DESCRIPTORS = 2
 """A pool of connections to the API server varies by this much."""
-PROGRAM = re.compile(r"vyos-cluster-(?:heartbeat|kube-sync|operator)(?=\0)|vyos_agent\.conntrack")
+PROGRAMS = ("vyos-cluster-heartbeat", "vyos-cluster-kube-sync", "vyos-cluster-operator", "vyos_agent.conntrack")
+PROGRAM = re.compile(rf"({'|'.join(PROGRAMS)})\0")
 
 
 class Usage(NamedTuple):
@@ -98,6 +100,10 @@ class KubernetesSite:
             for condition in self._product.status(NAME)["conditions"]
             if condition["status"] != GREEN.get(condition["type"], condition["status"])
         }
+
+    def transitions(self) -> set[tuple[str, str]]:
+        """Return each condition's type, and when it last changed."""
+        return {(entry["type"], entry["lastTransitionTime"]) for entry in self._product.status(NAME)["conditions"]}
 
     def cause(self, fault: Fault) -> None:
         router, _, link = fault.part.partition(".")
@@ -161,21 +167,21 @@ def usages() -> dict[str, Usage]:
                 if program := PROGRAM.search(Path(f"/proc/{pid}/cmdline").read_text()):
                     sizes_kib = re.findall(r"(?:RssAnon|VmSwap):\s+(\d+)", Path(f"/proc/{pid}/status").read_text())
                     descriptors = len(list(Path(f"/proc/{pid}/fd").iterdir()))
-                    by_process[f"{node} {program[0]} {pid}"] = Usage(sum(map(int, sizes_kib)), descriptors)
+                    by_process[f"{node} {program[1]} {pid}"] = Usage(sum(map(int, sizes_kib)), descriptors)
     return by_process
 
 
 def rest(built: KubernetesSite, holders: Holders, until_s: float, samples: list[dict[str, Usage]]) -> Iterator[str]:
     """Yield each alarm, move and loss during a time without a fault, and append to `samples`."""
-    began_s, reported = time.monotonic(), set[str]()
+    began_s, transitions = time.monotonic(), built.transitions()
     holders.watch(INSIDE)
     while time.monotonic() < until_s:
         with built.connection() as works:
             time.sleep(SAMPLE_S)
             if not works():
                 yield "a new connection has failed"
-        before, reported = reported, built.reports()
-        yield from reported - before
+        before, transitions = transitions, built.transitions()
+        yield from (f"{kind} has changed at {at}; now: {built.reports()}" for kind, at in transitions - before)
         samples.append(usages())
     if len(history := holders.history(INSIDE)) > 1:
         yield f"the group has moved: {history}"
@@ -185,7 +191,7 @@ def rest(built: KubernetesSite, holders: Holders, until_s: float, samples: list[
 
 def growth(samples: list[dict[str, Usage]]) -> Iterator[str]:
     """Compare the minima of the first and the last tenth, and yield each process that has ended or grown too much."""
-    assert samples[0], "no process was found"
+    assert {process.split()[1] for process in samples[0]} == set(PROGRAMS)
     tenth = max(1, len(samples) // 10)
     for process in sorted(samples[0].keys() & samples[1].keys()):  # a child has its parent's name until its exec
         if process not in samples[-1]:
@@ -217,8 +223,9 @@ def soak(built: KubernetesSite, holders: Holders) -> Iterator[str]:
     yield from growth(samples)
 
 
-@pytest.mark.timeout(DURATION_S + 1_200, func_only=True)
+@pytest.mark.timeout(DURATION_S + EXTRA_S, func_only=True)
 def test_gateway_serves_its_clients_for_hours(product: Product, holders: Holders) -> None:
+    assert DURATION_S + EXTRA_S < STEPS_MAX * STEP_S, "MINUTES is longer than the client can ping"
     failures = []
     with running(product, example()) as busy, contextlib.ExitStack() as stack:
         built = KubernetesSite(product, stack)
