@@ -25,7 +25,7 @@ from testbed.shell import TestbedError
 from vyos_cluster.output.diagnostics import CommandError
 
 EVERYTHING = (
-    "sync-group,keepalived,gateway,plain=singles",
+    "gateway,plain,keepalived,sync-group,scripts=singles",
     "ipv6,virtual-mac,fast,three,second-lan=ports",
     "gateway=hard",
     "gateway=traps",
@@ -62,7 +62,9 @@ def main() -> int:
     parser.add_argument("--sites", type=int, default=SITES_PER_CPU * len(os.sched_getaffinity(0)))
     options = parser.parse_args()
     options.results.mkdir(parents=True, exist_ok=True)
-    if not (seed := options.results / "seed").exists():
+    seed = options.results / "seed"
+    is_resumed = seed.exists()
+    if not is_resumed:
         seed.write_text(str(secrets.randbelow(10**9)))
     try:
         selected = select(options.rows, seed.read_text())
@@ -70,7 +72,8 @@ def main() -> int:
         parser.error(str(error))
     if not all(SYSTEMS[system].is_ours for system, _ in selected):
         packages.install(["keepalived"])
-    commit = commits.current()
+    # A resumed run is not published, because it gives a row that ended with an error a second chance.
+    commit = None if is_resumed else commits.current()
     with ThreadPoolExecutor(options.sites) as threads:
         outcomes = list(threads.map(lambda job: judge(job[0], job[1], options.results), selected))
     verdicts: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
@@ -94,7 +97,7 @@ def _write_page(outcomes: Iterable[tuple[tuple[str, Row], Outcome]], commit: str
     if commit and commits.is_checked_out(commit):
         print(f"wrote {page.write(by_system, commit, REPO / 'docs')}")
     else:
-        print(f"wrote {page.write(by_system, 'none', results)}; the code has uncommitted changes")
+        print(f"wrote {page.write(by_system, 'unknown', results)}; only a first run of committed code is published")
 
 
 def _verdict(system: str, row: Row, outcome: Outcome | None) -> str:

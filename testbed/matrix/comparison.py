@@ -14,7 +14,12 @@ Outcomes = Mapping[str, Mapping[Row, Outcome]]
 """The results of a run, by the name of the system."""
 
 WINDOW_S = Recommended.limit_s + WATCH_S
-COMPARED = {"gateway": "VyosCluster", "keepalived": "keepalived, one instance", "sync-group": "keepalived, sync group"}
+COMPARED = {
+    "gateway": "VyosCluster",
+    "keepalived": "keepalived, one instance",
+    "sync-group": "keepalived, sync group",
+    "scripts": "keepalived, more scripts",
+}
 _PARTS = {
     "r1": "Owner",
     "r1.lan": "Owner's LAN port",
@@ -33,7 +38,7 @@ _KINDS = {
     "silent": "drops everything",
     "no-rx": "receives nothing",
     "no-tx": "sends nothing",
-    "no-mcast": "drops multicast",
+    "no-mcast": "passes only unicast",
     "loss": "50 % loss",
 }
 _ELSEWHERE = {

@@ -56,6 +56,7 @@ SETS = {
     "ports": ("r?.lan:silent", "r?.lan:no-rx"),
     "hard": (
         "cable:carrier+r?.lan:silent",
+        "cable:carrier+r?.lan:loss",
         "cable:carrier+r1.lan:carrier",
         "cable:carrier+r1.lan:no-rx",
         "cable:carrier+lan:off",

@@ -45,9 +45,10 @@ def _summary(outcomes: Outcomes) -> str:
     rows = [row for row in common if faults.able(row, PAIR)]
     served = {system: sum(service(row, outcomes[system][row]) is Service.SERVED for row in rows) for system in COMPARED}
     return (
-        f"Of the faults that all three have, {len(rows)} leave a router that can serve. Clients are served in "
+        f"Of the faults that all systems have, {len(rows)} leave a router that can serve. Clients are served in "
         f"**{served['gateway']}** of them with VyosCluster, in **{served['keepalived']}** with one instance of "
-        f"keepalived, and in **{served['sync-group']}** with its sync group."
+        f"keepalived, and in **{served['sync-group']}** with its sync group, or **{served['scripts']}** "
+        "with two more scripts."
     )
 
 

@@ -15,7 +15,7 @@ from testbed.matrix.trial import Outcome
 
 COLORS = {Service.SERVED: "#0072b2", Service.NOT_SERVED: "#d55e00", Service.IMPOSSIBLE: "#808080"}
 """From the palette of Okabe and Ito, for readers with color blindness."""
-SIZE_IN = 5.4, 9.2
+SIZE_IN = 5.8, 9.2
 
 
 def draw(outcomes: Outcomes, path: Path) -> None:
@@ -28,7 +28,7 @@ def draw(outcomes: Outcomes, path: Path) -> None:
         figure = Figure(figsize=SIZE_IN, layout="constrained", facecolor="white")
         columns = figure.subplots(ncols=len(COMPARED), sharey=True)
         for axes, (system, title) in zip(columns, COMPARED.items(), strict=True):
-            axes.set_title(title.replace(", ", ",\n"), loc="left", size=10, weight="bold", pad=0)
+            axes.set_title(title.replace(", ", ",\n"), loc="left", size=9.5, weight="bold", pad=0)
             axes.set(xlim=(0, WINDOW_S), ylim=(len(lines) - 0.5, -0.5), xticks=[], frame_on=False)
             axes.tick_params(length=0)
             for y, (fault, _) in enumerate(lines):

@@ -6,7 +6,7 @@ import functools
 
 import msgspec
 
-from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway
+from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway
 from testbed.lan.mistakes import FAR, RULES
 from testbed.lan.routers import Router
 from testbed.matrix import status
@@ -14,6 +14,9 @@ from testbed.matrix.faults import PAIR, Fault
 from vyos_agent.daemon.config import standalone_config
 from vyos_api.agent.control_protocol import Report
 from vyos_cluster.lab import wiring
+
+_PING = "/bin/ping -c 1 -i 0.3 -w 1"
+"""It succeeds if one of four requests gets a reply."""
 
 
 class Recommended:
@@ -189,17 +192,27 @@ class KeepalivedSyncGroup(Keepalived):
             router.exec("nft", "add rule inet gateway allow_input ip protocol vrrp accept")
             router.exec("nft", f"insert rule inet gateway postrouting ip saddr {own.partition('/')[0]} accept")
 
+    def scripts(self) -> dict[str, str]:
+        """Return the commands whose failure lowers the priority, by name."""
+        return {"internet": f"{_PING} {self.target}"}
+
     def configuration(self, priority: int) -> str:
-        group = f"""global_defs {{
-              script_user root
-            }}
-            vrrp_script internet {{
-              script "/bin/ping -c 1 -i 0.3 -w 1 {self.target}"
+        scripts = "".join(
+            f"""vrrp_script {name} {{
+              script "{command}"
               interval 2
               fall 3
               rise 2
-              weight -50
+              weight -30
             }}
+            """
+            for name, command in self.scripts().items()
+        )
+        names = "\n".join(self.scripts())
+        group = f"""global_defs {{
+              script_user root
+            }}
+            {scripts}
             vrrp_sync_group gateway {{
               group {{
                 eth0
@@ -207,7 +220,7 @@ class KeepalivedSyncGroup(Keepalived):
               }}
               sync_group_tracking_weight
               track_script {{
-                internet
+                {names}
               }}
             }}
             """
@@ -227,6 +240,14 @@ class KeepalivedSyncGroup(Keepalived):
         return group + "".join(instances)
 
 
+class KeepalivedScripts(KeepalivedSyncGroup):
+    """The sync group also checks its forwarding, and pings a host of the LAN that is always on."""
+
+    def scripts(self) -> dict[str, str]:
+        forwarding = "/bin/grep -q 1 /proc/sys/net/ipv4/ip_forward"
+        return super().scripts() | {"lan": f"{_PING} {CLIENT}", "forwarding": forwarding}
+
+
 SYSTEMS: dict[str, type[Recommended]] = {
     "gateway": Recommended,
     "plain": Plain,
@@ -237,4 +258,5 @@ SYSTEMS: dict[str, type[Recommended]] = {
     "second-lan": SecondLan,
     "keepalived": Keepalived,
     "sync-group": KeepalivedSyncGroup,
+    "scripts": KeepalivedScripts,
 }
