@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import contextlib
 import os
 import signal
 import time
@@ -51,7 +52,6 @@ KEEPALIVED = """global_defs {{
   vrrp_version 3
   vrrp_higher_prio_send_advert true
   script_user root
-  {real_time}
 }}
 vrrp_instance gateway {{
   interface eth0
@@ -210,6 +210,11 @@ class Keepalived(System):
             routers.run(router, "keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files)
             wait((router.directory / "vrrp_pid").exists, "keepalived's VRRP process")
         self._await(routers.routers[0])
+        # vrrp_rt_priority would also set RLIMIT_RTTIME to 10 ms, and the kernel would kill keepalived in a slow reload.
+        for router in routers.routers:
+            vrrp, _ = self.heartbeat_processes(router)
+            with contextlib.suppress(PermissionError):  # our daemon then has no real-time priority either
+                os.sched_setscheduler(vrrp, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(2))
 
     def begin_move(self, router: Router) -> None:
         self._prefer(router)
@@ -243,8 +248,6 @@ class Keepalived(System):
             priority = 254 if router is preferred else 253  # the highest ones have the shortest skew time
             text = self.configuration.format(
                 priority=priority,
-                # With that, the kernel kills keepalived 2.2.7 while it moves ten LANs, despite vrrp_rlimit_rttime.
-                real_time="" if services[2:] else "vrrp_rt_priority 2",
                 interval_s=keepalive_ms / 1000,
                 adverts=dead_ms // keepalive_ms,
                 inside=INSIDE,

@@ -84,6 +84,7 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
             yield pair.row("outage", outage_ms=round(1000 * outage_s))
             system.bring_back(owner)
         traffic.probe_s = PROBE_S
+        system.await_standby()  # keepalived has two owners until its next advertisement
         opened = system.routers.connect(trials.CONNECTIONS)
         time.sleep(trials.REST_S)  # the last connections must be copied
         _power_off(system, pair)
