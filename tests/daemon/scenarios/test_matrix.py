@@ -134,6 +134,7 @@ def test_faults_beside_the_previous_release(tmp_path: Path, old: str, broken: st
         def prepare(self) -> None:
             super().prepare()
             self.routers.lan[old].environment["PYTHONPATH"] = f"{sources}/node-agent/src:{sources}/api/src"
+            self.routers.lan[old].environment["PYTHONDONTWRITEBYTECODE"] = ""
 
     with serving(tmp_path, Mixed) as built:
         assert any(sources.glob("node-agent/**/*.pyc")), "the previous release does not run"
