@@ -273,7 +273,9 @@ class GroupDrill:
                 for group in (group for group in cluster.groups if (cluster.cluster, group.name) == self._names):
                     observed += from_daemon.problems(status.node, cluster, group)
         problems = (*of_member(member, self._names[1], observed), *of_member(self._owner, self._names[1], observed))
-        return list({problem.message: problem for problem in problems}.values())
+        # A failed forwarding check is stated twice. The statement with the effect comes last, so that it is kept.
+        ordered = sorted(problems, key=lambda problem: problem.endangers_failover)
+        return list({problem.message: problem for problem in ordered}.values())
 
 
 def _identity(problem: Problem) -> tuple[str, str, str, str]:

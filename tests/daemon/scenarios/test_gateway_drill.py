@@ -55,6 +55,7 @@ def test_broken_standby_fails_until_it_is_repaired(tmp_path: Path, name: str) ->
         shell(routers, r2, DROPS.undo)
         (trial,) = results(begin(routers.lan[name]), 0, r2="Passed")
         assert trial["checks"]["internet"] is True
+        assert not trial["messages"], "the drill has disproved the earlier failure"
         await_green(routers)
 
 
