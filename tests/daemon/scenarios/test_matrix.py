@@ -110,7 +110,7 @@ def arp_rates(built: RealSite, for_s: int) -> dict[str, tuple[float, int]]:
 def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
     with serving(tmp_path) as built:
         time.sleep(40)  # until the announcements of the first claim have ended
-        at_rest = arp_rates(built, 30)  # one round of probes
+        at_rest = arp_rates(built, 60)  # one period of the refresh
         print(f"\nat rest: {at_rest}")
         assert all(mean <= 1 for mean, _ in at_rest.values())
         for fault in faults.parse("r2.lan:silent+r2.wan:silent+cable:carrier"):

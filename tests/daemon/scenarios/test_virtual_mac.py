@@ -244,8 +244,8 @@ def test_member_without_the_macvlan_ranks_lower_and_serves_with_its_real_address
         for router in routers.routers:
             routers.start(router)
         routers.settle(r2)
-        ((kind, text, state),) = r1.problems()
-        assert (kind, state, "vrrp.51" in text) == ("Routing", "Refused", True)
+        (refusal,) = r1.reported()
+        assert (refusal.kind, refusal.state, "vrrp.51" in refusal.message) == ("Routing", "Refused", True)
         r2.end()
         routers.settle(r1)
         wait(lambda: neighbor(routers.client, INSIDE) not in (MAC4, ""), "the real MAC address")
