@@ -114,3 +114,19 @@ def test_difference_that_spares_pings_is_named(tmp_path: Path) -> None:
         await_report(routers, "RulesetDiffers")
         (trial,) = results(begin(r1), 3, r2="Failed")
         assert any("port_forwards" in message for message in trial["messages"])
+
+
+@long
+@pytest.mark.parametrize(("name", "to"), [("r1", "Standby"), ("r2", "Active")])
+def test_force_waits_for_a_standby_whose_check_has_no_result_yet(tmp_path: Path, name: str, to: str) -> None:
+    check = {"name": "slow", "exec": {"command": "slow"}, "interval": "5s", "timeout": "5s", "members": ["r2"]}
+    with gateway(tmp_path, group={"checks": [check]}) as routers:
+        (routers.hooks / "slow").write_text("#!/bin/sh\nsleep 3\n")
+        (routers.hooks / "slow").chmod(0o755)
+        r1, r2 = routers.routers
+        routers.start_all()
+        r2.end()
+        routers.start(r2)
+        routers.settle(r1)
+        routers.lan[name].ask("force", to=to)
+        routers.settle(r2, timeout_s=15)

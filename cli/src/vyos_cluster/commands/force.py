@@ -158,7 +158,7 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
         with contextlib.suppress(KubectlError):
             views = [view.group() for view in from_resource.views(where.kubectl.clusters()[0], None)]
     causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
-    late = f"no member was ready within {wait_s:g} s"
+    late = f"no member was ready for the request, or the move takes longer than {wait_s:g} s"
     return [f"{'/'.join(key)} has not moved: {refusals.get(key, late)}{causes.get(key, '')}" for key in pending]
 
 

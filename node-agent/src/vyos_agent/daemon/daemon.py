@@ -53,8 +53,8 @@ CLUSTERS_MAX = PLANS_MAX
 """Maximum number of clusters on a node. Each needs one of the guardian's release plans."""
 CONFIRM_S = 30.0
 """How long the daemon in a new pod waits for kube-sync before it serves the clusters in its state directory."""
-COPIES_POLL_S = 0.05
-"""How often a `force` command checks whether its target has synced the conntrack entries."""
+TARGETS_POLL_S = 0.05
+"""How often a `force` command checks whether its target is ready and in sync."""
 
 T = TypeVar("T")
 
@@ -475,17 +475,17 @@ class Daemon:
             daemon_problems=self._self_check.problems,
         )
 
-    async def await_copies(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
-        """Wait until a command's targets are in sync. After a timeout, return why they are not in sync."""
+    async def await_targets(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
+        """Wait until a command's targets are ready and in sync. After a timeout, return why they are not in sync."""
         end_ms = clock.now() + PREPARE_LIMIT_MS
         while True:
-            results = (
-                supervisor.call(Cluster.lacking_copies, command, group) or () for supervisor in self._named(cluster)
-            )
-            reasons = [reason for result in results for reason in result]
-            if not reasons or clock.now() >= end_ms:
+            reasons, is_early = list[str](), False
+            for supervisor in self._named(cluster):
+                reasons += supervisor.call(Cluster.lacking_copies, command, group) or ()
+                is_early |= bool(supervisor.call(Cluster.awaits_target, command, group))
+            if not (reasons or is_early) or clock.now() >= end_ms:
                 return reasons
-            await asyncio.sleep(COPIES_POLL_S)
+            await asyncio.sleep(TARGETS_POLL_S)
 
     def force(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
         """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""

@@ -52,9 +52,10 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         commands = [command.value for command in Force]
         if request.to not in commands:
             raise RequestError(f"to: must be {' or '.join(commands)}")
-        if not request.insist and (why := await daemon.await_copies(Force(request.to), request.cluster, request.group)):
+        command = Force(request.to)
+        if not request.insist and (why := await daemon.await_targets(command, request.cluster, request.group)):
             raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
-        concerned = daemon.force(Force(request.to), request.cluster, request.group)
+        concerned = daemon.force(command, request.cluster, request.group)
         if not concerned:
             raise RequestError(_not_a_member(daemon, request.cluster, request.group))
         return protocol.ForceAnswer(tuple(concerned))

@@ -131,15 +131,28 @@ def _of_standbys(
             yield problem(name, FailoverReason.NOT_IN_SYNC, effect, message)
 
 
+def _forced_moves(
+    status: protocol.ClusterStatus, me: str, command: Force, name: str | None
+) -> Iterator[tuple[protocol.GroupStatus, list[protocol.CandidateReport]]]:
+    """Yield each group that a command would move, with its possible targets, best first."""
+    takes = command is Force.ACTIVE
+    for group in status.groups:
+        if name in (None, group.name) and group.owner is not None and (group.owner == me) != takes:
+            yield group, [member for member in group.candidates if (member.name == me) == takes]
+
+
+def awaits_target(status: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> bool:
+    """Return whether a group of this command has candidates, but none is ready yet, as just after their start."""
+    return any(
+        any(target.candidate for target in targets) and not any(target.ready for target in targets)
+        for _, targets in _forced_moves(status, me, command, name)
+    )
+
+
 def lacking_copies(status: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> Iterator[str]:
     """Yield a message for each group that this command would move to a member that cannot carry its connections."""
-    for group in (g for g in status.groups if name in (None, g.name) and g.owner is not None):
-        if (group.owner == me) == (command is Force.ACTIVE):
-            continue
-        targets = (
-            c for c in group.candidates if (c.name == me if command is Force.ACTIVE else c.ready and c.name != me)
-        )
-        target = next(targets, None)
+    for group, targets in _forced_moves(status, me, command, name):
+        target = next((member for member in targets if member.ready or command is Force.ACTIVE), None)
         if target is None or target.in_sync is None:
             continue
         if not target.in_sync:
