@@ -100,20 +100,34 @@ E2E_kind = $(PYTEST) -m e2e_kind tests/e2e/test_kind.py
 E2E_vm = $(PYTEST) -m e2e_vm tests/vm
 E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
-# These tests run alone, because they fill the conntrack table, load the CPUs, step the clock, build images, or start
-# another cluster
-ALONE := full_conntrack or clock_step or upgrade or test_release or test_tutorial or test_scale or test_false_takeovers \
-  or test_demo or test_floating_ip
+# These long tests build images or start another cluster. That would delay the daemons of tests that measure outages.
+BUILDING := test_release_publish.py or test_release_upgrade.py or test_upgrade_from_previous.py or test_floating_ip.py \
+  or test_tutorial or test_scale.py
+# These fill the kernel's conntrack table, step its clock, load all processors, or use the names of testbed 0
+ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py
+ORDINARY := -k "not ($(BUILDING) or $(ALONE))"
+PARTS = light netns testbed building alone oldest
 
-.PHONY: e2e-long
-e2e-long: setup ## run the end-to-end tests that take minutes each, two to three hours
+.PHONY: e2e-long $(addprefix long-,$(PARTS))
+e2e-long: setup ## run the tests that are too long for a merge (PARTS="light netns testbed building alone oldest")
 	@$(TESTBED) deps
 	@$(TESTBED) build
-	$(PHASE) $(ON_TESTBEDS) -m e2e_long -k "not ($(ALONE))"
+	@$(MAKE) --no-print-directory --keep-going -j1 $(addprefix long-,$(PARTS))
+long-light:
+	$(PHASE) -n 2 -m "e2e_long and not netns" $(ORDINARY) --ignore tests/e2e
+long-netns:
+	@# these tests mostly wait: each worker needs a third of a processor
+	$(PHASE) -n 4 -m "e2e_long and netns" $(ORDINARY) --ignore tests/e2e
+long-testbed:
+	$(PHASE) $(ON_TESTBEDS) -m e2e_long $(ORDINARY) tests/e2e
+long-building:
+	$(PHASE) $(ON_TESTBEDS) -m e2e_long -k "$(BUILDING)"
+long-alone:
 	$(PYTEST) -q --durations=10 -m e2e_long -k "$(ALONE)"
-	TESTBED_KUBERNETES=1.31 $(PYTEST) -m "not e2e_long" tests/e2e/test_kubernetes_version.py tests/api \
-	  tests/chart/test_policy.py tests/chart/test_fences.py tests/chart/test_release.py tests/chart/test_remote_control.py \
-	  tests/kube_sync/test_apiserver.py tests/e2e/test_failover.py
+long-oldest:
+	TESTBED_KUBERNETES=1.31 $(PYTEST) -q -m "(apiserver or e2e) and not e2e_long" tests/api \
+	  $(patsubst %,tests/chart/test_%.py,policy fences release remote_control) \
+	  tests/e2e/test_kubernetes_version.py tests/e2e/test_failover.py
 
 .PHONY: sim
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it
@@ -129,10 +143,14 @@ chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (
 	@$(RUN) hack.chaos --minutes $${MINUTES:-10} $${SEED:+--seed $$SEED}
 
 .PHONY: matrix
-matrix: setup ## cause each fault of a router pair, or ROWS, judge the clients' traffic, and write docs/matrix.md (testbed/matrix/README.md)
+matrix: setup ## cause each fault of a router pair, or ROWS, judge the clients' traffic, and write docs/matrix.md (ON=sim: all pairs)
+ifeq ($(ON),sim)
+	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto tests/sim/test_matrix.py
+else
 	@$(TESTBED) deps
 	@set -f; $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \
 	  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD -- ':!docs'; } | sha256sum | cut -c1-8)
+endif
 
 .PHONY: soak
 soak: setup ## run a gateway on the testbed for MINUTES (120; at most 180), with traffic, changing pods and six faults

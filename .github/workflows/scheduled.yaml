@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [e2e-long, matrix, sim]
+        target: [e2e-long, matrix, matrix ON=sim, sim]
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0}  # the upgrade tests build the previous release

@@ -49,7 +49,7 @@ def test_single_fault(fault: Fault, system: dict[str, Any]) -> None:
     assert not wrong((fault,), **system)
 
 
-@pytest.mark.e2e_long
+@pytest.mark.soak
 @pytest.mark.parametrize("first", SINGLES, ids=str)
 def test_all_pairs(first: Fault) -> None:
     assert not "\n\n".join(filter(None, (wrong((first, second)) for second in SINGLES if second.part != first.part)))
