@@ -100,12 +100,13 @@ E2E_kind = $(PYTEST) -m e2e_kind tests/e2e/test_kind.py
 E2E_vm = $(PYTEST) -m e2e_vm tests/vm
 E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
-# These long tests build images or start another cluster. That would delay the daemons of tests that measure outages.
-BUILDING := test_release_publish.py or test_release_upgrade.py or test_upgrade_from_previous.py or test_floating_ip.py \
-  or test_tutorial or test_scale.py
-# These fill the kernel's conntrack table, step its clock, load all processors, or use the names of testbed 0
-ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py
-ORDINARY := -k "not ($(BUILDING) or $(ALONE))"
+# These long tests build images, which would delay the daemons of tests that measure outages. The longest come first.
+BUILDING := tests/release/test_release_publish.py \
+  $(patsubst %,tests/e2e/test_%.py,tutorial_two_machines upgrade_from_previous floating_ip release_upgrade)
+# These fill the kernel's conntrack table, step its clock, load all processors, or start another cluster
+ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
+  or test_tutorial.py or test_scale.py
+ORDINARY := $(addprefix --ignore=,$(BUILDING)) -k "not ($(ALONE))"
 PARTS = light netns testbed building alone oldest
 
 .PHONY: e2e-long $(addprefix long-,$(PARTS))
@@ -121,7 +122,7 @@ long-netns:
 long-testbed:
 	$(PHASE) $(ON_TESTBEDS) -m e2e_long $(ORDINARY) tests/e2e
 long-building:
-	$(PHASE) $(ON_TESTBEDS) -m e2e_long -k "$(BUILDING)"
+	$(PHASE) $(ON_TESTBEDS) -m e2e_long --no-loadscope-reorder $(BUILDING)
 long-alone:
 	$(PYTEST) -q --durations=10 -m e2e_long -k "$(ALONE)"
 long-oldest:
