@@ -1,4 +1,4 @@
-"""The rows of the fault matrix (testbed/matrix/README.md) in virtual time, and all pairs of its faults."""
+"""`make matrix ON=sim`: the rows of testbed/matrix/README.md in virtual time, and all pairs of its faults."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ def test_hard_row(row: Row) -> None:
     assert not wrong(row)
 
 
-@pytest.mark.e2e_long
+@pytest.mark.soak
 @pytest.mark.parametrize("fault", [fault for fault in SINGLES if systems.Plain.has_part(fault)], ids=str)
 def test_fault_with_one_link(fault: Fault) -> None:
     assert not wrong((fault,), plain=True)
 
 
-@pytest.mark.e2e_long
+@pytest.mark.soak
 @pytest.mark.parametrize(
     "system", [{}, {"members": (*PAIR, "r3")}, {"fast_takeover_ms": 300}], ids=["pair", "three", "fast"]
 )
