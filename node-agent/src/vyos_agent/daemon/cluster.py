@@ -300,16 +300,6 @@ class Cluster:
         self.turn(Forced(command, group))
         return True
 
-    def awaits_target(self, command: Force, group: str | None) -> bool:
-        """Return whether this command would be cancelled, because its target is not ready yet."""
-        snapshot = self.status()
-        return snapshot is not None and status.awaits_target(snapshot, self.desired.core.me, command, group)
-
-    def lacking_copies(self, command: Force, group: str | None) -> list[str]:
-        """Return a sentence for each group whose connections this command would lose."""
-        snapshot = self.status()
-        return [] if snapshot is None else list(status.lacking_copies(snapshot, self.desired.core.me, command, group))
-
     def links_changed(self, links: Mapping[str, Link | None]) -> None:
         """Handle interfaces that appeared, disappeared or changed."""
         if self._runner is not None:

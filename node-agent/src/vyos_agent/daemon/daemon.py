@@ -36,6 +36,7 @@ from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.supervisor import DaemonPorts, Supervisor
 from vyos_agent.daemon.system import LINUX, System
 from vyos_agent.daemon.telemetry.revision import ReportRevision
+from vyos_agent.daemon.telemetry.status import awaits_target, lacking_copies
 from vyos_agent.daemon.transport.link_state import watched
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.daemon.witness import WitnessQueue
@@ -481,8 +482,9 @@ class Daemon:
         while True:
             reasons, is_early = list[str](), False
             for supervisor in self._named(cluster):
-                reasons += supervisor.call(Cluster.lacking_copies, command, group) or ()
-                is_early |= bool(supervisor.call(Cluster.awaits_target, command, group))
+                if (status := supervisor.query("status", Cluster.status)) is not None:
+                    reasons += lacking_copies(status, supervisor.desired.core.me, command, group)
+                    is_early |= awaits_target(status, supervisor.desired.core.me, command, group)
             if not (reasons or is_early) or clock.now() >= end_ms:
                 return reasons
             await asyncio.sleep(TARGETS_POLL_S)
