@@ -126,7 +126,7 @@ long-building:
 long-alone:
 	$(PYTEST) -q --durations=10 -m e2e_long -k "$(ALONE)"
 long-oldest:
-	TESTBED_KUBERNETES=1.31 $(PYTEST) -q -m "(apiserver or e2e) and not e2e_long" tests/api \
+	TESTBED_KUBERNETES=1.31 $(PYTEST) -q -m "(apiserver or e2e) and not e2e_long" tests/api tests/kube_sync/test_apiserver.py \
 	  $(patsubst %,tests/chart/test_%.py,policy fences release remote_control) \
 	  tests/e2e/test_kubernetes_version.py tests/e2e/test_failover.py
 
@@ -150,7 +150,7 @@ ifeq ($(ON),sim)
 else
 	@$(TESTBED) deps
 	@set -f; $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \
-	  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD -- ':!docs'; } | sha256sum | cut -c1-8)
+	  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD -- ':!docs' ':!*.md'; } | sha256sum | cut -c1-8)
 endif
 
 .PHONY: soak

@@ -111,7 +111,7 @@ def test_standby_says_what_it_lacks(tmp_path: Path) -> None:
         wait(lambda: r1.state() == "Owner" and not r1.cluster()["catchingUp"], "the failback")
         r2.exec("sysctl", "-qw", "net.ipv4.ip_forward=0")
         r2.exec("nft", "delete table inet gateway")
-        wait(lambda: "NoNAT" in problems(r2) and r2.reported("Gateway", "NotForwarding"), "both reasons", 15)
+        wait(lambda: problems(r2).keys() == {"NoNAT"} and r2.reported("Gateway", "NotForwarding"), "both reasons", 15)
         # Another standby must be preferred, and force must fail. The flag ends at the owner's next frame ([SYNC-1]).
         wait(lambda: r2.cluster()["groups"][0]["inSync"] is False, "the end of the flag", 5)
         wait(lambda: "NAT" in str(r1.ask("status")), "the owner to know the cause")
