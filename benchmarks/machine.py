@@ -13,7 +13,7 @@ from typing import Any
 from benchmarks.failover.systems import SYSTEMS
 from testbed import commits
 from testbed.programs import packages
-from testbed.shell import TestbedError, run
+from testbed.shell import TestbedError
 from vyos_api import __version__
 
 TOOLS = ("git", "iproute2", "procps", "util-linux")
@@ -67,7 +67,7 @@ def _machine() -> str:
 
 def _version(names: Sequence[str]) -> str:
     """Return the version of a system's first package, or ours, which has none."""
-    return run("dpkg-query", "-W", "-f", "${source:Upstream-Version}", names[0]) if names else __version__
+    return packages.version(names[0]) if names else __version__
 
 
 def _first(path: str, word: str) -> str:

@@ -12,7 +12,7 @@ from testbed.matrix.comparison import COMPARED, WINDOW_S, Outcomes, Service, sec
 from testbed.matrix.faults import PAIR, Row
 from testbed.matrix.systems import SYSTEMS, Recommended
 from testbed.matrix.trial import NOTICED_S, Outcome
-from testbed.shell import run
+from testbed.programs import packages
 from vyos_api import __version__
 
 TEMPLATE = Path(__file__).with_name("page.template")
@@ -33,7 +33,7 @@ def write(outcomes: Outcomes, commit: str, directory: Path) -> Path:
         date=time.strftime("%Y-%m-%d"),
         version=__version__,
         commit=commit,
-        keepalived=run("dpkg-query", "-W", "-f", "${source:Upstream-Version}", "keepalived"),
+        keepalived=packages.version("keepalived"),
     )
     path = directory / "matrix.md"
     path.write_text(text)

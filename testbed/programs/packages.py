@@ -70,6 +70,11 @@ def missing(wanted: Iterable[str] = tuple(PACKAGES)) -> list[str]:
     return [package for package in names if package not in installed]
 
 
+def version(package: str) -> str:
+    """Return the upstream version of an installed package, such as 2.2.7."""
+    return run("dpkg-query", "-W", "-f", "${source:Upstream-Version}", package)
+
+
 def install(wanted: Iterable[str] = tuple(PACKAGES)) -> None:
     """Install the missing packages. Prints nothing if all are installed. Raises Unavailable."""
     packages = missing(wanted)

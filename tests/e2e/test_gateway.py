@@ -91,13 +91,16 @@ def wait_round_trip(server: socket.socket, word: bytes, timeout_s: float) -> Non
             server.sendto(word, sender)
 
 
+def alarms(product: Product, name: str = NAME) -> list[dict[str, str]]:
+    """Return the conditions that are not green."""
+    conditions = product.status(name)["conditions"]
+    return [entry for entry in conditions if entry["status"] != GREEN.get(entry["type"], entry["status"])]
+
+
 def assert_stays_green(product: Product, name: str = NAME) -> None:
     for _ in range(REPORTED_S):
         time.sleep(1)
-        conditions = product.status(name)["conditions"]
-        assert not [
-            entry["message"] for entry in conditions if entry["status"] != GREEN.get(entry["type"], entry["status"])
-        ]
+        assert not [alarm["message"] for alarm in alarms(product, name)]
 
 
 def test_connections_survive_a_loss_of_power(product: Product, connections: Connections) -> None:

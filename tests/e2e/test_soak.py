@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 import pytest
 
-from e2e.test_gateway import GREEN, example, running
+from e2e.test_gateway import alarms, example, running
 from e2e.test_services import pod
 from e2e.watch import Holders
 from testbed import gateway, layout
@@ -40,6 +40,7 @@ pytestmark = pytest.mark.soak
 
 DURATION_S = int(os.environ.get("MINUTES", "120")) * 60
 EXTRA_S = 1_200
+"""For the setup and the last power-off, and for the faults of a short run, which need more than its first quarter."""
 FAULTS = faults.parse("r1:off+r1.lan:silent+r1:frozen+r1.wan:no-tx+r2.lan:no-rx+r1:no-forward")
 BUSY, IDLE = 5, 100
 SAMPLE_S, POD_S = 5, 20
@@ -52,9 +53,9 @@ PROGRAM = re.compile(rf"({'|'.join(PROGRAMS)})\0")
 
 
 class Usage(NamedTuple):
-    memory_kib: float
+    memory_kib: int
     """Anonymous memory, because the kernel may drop the pages of files at any time."""
-    descriptors: float
+    descriptors: int
 
 
 class KubernetesSite:
@@ -95,11 +96,7 @@ class KubernetesSite:
         return {router for router, node in self._nodes.items() if node in self._testbed.holders(INSIDE)}
 
     def reports(self) -> set[str]:
-        return {
-            f"{condition['type']}={condition['status']}:{condition['reason']}"
-            for condition in self._product.status(NAME)["conditions"]
-            if condition["status"] != GREEN.get(condition["type"], condition["status"])
-        }
+        return {f"{alarm['type']}={alarm['status']}:{alarm['reason']}" for alarm in alarms(self._product)}
 
     def transitions(self) -> set[tuple[str, str]]:
         """Return each condition's type, and when it last changed."""
@@ -177,7 +174,7 @@ def rest(built: KubernetesSite, holders: Holders, until_s: float, samples: list[
     holders.watch(INSIDE)
     while time.monotonic() < until_s:
         with built.connection() as works:
-            time.sleep(SAMPLE_S)
+            time.sleep(SAMPLE_S)  # a sampling interval; one connection is open at any time
             if not works():
                 yield "a new connection has failed"
         before, transitions = transitions, built.transitions()
@@ -203,8 +200,7 @@ def growth(samples: list[dict[str, Usage]]) -> Iterator[str]:
         )
         more_kib, more_descriptors = last.memory_kib - first.memory_kib, last.descriptors - first.descriptors
         progress(
-            f"{process}: {first.memory_kib:,.0f} {more_kib:+,.0f} KiB, "
-            f"{first.descriptors:g} {more_descriptors:+g} descriptors"
+            f"{process}: {first.memory_kib:,} {more_kib:+,} KiB, {first.descriptors} {more_descriptors:+} descriptors"
         )
         if more_kib > GROWTH_MAX_KIB or more_descriptors > GROWTH_MAX_DESCRIPTORS:
             yield f"{process} has grown"
