@@ -102,6 +102,7 @@ def run_seed(product: Product, user: User, dist: Path) -> None:
         (f"make install {TARGET} VALUES=missing.yaml", "missing.yaml"),
         ("make images ARCHITECTURES=s390x", "arm64"),
     ],
+    ids=lambda text: text.replace(HOST, "HOST"),  # each testbed has its own, and xdist needs equal IDs in all workers
 )
 def test_mistake_is_reported_before_the_build(user: User, command: str, fix: str) -> None:
     errors = user.run(command, fails=True)
