@@ -18,7 +18,8 @@ from testbed.tree import node_tree
 
 DISKS_SUFFIX = "-nodes"
 """Ends the name of each testbed's directory of disks."""
-_UNITS = ("containerd", "kubelet", "kube-proxy", "ssh")
+_UNITS = ("containerd", "kubelet", "kube-proxy")
+"""What `revive` starts. Not ssh: it is the host service of the tests, which the agent must restore."""
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/k8s"
 
 
