@@ -105,7 +105,7 @@ BUILDING := tests/release/test_release_publish.py \
   $(patsubst %,tests/e2e/test_%.py,tutorial_two_machines upgrade_from_previous floating_ip release_upgrade)
 # These fill the kernel's conntrack table, step its clock, load all processors, or start another cluster
 ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
-  or test_tutorial.py or test_scale.py
+  or test_gateway_listings.py or test_tutorial.py or test_scale.py
 ORDINARY := $(addprefix --ignore=,$(BUILDING)) -k "not ($(ALONE))"
 PARTS = light netns testbed building alone oldest
 
