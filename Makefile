@@ -102,7 +102,7 @@ E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -
 
 # These long tests build images, which would delay the daemons of tests that measure outages. The longest come first.
 BUILDING := tests/release/test_release_publish.py \
-  $(patsubst %,tests/e2e/test_%.py,tutorial_two_machines upgrade_from_previous floating_ip release_upgrade)
+  $(patsubst %,tests/e2e/test_%.py,tutorial_two_machines upgrade_from_previous floating_ip)
 # These fill the kernel's conntrack table, step its clock, load all processors, or start another cluster
 ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
   or test_gateway_listings.py or test_tutorial.py or test_scale.py
@@ -117,8 +117,8 @@ e2e-long: setup ## run the tests that are too long for a merge (PARTS="light net
 long-light:
 	$(PHASE) -n 2 -m "e2e_long and not netns" $(ORDINARY) --ignore tests/e2e
 long-netns:
-	@# these tests mostly wait: each worker needs a third of a processor
-	$(PHASE) -n 4 -m "e2e_long and netns" $(ORDINARY) --ignore tests/e2e
+	@# these tests mostly wait: each worker needs a third of a processor. One file alone takes 20 minutes.
+	$(PHASE) -n 4 --dist load --maxschedchunk 1 -m "e2e_long and netns" $(ORDINARY) --ignore tests/e2e
 long-testbed:
 	$(PHASE) $(ON_TESTBEDS) -m e2e_long $(ORDINARY) tests/e2e
 long-building:

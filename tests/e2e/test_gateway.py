@@ -13,7 +13,6 @@ import yaml
 from documents import reading
 from e2e import test_remote_control as plugin
 from e2e.test_documents import SERVICES
-from e2e.test_release_upgrade import later
 from e2e.test_services import ask, pod
 from e2e.watch import stays_available
 from testbed import gateway, layout
@@ -25,10 +24,8 @@ from testbed.product import ROOT, Manifest, Product, secret_for
 from testbed.shell import run
 from vyos_cluster.lab.traffic import Connections
 
-__all__ = ["later"]
 pytestmark = pytest.mark.e2e
 
-ENTRIES = 100_000
 GREEN = {"Accepted": "True", "Programmed": "True", "Available": "True", "FailoverReady": "True", "Degraded": "False"}
 REPORTED_S = 12
 """Until a problem would be in the status. A daemon looks for some of them every 10 s."""
@@ -132,17 +129,6 @@ def test_drill_finds_a_broken_standby_and_loses_no_connection(product: Product, 
     product.wait_condition(NAME, "FailoverReady")
 
 
-def fill_table(testbed: Testbed, count: int) -> None:
-    """Send datagrams through the gateway, each with its own entry. Their timeout outlasts the test."""
-    for router in ROUTERS:
-        run(*network.inside(layout.netns(router), "sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=200"))
-    for _ in range(count // 1_000):
-        with testbed.socket("client", socket.AF_INET, socket.SOCK_DGRAM) as sock:
-            for port in range(10_000, 11_000):
-                sock.sendto(b"", (SERVER, port + 1_000 * (sock.getsockname()[1] % 50)))
-        time.sleep(0.05)
-
-
 @pytest.mark.e2e_long
 @pytest.mark.usefixtures("connections")
 def test_masqueraded_pods_and_services_raise_no_condition(product: Product) -> None:
@@ -230,26 +216,3 @@ def test_documented_rule_keeps_the_lan_from_services_and_pods(product: Product, 
         assert not any(reaches("client", target) for target in targets)
         assert all(reaches("node3", target) for target in targets)
         assert connections.check().survived == 1_000
-
-
-@pytest.mark.e2e_long
-@pytest.mark.timeout(300, func_only=True)
-def test_connections_survive_an_upgrade_with_a_large_table(
-    product: Product, later: str, connections: Connections
-) -> None:
-    testbed = product.testbed
-    fill_table(testbed, ENTRIES)
-    before = {router: product.agent(router) for router in ROUTERS}
-    try:
-        with stays_available(product, NAME):
-            product.upgrade(f"--set=operator.image.tag={later},agents.image.tag={later}")
-        assert all(product.agent(router) != pod for router, pod in before.items())
-        assert connections.check().survived == 1_000
-        (group,) = product.ask(testbed.wait_holder(PUBLIC), {"op": "status"})["clusters"][0]["groups"]
-        assert group["epoch"] > 1
-        assert group["connections"]["entries"] > 0.99 * ENTRIES
-        assert "ConnectionsLost" not in {event["reason"] for event in product.events(NAME)}
-    finally:
-        for router in ROUTERS:
-            run(*network.inside(layout.netns(router), "sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=30"))
-            run(*network.inside(layout.netns(router), "conntrack", "-F"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import socket
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +14,8 @@ from e2e.test_gateway import example
 from e2e.test_upgrade import PODS
 from e2e.watch import Holders, stays_available
 from testbed import gateway, layout
-from testbed.gateway import NAME, PUBLIC, ROUTERS
+from testbed.api import Testbed
+from testbed.gateway import NAME, PUBLIC, ROUTERS, SERVER
 from testbed.machines import network
 from testbed.product import AGENTS_NAMESPACE, CHART, NAMESPACE, OPERATOR, OPERATORS, Manifest, Product, secret_for
 from testbed.product import NAME as RELEASE
@@ -24,6 +26,7 @@ from vyos_operator.controllers.rollout import decision, pod_protection
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(400, func_only=True)]
 
 CONNECTIONS = 100
+ENTRIES = 100_000
 REACTION_S = 5
 """Longer than the DaemonSet controller needs to delete a pod that is not protected."""
 
@@ -42,6 +45,22 @@ def traffic(product: Product) -> Iterator[Connections]:
         yield connections
     if product.installed():
         product.upgrade("--set=agents.protectLastMember=true,agents.maxUnavailable=1")
+
+
+@pytest.fixture
+def large_table(testbed: Testbed, traffic: Connections) -> Iterator[None]:
+    """Send datagrams through the gateway, each with its own entry. Their timeout outlasts the test."""
+    for router in ROUTERS:
+        run(*network.inside(layout.netns(router), "sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=200"))
+    for _ in range(ENTRIES // 1_000):
+        with testbed.socket("client", socket.AF_INET, socket.SOCK_DGRAM) as sock:
+            for port in range(10_000, 11_000):
+                sock.sendto(b"", (SERVER, port + 1_000 * (sock.getsockname()[1] % 50)))
+        time.sleep(0.05)
+    yield
+    for router in ROUTERS:
+        run(*network.inside(layout.netns(router), "sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=30"))
+        run(*network.inside(layout.netns(router), "conntrack", "-F"))
 
 
 def pod(product: Product, node: str) -> Manifest:
@@ -86,7 +105,8 @@ def operator_down(product: Product) -> Iterator[None]:
         testbed.kubectl("uncordon", testbed.nodes[-1])
 
 
-def test_helm_waits_for_the_upgrade_of_a_healthy_pair(product: Product, traffic: Connections) -> None:
+@pytest.mark.usefixtures("large_table")
+def test_helm_waits_for_the_upgrade_of_a_pair_with_a_large_table(product: Product, traffic: Connections) -> None:
     messages = set()
     with stays_available(product, NAME), replaced(product, *ROUTERS), ThreadPoolExecutor() as threads:
         helm = threads.submit(upgrade, product, "--wait")
@@ -98,6 +118,10 @@ def test_helm_waits_for_the_upgrade_of_a_healthy_pair(product: Product, traffic:
     assert [message for message in messages if "is down" in message or "nodeSelector" in message] == []
     assert traffic.check().survived == CONNECTIONS
     product.wait_condition(NAME, "Degraded", "False")
+    (group,) = product.ask(product.testbed.wait_holder(PUBLIC), {"op": "status"})["clusters"][0]["groups"]
+    assert group["epoch"] > 1
+    assert group["connections"]["entries"] > 0.99 * ENTRIES
+    assert "ConnectionsLost" not in {event["reason"] for event in product.events(NAME)}
 
 
 def test_mistake_spares_the_last_router_and_is_rolled_back_without_the_operator(

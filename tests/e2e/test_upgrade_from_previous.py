@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,13 +12,13 @@ import pytest
 import yaml
 
 from e2e.test_gateway import GREEN
-from e2e.test_release_upgrade import extract, load_images
 from e2e.watch import Holders
+from hack.release import archives
 from testbed import gateway, layout
-from testbed.containers.images import IMAGES, VERSION
+from testbed.containers.images import IMAGES, VERSION, images_of
 from testbed.gateway import NAME, PUBLIC, ROUTERS
-from testbed.machines import network
-from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, secret_for
+from testbed.machines import network, nodes
+from testbed.product import AGENT, AGENTS_NAMESPACE, ROOT, Manifest, Product, secret_for
 from testbed.shell import run
 from vyos_api import names
 from vyos_cluster.lab.traffic import Connections
@@ -25,6 +27,23 @@ pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
 PREVIOUS = "e61c0042"
 """The commit of 0.2.0, and the tag of its images."""
+ADDED = "192.168.0.124"
+
+
+def extract(commit: str, folder: Path) -> None:
+    """Write the sources of a commit to a folder."""
+    with tempfile.NamedTemporaryFile() as archive:
+        done = subprocess.run(["git", "-C", str(ROOT), "archive", commit], stdout=archive, stderr=subprocess.PIPE)
+        if done.returncode != 0:
+            pytest.fail(f"commit {commit} cannot be read: {done.stderr.decode().strip()}", pytrace=False)
+        archives.unpack(Path(archive.name), folder)
+
+
+def load_images(sources: Path, tag: str) -> None:
+    """Build the images of these sources, and import them on all nodes."""
+    for archive in images_of(sources, tag).values():
+        for node in layout.NODES:
+            nodes.import_image(node, archive)
 
 
 @pytest.fixture
@@ -39,7 +58,7 @@ def connections(product: Product, tmp_path: Path) -> Iterator[Connections]:
     product.apply(secret_for(cluster))
     with gateway.prepared() as traffic:
         for router in ROUTERS:
-            run(*network.inside(layout.netns(router), "nft", "-f", str(tmp_path / gateway.FIREWALL)))
+            load_firewall(router, tmp_path)
         with product.cluster(cluster):
             wait_ready(product, dict.fromkeys(ROUTERS, PREVIOUS))
             traffic.open(1_000)
@@ -47,6 +66,10 @@ def connections(product: Product, tmp_path: Path) -> Iterator[Connections]:
             yield traffic
     product.testbed.mend()
     product.uninstall()
+
+
+def load_firewall(router: str, sources: Path) -> None:
+    run(*network.inside(layout.netns(router), "nft", "-f", str(sources / gateway.FIREWALL)))
 
 
 def wait_ready(product: Product, versions: dict[str, str]) -> None:
@@ -78,9 +101,8 @@ def test_helm_upgrade_loses_no_connection(product: Product, connections: Connect
     assert "ConnectionsLost" not in {event["reason"] for event in product.events(NAME)}
 
 
-@pytest.mark.parametrize("owner_version", [PREVIOUS, VERSION])
-def test_connections_survive_a_power_cut_while_versions_are_mixed(
-    product: Product, connections: Connections, owner_version: str
+def test_connections_survive_an_edit_and_power_cuts_while_versions_are_mixed(
+    product: Product, connections: Connections, tmp_path: Path
 ) -> None:
     testbed = product.testbed
     product.upgrade(f"--set=agents.image.tag={PREVIOUS}")
@@ -90,19 +112,28 @@ def test_connections_survive_a_power_cut_while_versions_are_mixed(
     upgrade_agent(product, new_router)
     versions = {old_router: PREVIOUS, new_router: VERSION}
     wait_ready(product, versions)
-    owner, standby = (old_router, new_router) if owner_version == PREVIOUS else (new_router, old_router)
-    if owner == new_router:
-        product.ask(old_router, {"op": "force", "to": "Standby", "cluster": NAME, "group": NAME})
-        product.wait_owner(NAME, NAME, owner)
-        wait_ready(product, versions)
-    connections.open(200)  # the standby can know these only from the other version's stream
-    connections.wait()
-    assert connections.check().survived == 1_200
+    edit = {"op": "add", "path": "/spec/groups/0/services/-", "value": f"{ADDED}/24/eth0"}
+    testbed.kubectl("patch", "vyoscluster", NAME, "--type=json", "--patch", json.dumps([edit]))
+    assert testbed.wait_holder(ADDED) == old_router
 
-    testbed.fault.power_off(owner)
-    product.wait_owner(NAME, NAME, standby)
-    print(survival := connections.check())
-    assert survival.survived == 1_200
+    def fail_over(owner: str, standby: str, total: int) -> None:
+        wait_ready(product, versions)
+        assert testbed.holders(PUBLIC) == {owner}
+        connections.open(200)  # the standby can know these only from the other version's stream
+        connections.wait()
+        assert connections.check().survived == total
+        testbed.fault.power_off(owner)
+        product.wait_owner(NAME, NAME, standby)
+        print(survival := connections.check())
+        assert survival.survived == total
+
+    fail_over(old_router, new_router, total=1_200)
+    product.wait_condition(NAME, "FailoverReady", "False")
+    testbed.fault.power_on(old_router)
+    gateway.prepare(old_router)
+    load_firewall(old_router, tmp_path)
+    testbed.mend()
+    fail_over(new_router, old_router, total=1_400)
 
 
 def upgrade_agent(product: Product, router: str) -> None:

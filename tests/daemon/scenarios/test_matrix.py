@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from daemon.support import wire
-from e2e.test_release_upgrade import extract
+from e2e.test_upgrade_from_previous import PREVIOUS, extract
 from testbed.lan import disturbances
 from testbed.matrix import faults, runner, trial
 from testbed.matrix.faults import Fault
@@ -41,8 +41,6 @@ ONE_OF_EACH_KIND = (
     "plain=r1:frozen",
 )
 """The longest rows come first."""
-PREVIOUS_COMMIT = "e61c0042"
-"""Release 0.2.0."""
 
 
 @pytest.mark.timeout(300)
@@ -128,7 +126,7 @@ def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
 @pytest.mark.parametrize("old", faults.PAIR)
 @pytest.mark.parametrize("broken", faults.PAIR)
 def test_faults_beside_the_previous_release(tmp_path: Path, old: str, broken: str) -> None:
-    extract(PREVIOUS_COMMIT, sources := tmp_path / "previous")
+    extract(PREVIOUS, sources := tmp_path / "previous")
 
     class Mixed(Recommended):
         def prepare(self) -> None:
