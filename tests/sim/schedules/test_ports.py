@@ -79,6 +79,18 @@ def test_broken_cable_is_reported_and_no_client_is_asked(fault: str, expected: s
     assert (reported(world), world.neighbors.requests.total()) == (expected, 0)
 
 
+@pytest.mark.rule("PORT-1")
+@pytest.mark.parametrize("loss", [0.5, 0.8])
+def test_lossy_cable_stays_reported_between_its_silences(loss: float) -> None:
+    world = site()
+    world.network.port_loss["a", "eth1"] = (loss, loss)
+    world.run(2 * LIMIT_MS)
+    for _ in range(200):
+        world.run(K)
+        assert len(reported(world)) == 2
+    assert (run(world, 20_000), reported(world)) == ("", set())
+
+
 def test_tie_moves_nothing_and_the_group_follows_the_first_repair() -> None:
     world = site()
     assert (run(world, 2 * LIMIT_MS, a="silent", b="silent"), damaged(world)) == ("", "")

@@ -22,22 +22,32 @@ LinkProblems = dict[tuple[str, MemberId], LinkProblem]
 
 @dataclasses.dataclass(slots=True)
 class _DoubtedLink:
-    doubt: Doubt = Doubt.SOME
-    problem: LinkProblem | None = None
-    until_ms: int = 0
+    doubt: Doubt = Doubt.NONE
+    is_silent: bool = False
+    is_lossy: bool = False
+    doubt_until_ms: int = 0
+    recovery_until_ms: int = 0
+    """A silence erases the record of lost frames. Until it has `SOME_OF` frames again, any loss counts."""
 
-    def update(self, missed: int, now: int, *, silent: bool) -> None:
-        """Apply the bits of `Peer.missed_on`. A link stays lossy for as long as it is in doubt."""
-        lossy = missed.bit_count() >= MANY_LOST
-        if silent or (missed % (1 << SOME_OF)).bit_count() >= SOME_LOST:
-            self.until_ms = now + LINGER_MS
-        self.doubt = Doubt.MANY if silent or lossy else Doubt.SOME
+    @property
+    def problem(self) -> LinkProblem | None:
+        if self.is_silent:
+            return LinkProblem.SILENT
+        return LinkProblem.LOSSY if self.is_lossy else None
+
+    def update(self, missed: int, now: int, keepalive_ms: int, *, silent: bool) -> None:
+        """Apply the bits of `Peer.missed_on`. A link stays lossy for as long as it is in doubt or recovers."""
+        many_lost = missed.bit_count() >= MANY_LOST
         if silent:
-            self.problem = LinkProblem.SILENT
-        elif lossy:
-            self.problem = LinkProblem.LOSSY
-        elif self.problem is LinkProblem.SILENT:
-            self.problem = None
+            self.recovery_until_ms = now + SOME_OF * keepalive_ms
+        if silent or (missed % (1 << SOME_OF)).bit_count() >= SOME_LOST:
+            self.doubt_until_ms = now + LINGER_MS
+        if now >= self.doubt_until_ms:
+            self.doubt = Doubt.NONE
+        else:
+            self.doubt = Doubt.MANY if silent or many_lost else Doubt.SOME
+        self.is_silent = silent
+        self.is_lossy |= many_lost or (missed > 0 and now < self.recovery_until_ms)
 
 
 class LinkLosses:
@@ -70,8 +80,8 @@ class LinkLosses:
                 # During an edit, the peer may use other links, so only a known silence counts.
                 is_edited = bool(config.former) or peer.changes_path or peer.generation != config.generation
                 overdue = not is_edited and now >= max(peer.since_ms, self._up_ms[name]) + peer.dead_ms
-                silent = number not in peer.heard_on and ((expected and overdue) or link.problem is LinkProblem.SILENT)
+                silent = number not in peer.heard_on and ((expected and overdue) or link.is_silent)
                 missed = peer.missed_on(number, peer.newest - peer.parts)  # the newest frame may be on its way
-                link.update(missed, now, silent=silent)
-                if now < link.until_ms:
+                link.update(missed, now, peer.keepalive_ms, silent=silent)
+                if now < max(link.doubt_until_ms, link.recovery_until_ms):
                     self._doubted[name, peer.id] = link
