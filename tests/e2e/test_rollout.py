@@ -56,7 +56,7 @@ def large_table(testbed: Testbed, traffic: Connections) -> Iterator[None]:
         with testbed.socket("client", socket.AF_INET, socket.SOCK_DGRAM) as sock:
             for port in range(10_000, 11_000):
                 sock.sendto(b"", (SERVER, port + 1_000 * (sock.getsockname()[1] % 50)))
-        time.sleep(0.05)
+        time.sleep(0.05)  # at most 20,000 entries per second, for which the stream's buffer is sized
     yield
     for router in ROUTERS:
         run(*network.inside(layout.netns(router), "sysctl", "-qw", "net.netfilter.nf_conntrack_udp_timeout=30"))
