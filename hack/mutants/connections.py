@@ -110,6 +110,14 @@ CONNECTIONS = (
         "conntrack/test_merge.py::test_entries_of_the_winner",
     ),
     Mutant(
+        "sync-trusts-windows-when-alone",
+        "a connection survives a detour through a member that dies",
+        "Sender.serve",
+        "self._expiry.request(key)",
+        "None",
+        "conntrack/test_merge.py::test_connection_survives_a_detour",
+    ),
+    Mutant(
         "sync-forgets-masqueraded",
         "entries that go with the address are merged",
         "Sender._send_events",

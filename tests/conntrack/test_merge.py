@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 
 from conntrack.members import Member, new_flow, record
-from conntrack.router import KINDS, OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, UDP, begin
+from conntrack.router import KINDS, OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, UDP, Flow, begin
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack.stream import Kind
 from vyos_agent.sync_protocol import MergeResult
@@ -31,16 +31,48 @@ def test_flows_of_both_sides_survive_on_both_members(r1: Member, r2: Member) -> 
     assert winners.passes(r1.router, "<A")
 
 
-def test_masqueraded_flows_survive_although_the_kernel_deletes_them_with_the_address(r1: Member, r2: Member) -> None:
-    r1.exec("ip", "-4", "address", "flush", "dev", "wan")
-    r1.configure("r1")
-    r2.configure("r2")
-    r1.exec("ip", "route", "replace", "default", "dev", "wan")
-    r1.exec("nft", "insert rule inet gateway postrouting oif wan masquerade fully-random")
+def masqueraded_flow(owner: Member) -> Flow:
+    owner.exec("ip", "-4", "address", "flush", "dev", "wan")
+    owner.configure(owner.name)
+    owner.exec("ip", "route", "replace", "default", "dev", "wan")
+    owner.exec("nft", "insert rule inet gateway postrouting oif wan masquerade fully-random")
     flow = new_flow()
-    assert flow.passes(r1.router, OPEN)
+    assert flow.passes(owner.router, OPEN)
+    return flow
+
+
+def test_masqueraded_flows_survive_although_the_kernel_deletes_them_with_the_address(r1: Member, r2: Member) -> None:
+    flow = masqueraded_flow(r1)
+    r2.configure("r2")
     r1.stand_by_for("r2", merge=1)
     assert flow.passes(r2.router, "<A")
+
+
+@pytest.mark.parametrize("merge", [0, 1], ids=["handover", "settlement"])
+def test_member_that_gets_the_group_back_without_a_copy_restores_masqueraded_entries(r1: Member, merge: int) -> None:
+    flow = masqueraded_flow(r1)
+    r1.configure("r2", merge=merge)
+    wait(lambda: not r1.has(flow), "the kernel to delete the entry", 10)
+    r1.configure("r1")
+    wait(lambda: r1.has(flow), "the restored entry", 10)
+    assert flow.passes(r1.router, "<A")
+
+
+@pytest.mark.rule("SYNC-18")
+@pytest.mark.parametrize("meanwhile", ["r1", "r2"], ids=["split brain", "standby"])
+def test_connection_survives_a_detour_through_a_member_that_dies(r1: Member, r2: Member, meanwhile: str) -> None:
+    r1.configure("r1")
+    r2.stand_by_for("r1")
+    wait(lambda: not r1.report.has_copies, "the search after the start", 10)
+    flow = new_flow()
+    assert flow.passes(r1.router, OPEN)
+    r2.catch_up(r1)
+    flow.sequences = {">": 9_000_000, "<": 9_000_000}
+    assert flow.passes(r2.router, ">A <A")
+    assert not flow.passes(r1.router, "<A"), "an owner whose standby is connected still checks TCP windows"
+    r1.configure(meanwhile)
+    r2.end(kill=True)
+    wait(lambda: flow.passes(r1.router, "<A >A"), "the connection", 10)
 
 
 @pytest.mark.rule("SYNC-12")
@@ -60,6 +92,7 @@ def test_winner_keeps_a_nat_port_that_both_have_given_away(r1: Member, r2: Membe
 def test_entries_of_the_winner_give_way_only_if_they_do_not_work(r1: Member, r2: Member) -> None:
     r1.configure("r1")
     r2.configure("r2")
+    wait(lambda: not r2.report.has_copies, "the search after the start", 10)
     early, adapted, moved = new_flow(UDP), new_flow(UDP, server=(SERVER, 53)), new_flow(server=(SERVER, ROUTED_PORT))
     assert early.passes(r1.router, "> <")
     r2.router.forward(early.packet(">"))  # it gets another port, which the server ignores

@@ -172,6 +172,15 @@ def test_dns_query_expires_with_its_original_despite_a_policy_for_other_flows(r1
     assert query.passes(r2.router, "<")
 
 
+def test_flapping_stream_does_not_postpone_the_shortening_forever(r1: Member, r2: Member) -> None:
+    flow = copied(r1, r2)
+    r2.configure("r2")
+    for number in range(30):
+        r1.configure("r2", networks=(*SUBNETS, f"10.9.{number}.0/24"))  # it reconnects
+        time.sleep(0.3)
+    assert r2.timeout_s(flow) <= 30
+
+
 def test_merged_entries_of_every_kind_are_shortened(r1: Member, r2: Member) -> None:
     def lasting() -> list[str]:
         lines = r2.exec("conntrack", "-L").splitlines()

@@ -23,6 +23,7 @@ from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway, gatewa
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
+from vyos_agent.conntrack.context import MOVE_S
 from vyos_agent.sync_protocol import MERGE_S
 from vyos_cluster.__main__ import app
 from vyos_cluster.lab.traffic import Connections
@@ -143,6 +144,23 @@ def test_merge_that_fails_is_reported_and_does_not_block_the_copy(tmp_path: Path
         wait(lambda: "ConnectionsLost" in problems(r1), "the report", 2 * MERGE_S)
         routers.load_firewall()
         routers.await_copies()
+
+
+@pytest.mark.rule("SYNC-11", "SYNC-18")
+def test_connections_survive_if_the_group_returns_before_the_stream_does(tmp_path: Path) -> None:
+    with started(tmp_path, drops_stray=True) as routers:
+        r1, r2 = routers.routers
+        time.sleep(2 * MOVE_S)  # until the scan after the start is over
+        older = pair(routers, routers.client, routers.server, (SERVER, 80))
+        r2.exec("nft", f"{RULE} input tcp dport 694 drop")
+        routers.move_to(r2)
+        newer = pair(routers, routers.client, routers.server, (SERVER, 81))
+        talk(older)
+        reply = r1.ask("force", to="Active", insist=True)
+        assert reply is not None
+        assert reply["ok"], reply
+        routers.settle(r1)
+        talk(older, newer)
 
 
 STRICT = (

@@ -57,7 +57,8 @@ class Sync:
         self._writer = Writer(context, self._expiry)
         self._merges = Merges(context, self._writer)
         self._stale_nat = StaleNat(context, self._merges)
-        self._sender, self._sweeper = Sender(context, self._merges, self._copy_again), Sweeper(context)
+        self._sender = Sender(context, self._merges, self._expiry, self._copy_again)
+        self._sweeper = Sweeper(context)
         self._listener = Listener(context, self._sender)
         self._receivers: dict[GroupKey, Receiver] = {}
         self._unsupported = host.unsupported(context.table)
@@ -131,6 +132,7 @@ class Sync:
                 self._unsupported = host.unsupported(context.table)
                 self._listener.apply_config()
                 self._stale_nat.apply_config()
+            self._merges.forget_unneeded()
             self._notice_lost_copies()
             self._notice_local_connections()
             states = tuple(map(self._state, context.groups))

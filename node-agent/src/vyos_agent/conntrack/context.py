@@ -16,7 +16,7 @@ from vyos_agent.conntrack.table import Table
 from vyos_agent.conntrack.tls import Credentials
 from vyos_agent.conntrack.topology import Topology
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
-from vyos_agent.sync_protocol import ClusterSyncConfig, GroupKey, GroupSyncConfig, SyncConfig
+from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupKey, GroupSyncConfig, SyncConfig
 
 MOVE_S = 1.0
 """For how long after a move hosts may still send to the previous owner."""
@@ -48,6 +48,8 @@ class Context:
         """When the owner of any group last changed, by `time.monotonic`."""
         self.released_s = 0.0
         """When this node last ceased to own a group."""
+        self.awaiting_copy_s: dict[GroupKey, float] = {}
+        """When this node released each group of which no copy has begun since."""
         self.errors: collections.Counter[str] = collections.Counter()
         self.counters: collections.Counter[tuple[GroupKey, str]] = collections.Counter()
         """Entry counts, by group and field of `ConnectionCounts`."""
@@ -67,6 +69,10 @@ class Context:
         self.clusters = {c.id: c for c in config.clusters if any(g.members for g in c.groups)}
         if not all(map(self.owns, owned)):
             self.released_s = time.monotonic()
+        released = self.awaiting_copy_s | dict.fromkeys(owned, self.released_s)
+        self.awaiting_copy_s = {
+            key: at_s for key, at_s in released.items() if key in self.groups and not self.owns(key)
+        }
         known = {credentials.keys: credentials for credentials in self.credentials.values()}
         self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
         earlier, self.classifier = self.classifier, Classifier(config)
@@ -88,6 +94,10 @@ class Context:
     def receives(self, key: GroupKey | None) -> bool:
         """Return whether this node is a standby of a group that has an owner."""
         return key in self.groups and self.groups[key].owner is not None and not self.owns(key)
+
+    def has_originals(self, key: GroupKey) -> bool:
+        """Return whether this node owns a group, or did within MERGE_S and has received no copy since."""
+        return self.owns(key) or time.monotonic() < self.awaiting_copy_s.get(key, -MERGE_S) + MERGE_S
 
     def was_settled(self, at_s: float) -> bool:
         """Return whether the last move had settled by `at_s`, which is a value of `time.monotonic`."""

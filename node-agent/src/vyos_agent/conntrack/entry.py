@@ -75,6 +75,8 @@ _WINDOWS_IGNORED = b"".join(attribute(direction, bytes((_LIBERAL, _LIBERAL | _SE
 _TCP_STATES = [_nested(_PROTOINFO, _nested(_TCP, attribute(1, bytes([n])), _WINDOWS_IGNORED)) for n in range(256)]
 """The CTA_PROTOINFO of a copied entry, by TCP state. Window checks are off, because a standby cannot track windows.
 IP_CT_TCP_FLAG_MAXACK_SET is cleared, so that this flag shows whether a packet has matched the entry since."""
+_BE_LIBERAL = _nested(_PROTOINFO, _nested(_TCP, *(attribute(side, bytes((_LIBERAL, _LIBERAL))) for side in (4, 5))))
+"""The CTA_PROTOINFO that turns window checks off, and keeps the state and the other flags."""
 _MASTER_KIND = ATTRIBUTE.pack(0, _MASTER | _NESTED)[2:]
 _STATUS_HEAD, _TIMEOUT_HEAD = (ATTRIBUTE.pack(8, kind) for kind in (_STATUS, _TIMEOUT))
 
@@ -215,6 +217,11 @@ class Entry:
         """Whether this is a TCP connection whose packets are invalid outside of the last seen windows."""
         return any(not flags & _LIBERAL for flags in self._tcp_flags)
 
+    @property
+    def seen_ack(self) -> bool:
+        """Whether a TCP acknowledgement has matched the entry on this node."""
+        return any(flags & _SEEN_ACK for flags in self._tcp_flags)
+
     def is_unused_copy(self, timeouts_s: Timeouts) -> bool:
         """Return whether this is a copied entry that no packet has matched yet. False if that is unknown."""
         if self._status & _OFFLOADED:
@@ -284,6 +291,10 @@ class Entry:
             age_s = LIFETIME_S - self._timeout_s
             timeout_s = max(1, timeouts_s.get((DNS_QUERIES, False), timeout_s) - age_s)
         return self._request(NEW, 0, number, self.key + _TIMEOUT_HEAD + _NUMBER.pack(timeout_s))
+
+    def liberalization(self, number: int) -> bytes:
+        """Encode the request that turns off the local entry's TCP window checks, and changes nothing else."""
+        return self._request(NEW, 0, number, self.key + _BE_LIBERAL)
 
     @property
     def _is_dns_query(self) -> bool:

@@ -1,4 +1,8 @@
-"""Shorten the timeouts of copies that no owner updates: they hold NAT ports, and keep the firewall open ([SYNC-15])."""
+"""Expire what the entries of a group can no longer rely on when a stream has ended.
+
+Copies that no owner updates get shorter timeouts: they hold NAT ports, and keep the firewall open ([SYNC-15]).
+The originals lose their TCP windows, which the member with the copies may advance unseen ([SYNC-18]).
+"""
 
 from __future__ import annotations
 
@@ -14,10 +18,12 @@ from vyos_agent.sync_protocol import GroupKey
 
 DEFINITIONS_MAX = 4
 """How many classifiers of earlier configurations are kept for each group until the next scan."""
+DELAYS_MAX = 5
+"""How often new requests may postpone a scan. A flapping stream would do that forever."""
 
 
 class Expiry:
-    """Scans the table when this node starts, takes a group or stops syncing it, or when a group loses its owner."""
+    """Scans the table when this node starts, when a group moves or stops syncing, or when a standby is lost."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -37,14 +43,14 @@ class Expiry:
         context, before = self._context, self._receives
         self._receives = {key: context.receives(key) for key in context.groups}
         for key, received in before.items():
-            if received and (key in context.redefined or not context.receives(key)):
+            if received != context.receives(key) or (received and key in context.redefined):
                 self.request(key)
         self._classifier = context.classifier
         for key in self._receives.keys() - before.keys():  # an earlier process may have left copies
             self.request(key)
 
     def request(self, key: GroupKey) -> None:
-        """Schedule a scan that shortens the timeouts of a group's copied entries, unless an owner renews them."""
+        """Schedule a scan of a group's entries, unless an owner renews them."""
         classifiers = self._due.setdefault(key, collections.deque(maxlen=DEFINITIONS_MAX))
         if all(known.definitions != self._classifier.definitions for known in classifiers):
             classifiers.append(self._classifier)
@@ -54,11 +60,13 @@ class Expiry:
         """Process the requests until cancelled."""
         context = self._context
         while await self._wake.wait():
-            while self._wake.is_set():  # the last entries of a move or a merge are more urgent
+            for _ in range(DELAYS_MAX):  # the last entries of a move or a merge are more urgent
                 self._wake.clear()
                 await asyncio.sleep(MOVE_S)
+                if not self._wake.is_set():
+                    break
             edited = any(c.definitions != self._classifier.definitions for due in self._due.values() for c in due)
-            if edited or not all(map(context.receives, self._due)):
+            if edited or not all(map(self._gets_copies, self._due)):
                 await context.listings.scan(self._shortener(ending=False))
             if not self._wake.is_set():
                 self._due = {}
@@ -82,10 +90,22 @@ class Expiry:
 
         async def shorten(messages: list[bytes]) -> None:
             renewed = set() if ending else set(filter(context.receives, context.groups))
-            copies = [e for e in entry.usable(messages) if e.has_timeout_of_copy(limits_s)]
+            entries = list(entry.usable(messages))
+            self._ignore_windows(entries, keys)
+            copies = [e for e in entries if e.has_timeout_of_copy(limits_s)]
             if renewed:
                 copies = [copy for copy in copies if context.classifier.group(copy.ends) not in renewed]
             orphans = {copy: None for known in classifiers for copy in copies if known.group(copy.ends) in keys}
             context.table.shorten(orphans, limits_s)
 
         return shorten
+
+    def _gets_copies(self, key: GroupKey) -> bool:
+        return self._context.receives(key) and not self._context.has_originals(key)
+
+    def _ignore_windows(self, entries: list[entry.Entry], keys: set[GroupKey]) -> None:
+        context = self._context
+        unrenewed = {key for key in keys if key in context.groups and not self._gets_copies(key)}
+        # Without an acknowledgement, the entry would look like an unused copy afterwards.
+        strict = (local for local in entries if local.checks_windows and local.seen_ack)
+        context.table.ignore_windows(local for local in strict if context.classifier.group(local.ends) in unrenewed)

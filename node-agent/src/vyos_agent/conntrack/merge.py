@@ -46,11 +46,17 @@ class Merges:
         groups = self._context.groups
         self.results = {key: result for key, result in self.results.items() if key in groups}
         self._merged = {(key, member) for key, member in self._merged if self._context.owns(key)}
-        losing = {key for key, group in groups.items() if self._context.owns(key) and group.held != group.addresses}
-        for key in self._late.keys() - losing:
-            if self._context.owns(key) and groups[key].uplinks:
-                self._context.spawn(self._restore(key, self._late[key].messages))
-        self._late = {key: late for key, late in self._late.items() if self.is_due(key) or key in losing}
+        for key in list(self._late):
+            if self._context.owns(key) and groups[key].held == groups[key].addresses:
+                self._context.spawn(self._restore(key, self._late.pop(key).messages))
+        self.forget_unneeded()
+
+    def forget_unneeded(self) -> None:
+        """Discard the buffered entries that no merge and no return of their group can need."""
+        self._late = {key: late for key, late in self._late.items() if self._needs_buffer(key)}
+
+    def _needs_buffer(self, key: GroupKey) -> bool:
+        return self.is_due(key) or self._context.has_originals(key)
 
     def is_due(self, key: GroupKey) -> bool:
         """Return whether this node still has to pass on its entries of a group."""
@@ -58,8 +64,8 @@ class Merges:
         return group is not None and group.merge not in (0, self.results.get(key, MergeResult()).merge)
 
     def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
-        """Buffer entries or events for a pending merge, or for a merge that the next configuration may request."""
-        if self.is_due(key) or self._context.owns(key):
+        """Buffer entries or events for a possible merge, or for the return of their address."""
+        if self._needs_buffer(key):
             late = self._late.setdefault(key, _Late())
             room = LATE_MAX - sum(len(buffer.messages) for buffer in self._late.values())
             # The event of an entry that has expired has no timeout.
@@ -106,7 +112,7 @@ class Merges:
 
     async def receive(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
         """Merge the entries that a standby offers, if this owner may lack them. Raises what `Stream` raises."""
-        # A late or repeated merge from a restarted member would only restore connections that have ended.
+        # A late or repeated merge would only restore connections that have ended.
         lacking = self._context.groups[key].without_copy and time.monotonic() < self._context.moved_s + MERGE_S
         if not (hello.merge or (hello.started and lacking and (key, hello.member) not in self._merged)):
             return
@@ -129,7 +135,7 @@ class Merges:
         stream.send(Kind.MERGED, Merged(lost))
 
     async def _restore(self, key: GroupKey, messages: list[bytes]) -> None:
-        """Restore the entries that were deleted with an uplink's address, if the same address has returned."""
+        """Restore the entries that were deleted with an address, if the same address has returned."""
         while messages and self._context.owns(key):
             batch, messages = messages[: table.BATCH_MAX], messages[table.BATCH_MAX :]
             entries, _ = self._writer.decode(key, b"".join(batch))  # skips the entries of a replaced address

@@ -154,7 +154,7 @@ class Receiver:
             hint = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
             return f"it cannot connect to {self.owner} ({why}): {hint}"
         self._stream, self._ping_s, self._lag_s = secured, None, 0.0
-        offers = self._merges.is_due(self._key), group.without_copy
+        offers = self._merges.is_due(self._key), group.without_copy or self._context.has_originals(self._key)
         secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers))
         pinging = self._context.spawn(self._ping(secured))
         try:
@@ -193,6 +193,7 @@ class Receiver:
                     self._asymmetry.check()
             elif kind == Kind.BEGIN and not self._finishing:
                 self._cancel_sweep()
+                self._context.awaiting_copy_s.pop(self._key, None)
                 self._marks, whole = Marks(), True
                 # Late packets that reach a previous owner reset its copied entries to their normal, short timeouts.
                 self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S

@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterable
 from vyos_agent.conntrack import entry, table
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Malformed
+from vyos_agent.conntrack.expiry import Expiry
 from vyos_agent.conntrack.merge import Merges
 from vyos_agent.conntrack.schedule import Schedule
 from vyos_agent.conntrack.stream import BODY_MAX, LINGER_S, Hello, Kind, Ping, Pong, Stream, decode
@@ -53,14 +54,14 @@ class Sender:
     """The streams of all groups that this node owns."""
 
     def __init__(
-        self, context: Context, merges: Merges, on_deleted: Callable[[Iterable[GroupKey | None]], None]
+        self, context: Context, merges: Merges, expiry: Expiry, on_deleted: Callable[[Iterable[GroupKey | None]], None]
     ) -> None:
         """`on_deleted(groups)` is called when another program may have deleted copies that this node has received."""
         self._on_deleted = on_deleted
         self.entry_counts: dict[GroupKey, int] = {}
         """The number of entries of each group that has a stream. Complete copies set it, and events update it."""
         self.uncopied = Uncopied(context)
-        self._context, self._merges = context, merges
+        self._context, self._merges, self._expiry = context, merges, expiry
         self._standbys: dict[GroupKey, dict[str, _Standby]] = {}
         self._wake = asyncio.Event()
         self._schedule = Schedule(context)
@@ -100,6 +101,8 @@ class Sender:
             await self._reply_to_pings(standby)
         finally:
             self._forget(standby)
+            if not self._context.receives(key):
+                self._expiry.request(key)
 
     def lag_ms(self, key: GroupKey) -> int | None:
         """Return the longest lag that a standby of a group has reported; None if none has a stream."""
@@ -140,6 +143,7 @@ class Sender:
         return bool(events)
 
     def _check(self) -> None:
+        self._select_events()
         self.uncopied.forget_ended()
         missing = self._schedule.missing()
         self._send_events(self._read_all_events())
@@ -162,7 +166,7 @@ class Sender:
 
     def _select_events(self) -> None:
         """Enable conntrack events if needed. An owner without a standby needs them for a merge after a partition."""
-        needed = (self._context.owns(key) or self._merges.is_due(key) for key in self._context.groups)
+        needed = (self._context.has_originals(key) or self._merges.is_due(key) for key in self._context.groups)
         self._context.table.want_events(wanted=bool(self._standbys) or any(needed))
 
     def _disconnect(self, standby: _Standby) -> None:

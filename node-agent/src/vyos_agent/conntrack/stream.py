@@ -76,7 +76,7 @@ class Hello(msgspec.Struct, frozen=True, rename="camel"):
     merge: bool = False
     """Whether the standby has owned the group until now, and has entries that the owner may lack."""
     started: bool = False
-    """Whether the standby has received no copy since it started. It may still have entries from being the owner."""
+    """Whether the standby has had no copy since it started or released the group. It may still have the originals."""
     lifetime_s: int = LIFETIME_S
     """Only an owner of 0.2 reads this. Without it, that owner would repeat its complete copy every 100 s."""
 

@@ -150,6 +150,10 @@ class Table:
         step = functools.partial(Entry.shortening, timeouts_s=timeouts_s)
         self._change([(local, step) for local in entries])
 
+    def ignore_windows(self, entries: Iterable[Entry]) -> None:
+        """Turn off the TCP window checks of local entries."""
+        self._change([(local, Entry.liberalization) for local in entries])
+
     def has(self, message: bytes) -> bool:
         """Return whether the entry of an earlier event or dump still exists."""
         return any(map(self.get, entry.usable([message])))
