@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -20,12 +21,14 @@ from testbed.matrix import faults, runner, trial
 from testbed.matrix.faults import Fault
 from testbed.matrix.site import MORE_HOSTS, RealSite, site
 from testbed.matrix.systems import Recommended
-from vyos_agent.daemon.lan.announcer import ETH_P_ARP
+from vyos_agent.daemon.lan.announcer import ARP, BROADCAST, ETH_P_ARP
 from vyos_agent.daemon.lan.listener import ETHERNET
 from vyos_agent.daemon.lan.port_budget import PACKETS_MAX
 
 pytestmark = pytest.mark.netns
 
+SWITCH_LIMIT = 15
+"""ARP packets per second: the default of Cisco's dynamic ARP inspection."""
 ONE_OF_EACH_KIND = (
     "gateway=target:down",
     "gateway=wan:off",
@@ -81,24 +84,42 @@ def test_loss_and_changing_clients_move_nothing(tmp_path: Path, loss_percent: in
         assert loss_percent > 1 or not alarms
 
 
-def arp_rates(built: RealSite, for_s: int) -> dict[str, tuple[float, int]]:
-    """Return how many ARP packets each port of a router sends in a second: on average, and at most."""
+class ArpRate(NamedTuple):
+    """Packets per second."""
+
+    mean: float
+    peak: int
+    budgeted_peak: int
+    """Without unicast packets and probes from 0.0.0.0, which do not wait for the port's budget."""
+
+
+def peak(times_s: list[float]) -> int:
+    return max((bisect.bisect_left(times_s, at_s + 1) - number for number, at_s in enumerate(times_s)), default=0)
+
+
+def is_budgeted(frame: bytes) -> bool:
+    *_, sender, _, _ = ARP.unpack_from(frame, ETHERNET)
+    return frame.startswith(BROADCAST) and any(sender)
+
+
+def arp_rates(built: RealSite, for_s: int) -> dict[str, ArpRate]:
+    """Return how many ARP packets each port of a router sends."""
     with contextlib.ExitStack() as stack:
         taps = {}
         for router, link in itertools.product(built.routers.routers, ("eth0", "eth1")):
             mac = bytes.fromhex(router.exec("cat", f"/sys/class/net/{link}/address").replace(":", ""))
             taps[f"{router.name}.{link}"] = stack.enter_context(wire.listening(router.place, link)), mac
-        sent_s: dict[str, list[float]] = {port: [] for port in taps}
+        sent: dict[str, list[tuple[float, bytes]]] = {port: [] for port in taps}
         for _ in range(for_s):
             time.sleep(1)  # the taps are read each second, so that their buffers do not overflow
             for port, (tap, mac) in taps.items():
-                sent_s[port] += [
-                    at_s for at_s, frame in tap.frames() if frame[6:ETHERNET] == mac + ETH_P_ARP.to_bytes(2)
+                sent[port] += [
+                    (at_s, frame) for at_s, frame in tap.frames() if frame[6:ETHERNET] == mac + ETH_P_ARP.to_bytes(2)
                 ]
     rates = {}
-    for port, times_s in sent_s.items():
-        in_a_second = (bisect.bisect_left(times_s, at_s + 1) - number for number, at_s in enumerate(times_s))
-        rates[port] = round(len(times_s) / for_s, 2), max(in_a_second, default=0)
+    for port, frames in sent.items():
+        budgeted_s = [at_s for at_s, frame in frames if is_budgeted(frame)]
+        rates[port] = ArpRate(round(len(frames) / for_s, 2), peak([at_s for at_s, _ in frames]), peak(budgeted_s))
     return rates
 
 
@@ -110,14 +131,14 @@ def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
         time.sleep(40)  # until the announcements of the first claim have ended
         at_rest = arp_rates(built, 60)  # one period of the refresh
         print(f"\nat rest: {at_rest}")
-        assert all(mean <= 1 for mean, _ in at_rest.values())
+        assert all(rate.mean <= 1 for rate in at_rest.values())
         for fault in faults.parse("r2.lan:silent+r2.wan:silent+cable:carrier"):
             built.cause(fault)
             in_doubt = arp_rates(built, 15)  # the requests slow down after 10 s
             print(f"with {fault}: {in_doubt}")
             if fault.part == "cable":  # r2 then claims the group, and the announcements of a move are exempt
                 in_doubt = {port: rate for port, rate in in_doubt.items() if port.startswith("r1")}
-            assert all(most <= PACKETS_MAX for _, most in in_doubt.values())
+            assert all(rate.budgeted_peak <= PACKETS_MAX and rate.peak < SWITCH_LIMIT for rate in in_doubt.values())
 
 
 @pytest.mark.e2e_long
