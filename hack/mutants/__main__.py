@@ -48,6 +48,7 @@ CORE = {
 """Sources of the core, the sync process, the guardian, the pings, the witness and the lease arithmetic, by path."""
 KEPT_MIN, SIMULATED_MIN = 30, 20
 LIMIT_S = 300
+"""For each mutant's test. A mutant may cause an endless loop."""
 MUTANTS: tuple[Mutant, ...] = (
     *FRAME,
     *LEASE,
@@ -129,7 +130,8 @@ def _pytest(killers: Sequence[str], source: pathlib.Path) -> subprocess.Complete
     chosen = [*(f"tests/{f}" for f in dict.fromkeys(files)), "-k", " or ".join(dict.fromkeys(names))]
     command = [sys.executable, "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", *chosen]
     env = {**os.environ, "PYTHONPATH": str(source), "PYTHONDONTWRITEBYTECODE": "1"}
-    return subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    limit_s = LIMIT_S * len(killers)
+    return subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, timeout=limit_s, check=False)
 
 
 def _first_failure(output: str) -> str:
