@@ -154,9 +154,12 @@ else
 endif
 
 .PHONY: soak
-soak: setup ## run a gateway on the testbed for MINUTES (120; at most 180), with traffic, changing pods and six faults
+soak: ON = testbed
+soak: setup ## run a gateway for MINUTES (120; at most 180) with traffic, changing pods and faults (ON=netns: lasting faults)
 	@$(TESTBED) deps
-	$(PYTEST) -q -s tests/e2e/test_soak.py
+	$(call choice,SOAK,ON)
+SOAK_testbed = $(PYTEST) -q -s tests/e2e/test_soak.py
+SOAK_netns = $(PYTEST) -q -n 3 -m soak tests/daemon
 
 .PHONY: mutants
 mutants: setup ## remove each safeguard of the core, and check that a test fails
