@@ -28,10 +28,13 @@ def is_its_interface(index: int) -> bool:
 
 def without_harmless_copies(entries: list[KernelAddress]) -> list[KernelAddress]:
     """Return the addresses, except kube-proxy's copies for which this node does not reply on the LAN."""
+    # Not by name: for a missing interface, the kernel would run modprobe, and all threads would wait for it.
+    index = next(filter(is_its_interface, {entry.index for entry in entries}), None)
+    if index is None:  # not in IPVS mode
+        return entries
     try:
-        index = socket.if_nametoindex(INTERFACE)
         with open(_ARP_IGNORE, encoding="ascii") as setting:
             strict = setting.read().strip() in _STRICT
-    except OSError:  # not in IPVS mode
+    except OSError:
         return entries
     return [entry for entry in entries if entry.index != index or (entry.ip.version == 4 and not strict)]
