@@ -177,7 +177,7 @@ def test_flapping_stream_does_not_postpone_the_shortening_forever(r1: Member, r2
     r2.configure("r2")
     for number in range(30):
         r1.configure("r2", networks=(*SUBNETS, f"10.9.{number}.0/24"))  # it reconnects
-        time.sleep(0.3)
+        time.sleep(0.3)  # each gap is shorter than MOVE_S, and all together outlast DELAYS_MAX of those
     assert r2.timeout_s(flow) <= 30
 
 

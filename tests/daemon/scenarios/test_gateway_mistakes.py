@@ -225,7 +225,7 @@ def test_ipv6_has_its_own_check_and_next_hop(tmp_path: Path, gateway: str, more:
         await_report(routers, "NextHopUnreachable", "fd01::14")
 
 
-@pytest.mark.soak
+@pytest.mark.soak  # it takes ten minutes; the matrix and the simulator have the same fault
 @pytest.mark.timeout(800)
 def test_outage_of_the_provider(tmp_path: Path) -> None:
     with example(tmp_path) as routers:

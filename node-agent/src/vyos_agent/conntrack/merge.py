@@ -53,9 +53,10 @@ class Merges:
 
     def forget_unneeded(self) -> None:
         """Discard the buffered entries that no merge and no return of their group can need."""
-        self._late = {key: late for key, late in self._late.items() if self._needs_buffer(key)}
+        self._late = {key: late for key, late in self._late.items() if self.needs_buffer(key)}
 
-    def _needs_buffer(self, key: GroupKey) -> bool:
+    def needs_buffer(self, key: GroupKey) -> bool:
+        """Return whether `remember` has a use for a group's events."""
         return self.is_due(key) or self._context.has_originals(key)
 
     def is_due(self, key: GroupKey) -> bool:
@@ -65,7 +66,7 @@ class Merges:
 
     def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
         """Buffer entries or events for a possible merge, or for the return of their address."""
-        if self._needs_buffer(key):
+        if self.needs_buffer(key):
             late = self._late.setdefault(key, _Late())
             room = LATE_MAX - sum(len(buffer.messages) for buffer in self._late.values())
             # The event of an entry that has expired has no timeout.

@@ -166,7 +166,7 @@ class Sender:
 
     def _select_events(self) -> None:
         """Enable conntrack events if needed. An owner without a standby needs them for a merge after a partition."""
-        needed = (self._context.has_originals(key) or self._merges.is_due(key) for key in self._context.groups)
+        needed = map(self._merges.needs_buffer, self._context.groups)
         self._context.table.want_events(wanted=bool(self._standbys) or any(needed))
 
     def _disconnect(self, standby: _Standby) -> None:
