@@ -44,6 +44,9 @@ class Stub:
     def may_hold(self, at_ms: int) -> bool:
         return self.authority
 
+    def may_defend(self, address: Address, mac: bytes) -> bool:
+        return True
+
     def report(self) -> Any:
         group = CoreGroupReport("cluster", self.state, "r1", 7, Reason.PEER_DEAD, 0, (SHARED,))
 

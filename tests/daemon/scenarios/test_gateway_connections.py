@@ -120,9 +120,9 @@ def partition(routers: Gateway) -> Connections:
         routers.port(r2, "blocked", link)
     wait(lambda: r2.state() == "Owner", "two owners")
     connections = routers.connect(200)
-    for link in (0, 1):
-        routers.port(r2, "forwarding", link)
+    routers.port(r2, "forwarding", 0)
     wait(lambda: r1.state() == "Standby", "the settlement")
+    routers.port(r2, "forwarding", 1)  # any earlier, an announcement there could decide instead ([PORT-9])
     routers.client.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=0")
     routers.settle(r2)
     return connections

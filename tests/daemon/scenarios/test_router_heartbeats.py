@@ -66,6 +66,20 @@ def test_owners_settle_although_a_shared_address_is_the_first_of_its_interface(t
         routers.settle()
 
 
+@pytest.mark.rule("PORT-9")
+def test_deaf_owner_does_not_hold_back_its_successor_on_an_idle_lan(tmp_path: Path) -> None:
+    """With this dead interval, r1 sees the conflict on the uplink before it knows that it is cut off."""
+    with gateway(tmp_path, deadInterval=800) as routers:
+        routers.start_all()
+        r1, r2 = routers.routers
+        routers.lan.bridge("link", "set", "p-client", "down")
+        time.sleep(2)  # until the announcements of the first claim have ended
+        routers.port(r1, "blocked")
+        routers.lan.held_by("r2", address=OUTSIDE)
+        time.sleep(3)  # until r2 is cut off as well
+        assert (r2.state(), routers.claims(r2)) == ("Owner", ["PeerDead"])
+
+
 @pytest.mark.parametrize(
     "path",
     [

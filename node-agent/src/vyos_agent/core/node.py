@@ -132,6 +132,11 @@ class Node:
         """Return the addresses that this node may announce now, or use as the sender of an ARP request ([ARP-2])."""
         return self._address_plan.served(self._groups.all, now)
 
+    def may_defend(self, address: Address, mac: bytes) -> bool:
+        """Whether to announce an address that `mac` also uses. A deaf owner would hold back a peer ([PORT-9])."""
+        is_muted = address in self._cut_off.muted(self._groups.all, self.config)
+        return not (is_muted and self._cut_off.senders(address, mac))
+
     def leave(self, send: Send) -> Leave | None:
         """Return what the guardian must do if this process dies after sending this frame.
 

@@ -89,9 +89,7 @@ class CutOff:
 
     def record(self, event: AddressUsed, config: Config, now: int) -> None:
         """Process a request or an announcement from a shared address. Only those of other members count."""
-        address, is_virtual = event.address, event.mac.hex(":") == event.address.mac
-        peers = (*self._ports.heard, *self._ports.missing)
-        senders = {peer.id for peer in peers if is_virtual or event.mac in peer.options.macs}
+        address, senders = event.address, self.senders(event.address, event.mac)
         if senders & self.view.overruled:
             if not self._answers:
                 self._answer_ms = max(now + ANSWER_DELAY_MS, self._answer_ms + ANSWER_GAP_MS)
@@ -101,6 +99,12 @@ class CutOff:
                 self._announced_ms |= {group.name: now for group in config.groups if address in group.addresses}
             elif not self._cut_off_peers(config, now):
                 self._same_lan_until_ms = now + SAME_LAN_MS
+
+    def senders(self, address: Address, mac: bytes) -> set[MemberId]:
+        """Return the peers that may have used a shared address with this MAC address."""
+        is_virtual = mac.hex(":") == address.mac
+        peers = (*self._ports.heard, *self._ports.missing)
+        return {peer.id for peer in peers if is_virtual or mac in peer.options.macs}
 
     def muted(self, machines: Iterable[GroupMachine], config: Config) -> set[Address]:
         """Return the addresses whose repeats and refreshes would hold back a peer that may be better ([PORT-9])."""

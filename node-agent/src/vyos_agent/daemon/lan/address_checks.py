@@ -123,7 +123,8 @@ class AddressChecks:
         last_ms = self._announced_ms.get(address)
         if (last_ms is None or at_ms - last_ms >= GAP_MS) and self._owns(address):
             self._announced_ms[address] = at_ms
-            self._announce(address)
+            if self._node is not None and self._node.may_defend(address, mac):
+                self._announce(address)
             self._on_conflict(address, mac)
             if self._rechecks and not address.mac:  # the switches learn a virtual MAC address every second
                 self._start(self._announce_when_alone(address))
