@@ -59,7 +59,7 @@ def test_carrier_loss_on_the_address_interface_moves_the_group(tmp_path: Path) -
 def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -> None:
     """A takeover is announced to the LAN as often as configured.
 
-    Each announcement is a pair of an ARP request and an ARP reply, because some neighbours accept only one of them.
+    The first and the last ARP request are followed by a reply, because some neighbors accept only replies.
     """
     with lan(tmp_path, "r1", "r2", "peer") as network:
         run(network, "r1", "r2", announcements=Announcements(count=COUNT, interval_ms=INTERVAL_MS))
@@ -73,16 +73,16 @@ def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -
                 sent.extend((at, data) for at, data in capture.frames() if is_about(data, mac))
                 return len(sent)
 
-            wait(lambda: hear() > 2 * COUNT, "the announcements, and the first repeat of [ARP-5]")
-        (first_s, _), (repeat_s, _) = sent[0], sent[2 * COUNT]
+            wait(lambda: hear() > COUNT + 2, "the announcements, and the first repeat of [ARP-5]")
+        (first_s, _), (repeat_s, _) = sent[0], sent[COUNT + 2]
         assert 1000 * (repeat_s - first_s) > (COUNT + 0.5) * INTERVAL_MS, "the burst has one announcement too many"
-        del sent[2 * COUNT :]
+        del sent[COUNT + 2 :]
         request, reply = (
             announcer.gratuitous(ipaddress.IPv4Address(SHARED), mac, operation)
             for operation in (announcer.ARP_REQUEST, announcer.ARP_REPLY)
         )
-        assert [data for _, data in sent] == [request, reply] * COUNT, "each ARP reply must directly follow its request"
-        rounds_ms = [1000 * (b - a) for (a, _), (b, _) in itertools.pairwise(sent[::2])]
+        assert [data for _, data in sent] == [request, reply, *[request] * (COUNT - 1), reply]
+        rounds_ms = [1000 * (b - a) for a, b in itertools.pairwise(at for at, data in sent if data == request)]
         assert all(gap > 0.5 * INTERVAL_MS for gap in rounds_ms), rounds_ms
 
 

@@ -21,7 +21,7 @@ from testbed.matrix import faults, runner, trial
 from testbed.matrix.faults import Fault
 from testbed.matrix.site import MORE_HOSTS, RealSite, site
 from testbed.matrix.systems import Recommended
-from vyos_agent.daemon.lan.announcer import ARP, BROADCAST, ETH_P_ARP
+from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, BROADCAST, ETH_P_ARP
 from vyos_agent.daemon.lan.listener import ETHERNET
 from vyos_agent.daemon.lan.port_budget import PACKETS_MAX
 
@@ -88,9 +88,10 @@ class ArpRate(NamedTuple):
     """Packets per second."""
 
     mean: float
+    """Without replies to the requests of other hosts."""
     peak: int
     budgeted_peak: int
-    """Without unicast packets and probes from 0.0.0.0, which do not wait for the port's budget."""
+    """Without unicast packets, and those from 0.0.0.0: a capture does not show which of them waited for the budget."""
 
 
 def peak(times_s: list[float]) -> int:
@@ -100,6 +101,11 @@ def peak(times_s: list[float]) -> int:
 def is_budgeted(frame: bytes) -> bool:
     *_, sender, _, _ = ARP.unpack_from(frame, ETHERNET)
     return frame.startswith(BROADCAST) and any(sender)
+
+
+def is_solicited(frame: bytes) -> bool:
+    *_, operation, _, _, _, _ = ARP.unpack_from(frame, ETHERNET)
+    return operation == ARP_REPLY and not frame.startswith(BROADCAST)
 
 
 def arp_rates(built: RealSite, for_s: int) -> dict[str, ArpRate]:
@@ -119,7 +125,8 @@ def arp_rates(built: RealSite, for_s: int) -> dict[str, ArpRate]:
     rates = {}
     for port, frames in sent.items():
         budgeted_s = [at_s for at_s, frame in frames if is_budgeted(frame)]
-        rates[port] = ArpRate(round(len(frames) / for_s, 2), peak([at_s for at_s, _ in frames]), peak(budgeted_s))
+        unsolicited = sum(not is_solicited(frame) for _, frame in frames)
+        rates[port] = ArpRate(round(unsolicited / for_s, 2), peak([at_s for at_s, _ in frames]), peak(budgeted_s))
     return rates
 
 
@@ -136,9 +143,10 @@ def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
             built.cause(fault)
             in_doubt = arp_rates(built, 15)  # the requests slow down after 10 s
             print(f"with {fault}: {in_doubt}")
-            if fault.part == "cable":  # r2 then claims the group, and the announcements of a move are exempt
+            assert all(rate.peak < SWITCH_LIMIT for rate in in_doubt.values())
+            if fault.part == "cable":  # r2 then claims the group, and the announcements of a move do not wait
                 in_doubt = {port: rate for port, rate in in_doubt.items() if port.startswith("r1")}
-            assert all(rate.budgeted_peak <= PACKETS_MAX and rate.peak < SWITCH_LIMIT for rate in in_doubt.values())
+            assert all(rate.budgeted_peak <= PACKETS_MAX for rate in in_doubt.values())
 
 
 @pytest.mark.e2e_long

@@ -250,7 +250,7 @@ class Lan:
     def __init__(self, host: Host) -> None:
         self._host = host
 
-    def announce(self, address: Address) -> bool:
+    def announce(self, address: Address, *, with_reply: bool = True) -> bool:
         self._host.world.announce(self._host, (address,))
         return True
 

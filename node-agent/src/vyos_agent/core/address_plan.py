@@ -141,21 +141,26 @@ class AddressPlan:
         disturbed = self.repeats.take_due(now)
         if not disturbed and now < min(groups.summary.announce_ms):
             return
-        first: list[Address] = []
+        urgent: list[Address] = []
+        mid_burst: list[Address] = []
         again: list[Address] = []
         for machine in groups.all:
             served, timer = self.served([machine], now), machine.announcements
             if served and now >= timer.due_ms:
-                if timer.is_urgent:
-                    first += served
-                else:
+                if not timer.is_urgent:
                     again += served
+                elif timer.is_mid_burst:
+                    mid_burst += served
+                else:
+                    urgent += served
                 timer.take(now, interval_ms=config.announce_interval_ms, refresh_ms=config.announce_refresh_ms)
             elif not timer.is_imminent(now):
                 again += (address for address in served if address.interface in disturbed)
         groups.summarize()
-        if first:
-            yield Announce(tuple(first))
+        if urgent:
+            yield Announce(tuple(urgent))
+        if mid_burst:  # with replies, the move of one address could exceed a switch's limit of 15 ARP packets a second
+            yield Announce(tuple(mid_burst), with_reply=False)
         if again:
             yield AnnounceAgain(tuple(again))
 

@@ -87,6 +87,8 @@ class Announce:
     """Announce these addresses on the LAN once, by gratuitous ARP or an unsolicited neighbor advertisement."""
 
     addresses: tuple[Address, ...]
+    with_reply: bool = True
+    """Whether a gratuitous ARP reply follows each request."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ class AnnouncementTimer:
     """When to announce a group's addresses on the LAN: a burst on arrival, then a slow refresh."""
 
     def __init__(self) -> None:
-        self._left = self._urgent_left = 0
+        self._count = self._left = self._urgent_left = 0
         self.due_ms = NEVER_MS
 
     @property
@@ -22,13 +22,18 @@ class AnnouncementTimer:
         """Whether the next announcement belongs to a move, and so does not wait for the port's budget ([ARP-9])."""
         return self._urgent_left > 0
 
+    @property
+    def is_mid_burst(self) -> bool:
+        """Whether the next announcement belongs to a burst, and is neither its first nor its last."""
+        return 1 < self._left < self._count
+
     def is_imminent(self, now: int) -> bool:
         """Whether the next announcement follows so soon that a repeat would only waste the port's budget."""
         return self.due_ms <= now + GAP_MS
 
     def burst(self, now: int, count: int, *, urgent: bool = True) -> None:
         """Announce `count` times, beginning now."""
-        self._left = count
+        self._count = self._left = count
         self._urgent_left = count if urgent else min(count, self._urgent_left)
         self.due_ms = now
 

@@ -126,14 +126,18 @@ class CutOff:
                 self._answered += 1
                 yield Announce(answers) if self._answered <= PROMPT_ANSWERS else AnnounceAgain(answers)
             self._answers.clear()
-        beacons = []
+        beacons: list[Address] = []
+        imminent: list[Address] = []
         for machine in filter(self._may_hold_back_peers, machines):
             usable = [address for address in machine.announced if address in served]
             beacons += [a for a in usable if a.interface not in config.interfaces and self._health.up(a.interface)][:1]
+            if machine.announcements.is_imminent(now):
+                imminent += usable
         if beacons and now >= self._beacon_ms:
             self._beacon_ms = now + self._beacon_gap_ms
             self._beacon_gap_ms = min(2 * self._beacon_gap_ms, SLOW_ROUND_MS)
-            yield AnnounceAgain(tuple(beacons))
+            if needed := tuple(address for address in beacons if address not in imminent):
+                yield AnnounceAgain(needed)
 
     def due_ms(self) -> list[int]:
         """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""

@@ -84,7 +84,8 @@ class LanComponent(Component):
     def perform(self, effect: Effect, at_ms: int) -> None:
         # The clock is read again, because the process may have been stopped since the turn began ([LEASE-5]).
         if isinstance(effect, Announce) and self._member.may_hold(now()):
-            self._member.notify(Announced([address for address in effect.addresses if self._announce(address)]))
+            sent = [address for address in effect.addresses if self._announce(address, with_reply=effect.with_reply)]
+            self._member.notify(Announced(sent))
         elif isinstance(effect, AnnounceAgain):
             for address in effect.addresses:
                 self._announce_again(address)
@@ -157,11 +158,12 @@ class LanComponent(Component):
             self._recent[key] = now()
             self._member.turn(event)
 
-    def _announce(self, address: Address) -> bool:
+    def _announce(self, address: Address, *, with_reply: bool = True) -> bool:
         if address.mac:
             self._recent[address, True] = now()
-        real = address.macvlan in self._without_macvlan
-        return self._announcer.announce(dataclasses.replace(address, mac=None) if real else address)
+        if address.macvlan in self._without_macvlan:
+            address = dataclasses.replace(address, mac=None)
+        return self._announcer.announce(address, with_reply=with_reply)
 
     def _announce_again(self, address: Address) -> None:
         def announce() -> None:

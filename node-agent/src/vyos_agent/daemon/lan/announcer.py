@@ -65,14 +65,14 @@ class Announcer:
         self.budget.close()
         self._sock.close()
 
-    def announce(self, address: Address) -> bool:
+    def announce(self, address: Address, *, with_reply: bool = True) -> bool:
         """Announce an address once, unless its interface is down. Returns whether a frame was sent."""
         link, virtual = self._link_named(address.interface), address.macvlan
         if link is None or not link.on_ethernet:
             return False
         source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac)) if virtual else link
         sent = False
-        for frame in frames(address.ip, source):
+        for frame in frames(address.ip, source, with_reply=with_reply):
             sent |= self._send(link, frame)
             self.budget.record(link.index)
         return sent
@@ -103,12 +103,13 @@ class Announcer:
         return True
 
 
-def frames(address: str, link: Link) -> tuple[bytes, ...]:
+def frames(address: str, link: Link, *, with_reply: bool = True) -> tuple[bytes, ...]:
     """Return the Ethernet frames that announce an address."""
     ip = ipaddress.ip_address(address)
     if isinstance(ip, ipaddress.IPv4Address):
         # Some neighbors accept only requests, others only replies (RFC 5227 section 3).
-        return gratuitous(ip, link.mac, ARP_REQUEST), gratuitous(ip, link.mac, ARP_REPLY)
+        request = gratuitous(ip, link.mac, ARP_REQUEST)
+        return (request, gratuitous(ip, link.mac, ARP_REPLY)) if with_reply else (request,)
     return (advertisement(ip, link.mac, router=_forwards(link.name)),)
 
 
