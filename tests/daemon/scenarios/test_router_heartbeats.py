@@ -73,7 +73,7 @@ def test_deaf_owner_does_not_hold_back_its_successor_on_an_idle_lan(tmp_path: Pa
         routers.start_all()
         r1, r2 = routers.routers
         routers.lan.bridge("link", "set", "p-client", "down")
-        time.sleep(2)  # until the announcements of the first claim have ended
+        time.sleep(2)  # until the burst of announcements after the first claim has ended
         routers.port(r1, "blocked")
         routers.lan.held_by("r2", address=OUTSIDE)
         time.sleep(3)  # until r2 is cut off as well

@@ -221,3 +221,13 @@ def test_repeats_of_a_deaf_owner_do_not_hold_back_a_standby_that_knows_no_neighb
     world.run(2 * K)  # the repeats of the first claim now run
     assert run(world, D + 2 * K, a="silent") == "b"
     assert (run(world, a="silent"), world.owners()) == ("", {"b"})
+
+
+@pytest.mark.rule("PORT-9")
+def test_announcement_from_before_a_takeover_does_not_undo_it() -> None:
+    """The deaf owner may notice that it is alone a moment after the standby, and send a last repeat meanwhile."""
+    shared = msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))
+    world = cluster(groups=[shared], check=False, keepalive_ms=200, dead_ms=800)
+    assert run(world, 550, a="silent") == ""
+    world.neighbors.announced(world.hosts["a"], GUESTS)
+    assert (run(world, 5_000, a="silent"), world.owners()) == ("b", {"b"})

@@ -464,7 +464,7 @@ class Node:
         for name in doubted:
             if name in self._health.ports and not self._health.ports[name].is_doubted:
                 self._address_plan.repeats.begin([name], self.config, now)  # it may have lost announcements, too
-        changed |= self._cut_off.update(self.config, now)
+        changed |= self._cut_off.update(self._groups.all, self.config, now)
         before, self._stated_ports = self._stated_ports, (self._ports.reports, self._cut_off.is_cut_off)
         if self._stated_ports != before and self._ports.heard:
             self._schedule.request_reply(now)

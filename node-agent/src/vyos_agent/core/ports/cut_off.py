@@ -54,7 +54,7 @@ class CutOff:
         """Whether `record` has any use for an event."""
         return bool(self._ports.missing or self.view.overruled)
 
-    def update(self, config: Config, now: int) -> bool:
+    def update(self, machines: Iterable[GroupMachine], config: Config, now: int) -> bool:
         """Apply the latest review of the ports. Returns whether `is_cut_off` or `view` has changed."""
         before, ports = (self.is_cut_off, self.view), self._ports
         lans = ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
@@ -74,11 +74,10 @@ class CutOff:
         self._overruled_since_ms = {peer.id: self._overruled_since_ms.get(peer.id, now) for peer in overruled}
         if not overruled:
             self._answered = 0
-        announced = [group for group, at_ms in self._announced_ms.items() if now < at_ms + HOLD_BACK_MS]
         self.view = CutOffView(
             overruled=frozenset(self._overruled_since_ms),
             replaced=frozenset(peer for peer, at_ms in self._overruled_since_ms.items() if now >= at_ms + REPLACE_MS),
-            held_back=frozenset(announced if self.is_cut_off else ()),
+            held_back=frozenset(self._announced_groups(machines, now) if self.is_cut_off else ()),
         )
         is_unheard = bool(ports.missing) or any(map(_is_alone, ports.heard))
         if not (lans and is_unheard) or now < self._same_lan_until_ms:
@@ -142,6 +141,14 @@ class CutOff:
     def due_ms(self) -> list[int]:
         """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""
         return [self._beacon_ms, self._answer_ms if self._answers else NEVER_MS]
+
+    def _announced_groups(self, machines: Iterable[GroupMachine], now: int) -> Iterator[str]:
+        """Yield the groups that a peer has just announced. If that was before a takeover, the peer may have yielded."""
+        for machine in machines:
+            at_ms = self._announced_ms.get(machine.group.name, FOREVER_AGO)
+            took_over_since = machine.reason is Reason.PEER_DEAD and machine.since_ms > at_ms
+            if now < at_ms + HOLD_BACK_MS and not took_over_since:
+                yield machine.group.name
 
     def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
         """Whether this owner reaches the LAN. If no member does, the one that has just taken over stays."""
