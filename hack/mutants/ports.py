@@ -11,7 +11,7 @@ PORTS = (
         "ports-deaf-member-claims",
         "a member that is cut off leaves the group to an owner that announces it",
         "CutOff.update",
-        "announced if self.is_cut_off else ()",
+        "self._announced_groups(machines, now) if self.is_cut_off else ()",
         "()",
         _ROW,
     ),
