@@ -231,3 +231,30 @@ def test_announcement_from_before_a_takeover_does_not_undo_it() -> None:
     assert run(world, 550, a="silent") == ""
     world.neighbors.announced(world.hosts["a"], GUESTS)
     assert (run(world, 5_000, a="silent"), world.owners()) == ("b", {"b"})
+
+
+@pytest.mark.rule("PORT-9")
+def test_group_does_not_return_to_a_deaf_owner_after_a_fast_takeover() -> None:
+    """The standby takes over before it has missed two heartbeats, and so before it counts as alone."""
+    world = site(
+        neighbors=0, groups=[msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))], fast_takeover_ms=100
+    )
+    since_ms = world.now
+    world.network.port_loss = {("a", link): FAULTS["silent"] for link in ("eth0", "eth1")}
+    world.run(2 * LIMIT_MS)
+    assert [move[1:] for move in moves(world, since_ms)] == [("b", Reason.FAST_TAKEOVER)]
+    assert world.owners() == {"b"}
+
+
+@pytest.mark.rule("PORT-9")
+def test_deaf_standby_does_not_take_the_next_hop_back_after_a_false_fast_takeover() -> None:
+    world = site(groups=[msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))], fast_takeover_ms=100)
+    world.neighbors.hosts["eth2"] = [GUEST]
+    world.run(LIMIT_MS)  # until the repeats of the first claim have ended
+    world.network.port_loss = {("b", link): FAULTS["silent"] for link in ("eth0", "eth1")}
+    world.run(1_000)  # the takeover, and its burst of announcements
+    cached = []
+    for _ in range(500):
+        world.run(10)
+        cached.append(world.neighbors.caches[GUEST, GUESTS])
+    assert [member for member, _ in itertools.groupby(cached)] == ["b", "a"]

@@ -40,7 +40,6 @@ class CutOff:
         self.view = CutOffView()
         self._ports, self._health = ports, health
         self._is_connected = self._may_be_deaf = False
-        self._alone_since_ms = NEVER_MS
         self._cut_off_until_ms = self._same_lan_until_ms = 0
         self._overruled_since_ms: dict[MemberId, int] = {}
         self._announced_ms: dict[str, int] = {}
@@ -63,10 +62,9 @@ class CutOff:
         self._may_be_deaf = bool(lans) and ports.alone
         if ports.alone:
             is_deaf = bool(lans) and all(survey and survey.is_deaf for survey in surveys)
-            self._alone_since_ms = min(self._alone_since_ms, now)
             self._cut_off_until_ms = NEVER_MS if is_deaf else 0
         else:
-            self._alone_since_ms, self._announced_ms = NEVER_MS, {}
+            self._announced_ms = {}
             # The first frames after the repair settle the claims, so they must still have the flag.
             self._cut_off_until_ms = min(self._cut_off_until_ms, now + config.keepalive_ms)
         self.is_cut_off = now < self._cut_off_until_ms
@@ -146,13 +144,14 @@ class CutOff:
         """Yield the groups that a peer has just announced. If that was before a takeover, the peer may have yielded."""
         for machine in machines:
             at_ms = self._announced_ms.get(machine.group.name, FOREVER_AGO)
-            took_over_since = machine.reason is Reason.PEER_DEAD and machine.since_ms > at_ms
-            if now < at_ms + HOLD_BACK_MS and not took_over_since:
+            if now < at_ms + HOLD_BACK_MS and not _took_over_since(machine, at_ms):
                 yield machine.group.name
 
     def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
         """Whether this owner reaches the LAN. If no member does, the one that has just taken over stays."""
-        took_over = machine.reason is Reason.PEER_DEAD and machine.since_ms >= self._alone_since_ms
+        took_over = _took_over_since(machine, self._ports.alone_since_ms)
+        if machine.reason is Reason.FAST_TAKEOVER and not self.is_cut_off:
+            took_over = False  # it precedes the survey, which may yet show that the previous owner serves the clients
         has_carrier = any(map(self._health.up, self._ports.heartbeat_lans))
         return self._is_connected or (took_over and has_carrier) or not all(map(_is_alone, self._ports.heard))
 
@@ -160,6 +159,10 @@ class CutOff:
         """Return the peers that say that they are cut off. One that has been deaf since its start is never verified."""
         peers = (*self._ports.heard, *self._ports.missing)
         return [peer for peer in peers if peer.cut_off and now < peer.cut_off_ms + max(config.dead_ms, peer.dead_ms)]
+
+
+def _took_over_since(machine: GroupMachine, at_ms: int) -> bool:
+    return machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER) and machine.since_ms > at_ms
 
 
 def _is_alone(peer: Peer) -> bool:

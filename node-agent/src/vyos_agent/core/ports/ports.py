@@ -50,6 +50,11 @@ class Ports:
         return bool(self.missing) and not self.heard
 
     @property
+    def alone_since_ms(self) -> int:
+        """When the last frame of any other member arrived, or NEVER_MS if this member is not `alone`."""
+        return max(map(self._peers.evidence_ms, self.missing)) if self.alone else NEVER_MS
+
+    @property
     def reports(self) -> tuple[PortReport, ...]:
         """What this member states in its frames."""
         return tuple(port.survey.report for port in self._ports.values() if port.survey)
