@@ -1,4 +1,7 @@
-"""Apply the files of examples/ unchanged, and use what they promise. test_gateway.py does this for the gateway."""
+"""Apply the files of examples/ unchanged, and use what they promise.
+
+test_gateway.py does this for the gateway, and release/test_release_publish.py for the seed.
+"""
 
 from __future__ import annotations
 
@@ -45,20 +48,6 @@ def applied(product: Product, example: str) -> Iterator[None]:
 
 def wait_only_holder(testbed: Testbed, address: str, node: str) -> None:
     testbed.wait(lambda: testbed.holders(address) == {node}, PATIENCE_S, f"only {node} to hold {address}")
-
-
-def test_seed_moves_the_address_and_ssh(product: Product) -> None:
-    testbed = product.testbed
-
-    def runs_ssh(node: str) -> bool:
-        return testbed.exec(node, "systemctl", "show", "--value", "--property=ActiveState", "ssh").strip() == "active"
-
-    with applied(product, "seed.yaml"):
-        testbed.wait(lambda: [runs_ssh(node) for node in PAIR] == [True, False], 30, "ssh to run only on node1")
-        testbed.fault.power_off("node1")
-        wait_only_holder(testbed, "192.168.0.123", "node2")
-        testbed.wait(lambda: runs_ssh("node2"), 30, "ssh to run on node2")
-    testbed.wait(lambda: all(map(runs_ssh, PAIR)), 30, "ssh to run on both nodes after the deletion")
 
 
 @pytest.mark.usefixtures("web")

@@ -29,7 +29,7 @@ from testbed import debian, layout, netns
 from testbed.api import Testbed
 from testbed.machines import bare as bare_nodes
 from testbed.machines import network, nodes
-from testbed.product import Product
+from testbed.product import AGENTS_NAMESPACE, Product
 from testbed.programs import packages
 from testbed.shell import TestbedError, in_parallel, run, step, wait
 
@@ -92,6 +92,8 @@ def test_on_kubernetes(kubernetes: Testbed, user: User) -> None:
         set_up_machines(INSTALL_HAPROXY, PAGE_RULES + KUBERNETES_RULES)
         user.run(f"export PLAIN_HTTP=1\n{VALUES}{script}")
         Product(kubernetes).wait_condition("web", "FailoverReady")
+        agents = kubernetes.get("pods", f"-n{AGENTS_NAMESPACE}")["items"]
+        assert {pod["spec"]["nodeName"] for pod in agents} == set(PAIR)
         stop_and_hang_haproxy()
         nodes.power_off("node1")
         wait_served_by("node2")

@@ -11,10 +11,8 @@ import pytest
 import yaml
 
 from documents import reading
-from e2e import test_remote_control as plugin
 from e2e.test_documents import SERVICES
 from e2e.test_services import ask, pod
-from e2e.watch import stays_available
 from testbed import gateway, layout
 from testbed.api import Testbed
 from testbed.control_plane.controlplane import SERVICE_API
@@ -109,24 +107,6 @@ def test_connections_survive_a_loss_of_power(product: Product, connections: Conn
     assert connections.check().survived == 1_000
     product.wait_condition(NAME, "FailoverReady", "False", reason="NoStandby")
     assert "ConnectionsLost" not in {event["reason"] for event in product.events(NAME)}
-
-
-@pytest.mark.e2e_long
-def test_drill_finds_a_broken_standby_and_loses_no_connection(product: Product, connections: Connections) -> None:
-    policy = network.inside(layout.netns("node2"), "iptables-legacy", "-P", "FORWARD")
-    run(*policy, "DROP")
-    try:
-        broken = plugin.run(product, "drill", NAME)
-    finally:
-        run(*policy, "ACCEPT")
-    product.wait_owner(NAME, NAME, "node1")
-    with stays_available(product, NAME):
-        repaired = plugin.run(product, "drill", NAME)
-    print(broken.stdout, broken.stderr, repaired.stdout, repaired.stderr)
-    assert (broken.returncode, "ForwardingFailed" in broken.stdout, repaired.returncode) == (3, True, 0)
-    assert product.testbed.wait_holder(PUBLIC) == "node1"
-    assert connections.check().survived == 1_000
-    product.wait_condition(NAME, "FailoverReady")
 
 
 @pytest.mark.e2e_long

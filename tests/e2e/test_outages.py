@@ -57,11 +57,8 @@ def failing(testbed: Testbed) -> Iterator[None]:
 OUTAGES = {"hanging": hanging, "failing": failing}
 
 
-@pytest.mark.parametrize("by_s", [STEP_S, -STEP_S], ids=["forth", "back"])
-def test_clock_step_moves_no_group(
-    product: Product, holders: Holders, by_s: int, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """A step of the clock on all nodes, which share it, moves no group.
+def test_clock_step_moves_no_group(product: Product, holders: Holders, capsys: pytest.CaptureFixture[str]) -> None:
+    """A step of the clock on all nodes, which share it, moves no group. Its correction is a step forward.
 
     New connections may fail, because a certificate may seem not to be valid yet.
     """
@@ -69,7 +66,7 @@ def test_clock_step_moves_no_group(
     with product.cluster(manifest("clock", group("g", PAIR, f"{SHARED}/24/eth0"))) as name:
         before = _restarts(product)
         holders.watch(SHARED)
-        with clock.stepped(by_s), testbed.probe(SHARED) as probe:
+        with clock.stepped(-STEP_S), testbed.probe(SHARED) as probe:
             time.sleep(OUTAGE_S)  # the wrong clock lasts for this time
             assert holders.history(SHARED) == ["0 ms: node1"], "a step of the clock must not move the group"
             testbed.fault.power_off("node1")
@@ -80,9 +77,10 @@ def test_clock_step_moves_no_group(
         corrected_s = time.monotonic()
         product.wait_owner(name, "g", "node2", CATCH_UP_S)
         took_s = time.monotonic() - corrected_s
+        assert testbed.holders(SHARED) == {"node2"}
         assert _restarts(product) == before, "no container may restart"
     with capsys.disabled():
-        print(f"\n{by_s:+d} s: the status named the new owner {took_s * 1000:.0f} ms after the clock was right again")
+        print(f"\nthe status named the new owner {took_s * 1000:.0f} ms after the clock was right again")
 
 
 @pytest.mark.timeout(LONG_S + 300, func_only=True)

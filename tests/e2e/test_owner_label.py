@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from e2e.test_documents import CLUSTER, OWNER_LABEL_BLOCKS, SERVICES, begin, end, follow
-from e2e.test_uninstall import GLOBAL
 from testbed.api import Testbed
 from testbed.containers.images import VERSION
 from testbed.product import NAME, Product
@@ -19,6 +18,10 @@ from testbed.shell import progress
 pytestmark = [pytest.mark.e2e, pytest.mark.e2e_long]
 SHARED = "192.168.0.123"
 KEY = "owner.cluster.vyos.io/edge.cluster"
+GLOBAL = (
+    "clusterroles,clusterrolebindings,priorityclasses,validatingadmissionpolicies,validatingadmissionpolicybindings"
+)
+"""Cluster-scoped kinds of which the chart creates objects."""
 
 
 def labeled(testbed: Testbed) -> list[str]:
@@ -48,7 +51,7 @@ def set_maintenance(testbed: Testbed, *nodes: str) -> None:
 
 
 @pytest.mark.timeout(500, func_only=True)
-def test_pod_follows_the_owner(product: Product, tmp_path: Path) -> None:
+def test_pod_follows_the_owner_and_uninstall_leaves_nothing(product: Product, tmp_path: Path) -> None:
     testbed, blocks = product.testbed, OWNER_LABEL_BLOCKS
     local_image = f"sed -i 's|image: .*|image: localhost/vyos-cluster-agent:{VERSION}|' on-owner.yaml\n"
     try:

@@ -15,10 +15,6 @@ from testbed.product import AGENTS_NAMESPACE, CHART, NAME, NAMESPACE, Product, g
 pytestmark = pytest.mark.e2e
 
 SHARED, SECOND = "192.168.0.123", "192.168.0.124"
-GLOBAL = (
-    "clusterroles,clusterrolebindings,priorityclasses,validatingadmissionpolicies,validatingadmissionpolicybindings"
-)
-"""Cluster-scoped kinds of which the chart creates objects."""
 
 
 def cluster(name: str, address: str) -> dict[str, object]:
@@ -53,18 +49,6 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
 
 
 @pytest.mark.e2e_long
-def test_uninstall_after_deleting_all_clusters_leaves_nothing(product: Product) -> None:
-    testbed = product.testbed
-    with product.cluster(cluster("first", SHARED)) as name:
-        product.delete(name)
-        product.uninstall(wait=False)
-        assert not testbed.kubectl("get", "vyosclusters", "-oname")
-        testbed.wait(lambda: not testbed.holders(SHARED), 30, f"{SHARED} to go")
-        testbed.wait(lambda: not namespaces(product), 90, "both namespaces to go")
-        assert NAME not in testbed.kubectl("get", GLOBAL, "-oname")
-
-
-@pytest.mark.e2e_long
 def test_reinstall_while_a_node_is_off(product: Product) -> None:
     testbed = product.testbed
     with product.cluster(cluster("off", SHARED)):
@@ -75,11 +59,3 @@ def test_reinstall_while_a_node_is_off(product: Product) -> None:
         settings = (f"--set-json={key}={json.dumps(value)}" for key, value in json.loads(values).items())
         testbed.helm("install", NAME, str(CHART), f"--namespace={NAMESPACE}", *settings)
         assert testbed.wait_holder(SHARED, 90) == "node1"
-
-
-def namespaces(product: Product) -> set[str]:
-    """Return which of the release's namespaces exist."""
-    existing = {
-        name.removeprefix("namespace/") for name in product.testbed.kubectl("get", "namespaces", "-oname").split()
-    }
-    return existing & {NAMESPACE, AGENTS_NAMESPACE}

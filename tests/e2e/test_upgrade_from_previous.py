@@ -91,7 +91,14 @@ def wait_ready(product: Product, versions: dict[str, str]) -> None:
         product.wait_condition(NAME, kind, status)
 
 
-def test_helm_upgrade_loses_no_connection(product: Product, connections: Connections, holders: Holders) -> None:
+def test_connections_survive_the_upgrade_and_power_cuts_while_versions_are_mixed(
+    product: Product, connections: Connections, holders: Holders, tmp_path: Path
+) -> None:
+    upgrade_with_helm(product, connections, holders)
+    edit_and_cut_power_with_mixed_versions(product, connections, tmp_path)
+
+
+def upgrade_with_helm(product: Product, connections: Connections, holders: Holders) -> None:
     holders.watch(PUBLIC)
     product.upgrade("--wait")
     wait_ready(product, dict.fromkeys(ROUTERS, VERSION))
@@ -101,20 +108,16 @@ def test_helm_upgrade_loses_no_connection(product: Product, connections: Connect
     assert "ConnectionsLost" not in {event["reason"] for event in product.events(NAME)}
 
 
-def test_connections_survive_an_edit_and_power_cuts_while_versions_are_mixed(
-    product: Product, connections: Connections, tmp_path: Path
-) -> None:
+def edit_and_cut_power_with_mixed_versions(product: Product, connections: Connections, old_sources: Path) -> None:
     testbed = product.testbed
-    product.upgrade(f"--set=agents.image.tag={PREVIOUS}")
-    wait_ready(product, dict.fromkeys(ROUTERS, PREVIOUS))
-    old_router = testbed.wait_holder(PUBLIC)
-    (new_router,) = set(ROUTERS) - {old_router}
-    upgrade_agent(product, new_router)
+    new_router = testbed.wait_holder(PUBLIC)
+    (old_router,) = set(ROUTERS) - {new_router}
+    restore_previous_agent(product, old_router)
     versions = {old_router: PREVIOUS, new_router: VERSION}
     wait_ready(product, versions)
     edit = {"op": "add", "path": "/spec/groups/0/services/-", "value": f"{ADDED}/24/eth0"}
     testbed.kubectl("patch", "vyoscluster", NAME, "--type=json", "--patch", json.dumps([edit]))
-    assert testbed.wait_holder(ADDED) == old_router
+    assert testbed.wait_holder(ADDED) == new_router
 
     def fail_over(owner: str, standby: str, total: int) -> None:
         wait_ready(product, versions)
@@ -127,19 +130,20 @@ def test_connections_survive_an_edit_and_power_cuts_while_versions_are_mixed(
         print(survival := connections.check())
         assert survival.survived == total
 
-    fail_over(old_router, new_router, total=1_200)
+    fail_over(new_router, old_router, total=1_200)
     product.wait_condition(NAME, "FailoverReady", "False")
-    testbed.fault.power_on(old_router)
-    gateway.prepare(old_router)
-    load_firewall(old_router, tmp_path)
+    testbed.fault.power_on(new_router)
+    gateway.prepare(new_router)
+    load_firewall(new_router, old_sources)
     testbed.mend()
-    fail_over(new_router, old_router, total=1_400)
+    assert testbed.holders(ADDED) == {old_router}
+    fail_over(old_router, new_router, total=1_400)
 
 
-def upgrade_agent(product: Product, router: str) -> None:
+def restore_previous_agent(product: Product, router: str) -> None:
     """Replace the agent of only one router, as in the middle of a rollout."""
     kubectl, namespace = product.testbed.kubectl, f"--namespace={AGENTS_NAMESPACE}"
     on_delete = {"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}}
     kubectl(namespace, "patch", f"daemonset/{AGENT}", "--patch", json.dumps(on_delete))
-    kubectl(namespace, "set", "image", f"daemonset/{AGENT}", f"*={IMAGES['agent']}")
+    kubectl(namespace, "set", "image", f"daemonset/{AGENT}", f"*={IMAGES['agent'].replace(VERSION, PREVIOUS)}")
     kubectl(namespace, "delete", "pod", product.agent(router))

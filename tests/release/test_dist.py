@@ -146,7 +146,6 @@ class TestInstalled:
 
 
 @pytest.mark.install
-@pytest.mark.e2e_long
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("installer", ["uv tool", "pip"])
 def test_plain_installation_gives_programs_that_run(
@@ -168,7 +167,6 @@ def test_plain_installation_gives_programs_that_run(
 
 
 @pytest.mark.install
-@pytest.mark.e2e_long
 def test_sbom_of_the_wheel(tmp_path: Path) -> None:
     """Only one of the three SBOMs is tested, because each takes 15 s. They differ only in their lock file."""
     run("make", "--silent", "--old-file=.venv/.ready", "sbom", "EXTRAS=agent", f"DIST={tmp_path}", cwd=ROOT)

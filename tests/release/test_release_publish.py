@@ -1,5 +1,6 @@
 """`make publish` and `make install` as a user without root, with a real registry and nodes that pull from it."""
 
+import hashlib
 import json
 import subprocess
 import tempfile
@@ -124,11 +125,6 @@ def test_checksums_provenance_and_digests_are_complete(user: User, dist: Path) -
     assert len((dist / "DIGESTS").read_text().splitlines()) == 3
 
 
-def test_published_chart_runs_the_seed(user: User, dist: Path, bare: Product) -> None:
-    user.run(f"helm install vyos-cluster oci://{REGISTRY}/vyos-cluster -n vyos-cluster --create-namespace --plain-http")
-    run_seed(bare, user, dist)
-
-
 def test_install_yaml_runs_the_seed(user: User, dist: Path, bare: Product) -> None:
     text = (dist / "install.yaml").read_text()
     kinds = [manifest["kind"] for manifest in yaml.safe_load_all(text) if manifest]
@@ -192,9 +188,12 @@ def test_two_builds_have_the_same_digests(user: User, dist: Path) -> None:
     assert (user.clone / "../second/dist/SHA256SUMS").read_text() == (dist / "SHA256SUMS").read_text()
 
 
-def test_make_install_rolls_out_uncommitted_changes_and_keeps_values(user: User, bare: Product) -> None:
-    user.run("kubectl label nodes node1 node2 cluster.vyos.io/router=true")
-    user.run(f"make install {TARGET} VALUES=examples/values.yaml")
+def test_published_chart_runs_the_seed_and_make_install_upgrades_it(user: User, dist: Path, bare: Product) -> None:
+    """The upgrade has uncommitted changes, and keeps the values. e2e/test_floating_ip.py has a first `make install`."""
+    options = "-n vyos-cluster --create-namespace --plain-http --set agents.podAnnotations.site=lab"
+    user.run(f"helm install vyos-cluster oci://{REGISTRY}/vyos-cluster {options}")
+    run_seed(bare, user, dist)
+    user.run("kubectl delete vyoscluster edge")  # its long intervals would slow the rollout
     before = pods(bare)
     try:
         user.run(f"echo 'EDITED = 1' >>api/src/vyos_api/__init__.py; make install {TARGET}")
@@ -202,5 +201,8 @@ def test_make_install_rolls_out_uncommitted_changes_and_keeps_values(user: User,
         user.run("git checkout -q .")
     assert not pods(bare).keys() & before.keys()
     agents = bare.testbed.get("pods", f"-n{AGENTS_NAMESPACE}")["items"]
-    assert {pod["spec"]["nodeName"] for pod in agents} == {"node1", "node2"}
+    assert {pod["metadata"]["annotations"]["site"] for pod in agents} == {"lab"}
     user.run(f"kubectl exec -n {AGENTS_NAMESPACE} {bare.agent('node1')} -- python3 -c 'from vyos_api import EDITED'")
+    for image in set(pods(bare).values()):
+        index = user.run(f"skopeo inspect --raw --tls-verify=false docker://{image}")
+        assert image.endswith(hashlib.sha256(index.encode()).hexdigest()[:12]), "the next edit must change the tag"

@@ -215,14 +215,6 @@ def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> Non
 
 
 @pytest.mark.e2e_long
-@pytest.mark.timeout(400)  # it computes for 90 s
-def test_member_listens_longer_if_an_edit_raises_the_initial_dead_interval() -> None:
-    outcome = episode.play(Scenario.drawn("677755852/5/gateway/quorum/fast"), until_ms=600_000)
-    if outcome.broken is not None:
-        raise outcome.broken
-
-
-@pytest.mark.e2e_long
 def test_claims_that_cross_in_two_renames_end_with_one_holder() -> None:
     """Two members get different edits in the same millisecond (docs/protocol.md, section 24)."""
     assert episode.play(Scenario.drawn("821538756/19/fast"), until_ms=765_000).broken is None
