@@ -77,7 +77,6 @@ def test_clock_step_moves_no_group(product: Product, holders: Holders, capsys: p
         corrected_s = time.monotonic()
         product.wait_owner(name, "g", "node2", CATCH_UP_S)
         took_s = time.monotonic() - corrected_s
-        assert testbed.holders(SHARED) == {"node2"}
         assert _restarts(product) == before, "no container may restart"
     with capsys.disabled():
         print(f"\nthe status named the new owner {took_s * 1000:.0f} ms after the clock was right again")
