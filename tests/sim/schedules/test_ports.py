@@ -233,28 +233,47 @@ def test_announcement_from_before_a_takeover_does_not_undo_it() -> None:
     assert (run(world, 5_000, a="silent"), world.owners()) == ("b", {"b"})
 
 
+def after_fast_takeover(deaf: str, neighbors: int) -> World:
+    """Silence both heartbeat links of a member. b then takes over before it counts as alone. GUEST is a next hop."""
+    shared = msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))
+    world = site(neighbors=neighbors, groups=[shared], fast_takeover_ms=100)
+    world.neighbors.hosts["eth2"] = [GUEST]
+    world.run(LIMIT_MS)  # until the repeats of the first claim have ended
+    world.network.port_loss = {(deaf, link): FAULTS["silent"] for link in ("eth0", "eth1")}
+    world.run(1_000)  # until the burst of announcements has ended
+    assert moves(world)[-1][1:] == ("b", Reason.FAST_TAKEOVER)
+    return world
+
+
 @pytest.mark.rule("PORT-9")
-def test_group_does_not_return_to_a_deaf_owner_after_a_fast_takeover() -> None:
-    """The standby takes over before it has missed two heartbeats, and so before it counts as alone."""
-    world = site(
-        neighbors=0, groups=[msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))], fast_takeover_ms=100
-    )
+@pytest.mark.parametrize("has_mute_host", [False, True], ids=["idle", "a host asks and never replies"])
+def test_group_does_not_return_to_a_deaf_owner_after_a_fast_takeover(has_mute_host: bool) -> None:
+    world = after_fast_takeover(deaf="a", neighbors=0)
     since_ms = world.now
-    world.network.port_loss = {("a", link): FAULTS["silent"] for link in ("eth0", "eth1")}
-    world.run(2 * LIMIT_MS)
-    assert [move[1:] for move in moves(world, since_ms)] == [("b", Reason.FAST_TAKEOVER)]
-    assert world.owners() == {"b"}
+    for _ in range(60):
+        if has_mute_host:
+            world.neighbors.resolve(HOSTS[0], SHARED)
+        world.run(500)
+    assert (moves(world, since_ms), world.owners()) == ([], {"b"})
 
 
 @pytest.mark.rule("PORT-9")
 def test_deaf_standby_does_not_take_the_next_hop_back_after_a_false_fast_takeover() -> None:
-    world = site(groups=[msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))], fast_takeover_ms=100)
-    world.neighbors.hosts["eth2"] = [GUEST]
-    world.run(LIMIT_MS)  # until the repeats of the first claim have ended
-    world.network.port_loss = {("b", link): FAULTS["silent"] for link in ("eth0", "eth1")}
-    world.run(1_000)  # the takeover, and its burst of announcements
+    world = after_fast_takeover(deaf="b", neighbors=3)
     cached = []
     for _ in range(500):
         world.run(10)
         cached.append(world.neighbors.caches[GUEST, GUESTS])
     assert [member for member, _ in itertools.groupby(cached)] == ["b", "a"]
+
+
+@pytest.mark.rule("PORT-9")
+def test_member_that_got_the_group_back_keeps_it_when_the_lan_is_idle_again() -> None:
+    world = after_fast_takeover(deaf="b", neighbors=0)
+    world.run(5_000)
+    connect(world, HOSTS[:1])
+    world.run(5_000)
+    since_ms = world.now
+    connect(world, [])
+    world.run(2 * LIMIT_MS)
+    assert (moves(world, since_ms), world.owners()) == ([], {"a"})

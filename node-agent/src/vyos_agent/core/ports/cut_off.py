@@ -39,7 +39,7 @@ class CutOff:
         self.is_cut_off = False
         self.view = CutOffView()
         self._ports, self._health = ports, health
-        self._is_connected = self._may_be_deaf = False
+        self._is_connected = self._is_pending = self._may_be_deaf = False
         self._cut_off_until_ms = self._same_lan_until_ms = 0
         self._overruled_since_ms: dict[MemberId, int] = {}
         self._announced_ms: dict[str, int] = {}
@@ -59,6 +59,7 @@ class CutOff:
         lans = ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
         surveys = [survey for name, survey in lans.items() if self._health.up(name)]
         self._is_connected = any(survey and survey.is_connected for survey in surveys)
+        self._is_pending = any(survey is None or survey.is_pending for survey in surveys)
         self._may_be_deaf = bool(lans) and ports.alone
         if ports.alone:
             is_deaf = bool(lans) and all(survey and survey.is_deaf for survey in surveys)
@@ -150,7 +151,7 @@ class CutOff:
     def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
         """Whether this owner reaches the LAN. If no member does, the one that has just taken over stays."""
         took_over = _took_over_since(machine, self._ports.alone_since_ms)
-        if machine.reason is Reason.FAST_TAKEOVER and not self.is_cut_off:
+        if machine.reason is Reason.FAST_TAKEOVER and self._is_pending:
             took_over = False  # it precedes the survey, which may yet show that the previous owner serves the clients
         has_carrier = any(map(self._health.up, self._ports.heartbeat_lans))
         return self._is_connected or (took_over and has_carrier) or not all(map(_is_alone, self._ports.heard))
@@ -162,7 +163,8 @@ class CutOff:
 
 
 def _took_over_since(machine: GroupMachine, at_ms: int) -> bool:
-    return machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER) and machine.since_ms > at_ms
+    """PEER_RELEASED is the reason of a previous owner that claims again after it was held back."""
+    return machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER, Reason.PEER_RELEASED) and machine.since_ms > at_ms
 
 
 def _is_alone(peer: Peer) -> bool:

@@ -32,7 +32,7 @@ class PortSurvey:
         self._tried: set[bytes] = set()
         """The neighbors that were named, and replied to no member."""
         self._verdict = Damping(fall=CONFIRM_ROUNDS, rise=CONFIRM_ROUNDS)
-        self._silent_rounds = self._deaf_rounds = 0
+        self._rounds = self._silent_rounds = self._deaf_rounds = 0
         self._had_traffic = self.has_had_reply = False
         """Whether the kernel was sending to a neighbor during this survey, and whether any has replied."""
         self._lost_many = False
@@ -75,6 +75,11 @@ class PortSurvey:
         return self._deaf_rounds >= CONFIRM_ROUNDS
 
     @property
+    def is_pending(self) -> bool:
+        """Whether it is too early to tell `is_deaf`. The first rounds may count requests from before the fault."""
+        return not self.is_deaf and self._rounds < 2 * CONFIRM_ROUNDS
+
+    @property
     def searches(self) -> bool:
         """Whether no named neighbor replies to any member, so that others may be needed."""
         theirs = [replies for port in self._of_peers for replies in port.replies if replies.address in self._replies]
@@ -110,6 +115,7 @@ class PortSurvey:
         self.has_had_reply |= has_reply
         if result.replied:
             self._silent_rounds = 0 if has_reply else self._silent_rounds + 1
+        self._rounds += 1
         self._deaf_rounds = 0 if has_reply or result.heard else self._deaf_rounds + 1
         self._judge(now)
         self._proposed = (*result.asking, *result.active)[:NEIGHBORS] if self.searches else ()
