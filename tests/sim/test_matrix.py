@@ -16,9 +16,9 @@ from testbed.matrix.faults import PAIR, SINGLES, Fault, Row
 SEED = os.environ.get("SEED", "1")
 
 
-def wrong(row: Row, **system: Any) -> str:
+def wrong(row: Row, seed: str = SEED, **system: Any) -> str:
     """Return what is wrong in a row, with its log; "" if it is right."""
-    site = SimulatedSite(zlib.crc32(f"{SEED} {faults.name(row)}".encode()), **system)
+    site = SimulatedSite(zlib.crc32(f"{seed} {faults.name(row)}".encode()), **system)
     with contextlib.closing(site.world):
         trial.await_service(site)
         outcome = trial.run(site, row)
@@ -32,6 +32,12 @@ def wrong(row: Row, **system: Any) -> str:
 @pytest.mark.parametrize("row", [*faults.select("hard"), *faults.select("traps")], ids=faults.name)
 def test_hard_row(row: Row) -> None:
     assert not wrong(row)
+
+
+@pytest.mark.slow
+@pytest.mark.rule("PORT-5")
+def test_lucky_replies_do_not_slow_the_requests_on_a_lossy_uplink() -> None:
+    assert not wrong(faults.parse("r1.wan:loss"), seed="2850119595")
 
 
 @pytest.mark.soak

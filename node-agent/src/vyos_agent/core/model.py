@@ -238,6 +238,10 @@ class Replies(NamedTuple):
         """Whether more replies are missing than chance explains."""
         return self.missed >= MANY_MISSED
 
+    def has_missed(self, latest: int) -> bool:
+        """Whether one of so many latest requests got no reply."""
+        return not all(self.replied >> age & 1 for age in range(min(latest, self.asked)))
+
     def after(self, replied: bool | None) -> Replies:
         """Return the record after another request. None means that this member can no longer ask the host."""
         if replied is None:

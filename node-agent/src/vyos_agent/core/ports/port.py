@@ -18,6 +18,8 @@ REST_MS, UPLINK_REST_MS = 20_000, 2_000
 """How often a standby asks for the owner on a LAN without heartbeats, and on an uplink. With the tests of the next hop,
 an uplink stays just below one ARP packet a second."""
 SOME_MISSED = 2
+CALMING_REPLIES = 3
+"""So many replies in a row end the fast requests after a miss. At 50 % loss each way, the chance is 1 in 64."""
 FIRST_REPLY_MS = 12_000
 """How long a planned move waits for a new standby to reach the owner on a port, or else to ask the neighbors."""
 
@@ -65,7 +67,7 @@ class Port:
         """When `take_round` is due."""
         if self._awaits_result or not (self.survey or self.contact.address):
             return NEVER_MS
-        has_missed = bool(self.contact.asked) and not self.contact.replied & 1
+        has_missed = self.contact.has_missed(CALMING_REPLIES)
         if self.is_urgent and self._dull_rounds < FAST_ROUNDS and (self.survey or has_missed):
             return self._asked_ms + ROUND_MS
         if self.survey and (self.next_hops or not self.isolated):
