@@ -76,16 +76,15 @@ class Release:
         images = [f"--set={part}.image.tag={'' if tag == VERSION else tag}" for part in ("operator", "agents")]
         return self._kubernetes.helm(action, NAME, str(chart), f"--namespace={NAMESPACE}", *images, place, *more)
 
-    def uninstall(self, *, wait: bool = True) -> None:
+    def uninstall(self) -> None:
         """Uninstall the release, delete both namespaces, and wait until they are gone.
 
-        Use `wait=False` while a node is off, because its agent's pod keeps the agents' namespace.
+        All nodes must be on, because the agent's pod on one that is off keeps the agents' namespace.
         """
         self._kubernetes.helm("uninstall", NAME, f"--namespace={NAMESPACE}")
         self._kubernetes.kubectl("delete", "namespace", AGENTS_NAMESPACE, "--ignore-not-found", "--wait=false")
         self._kubernetes.kubectl("delete", "namespace", NAMESPACE, "--ignore-not-found", timeout_s=90)
-        if wait:
-            self._kubernetes.wait(lambda: not self.installed(), 90, "the release to go")
+        self._kubernetes.wait(lambda: not self.installed(), 90, "the release to go")
 
     def wait_rollout(self) -> None:
         """Wait until the operator and the agents run with the chart's current settings."""

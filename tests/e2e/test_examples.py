@@ -22,8 +22,6 @@ from testbed.product import ROOT, Product, secret_for
 __all__ = ["web"]
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(300, func_only=True)]
 
-PAIR = ("node1", "node2")
-
 
 @contextlib.contextmanager
 def applied(product: Product, example: str) -> Iterator[None]:
