@@ -9,7 +9,6 @@ from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer
 from core.lab import KEY, SHARED, D, K, ScriptedPeer, owner, owning
 from core.scenes import V, answer, given, moving, targeted
 from vyos_agent.core import wire
-from vyos_agent.core.events import GatewayHealth, GatewaysChecked
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
 from vyos_api.states_and_reasons import Reason, State
@@ -105,9 +104,6 @@ def test_group_is_taken_for_an_unknown_cause() -> None:
 
 
 @pytest.mark.rule("PORT-4")
-@pytest.mark.parametrize("compares_ports", [False, True])
-def test_damage_is_stated_only_to_members_that_rank_by_it(compares_ports: bool) -> None:
-    lab, peer = owner()
-    peer.set_state(State.OWNER, epoch=5, profile=b"any").send_frame(compares_ports=compares_ports)
-    lab.feed(GatewaysChecked({"g": GatewayHealth(unfit=True)}))
-    assert (lab.entry().handicap.unfit, bool(lab.entry().handicap.damage)) == (True, compares_ports)
+def test_frames_have_the_flag_without_which_release_0_3_heals_no_port() -> None:
+    lab, _ = owner()
+    assert all(frame.compares_ports for _, frame in lab.sent_frames)

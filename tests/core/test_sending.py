@@ -157,7 +157,8 @@ def test_peer_that_sends_often_at_most_doubles_the_frames(peers: str, gap_ms: in
 @pytest.mark.parametrize("case", ["late reply", "late copy", "former link", "quorum"])
 def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
     lab, (peer,) = owning(config_=config(interfaces=("eth0", "eth1")))
-    peer.stop_sending()
+    peer.keepalive_ms = 3 * K - 1  # so that it is never late, which would cause frames of its own
+    peer.stop_sending().send_frame()
     if case == "former link":
         lab.feed(Configured(dataclasses.replace(lab.node.config, former=("eth1",))))
     if case == "quorum":

@@ -25,8 +25,8 @@ from vyos_cluster.lab.traffic import Connections
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
-PREVIOUS = "e61c0042"
-"""The commit of 0.2.0, and the tag of its images."""
+PREVIOUS = "831e2726"
+"""The commit of 0.3.0, and the tag of its images."""
 ADDED = "192.168.0.124"
 
 

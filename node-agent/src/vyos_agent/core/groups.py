@@ -224,7 +224,7 @@ class Groups:
         machine.forwarding.record_cause(group, node.now, is_present=bool(damage) or is_doubted or gateway_health.unfit)
         machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, gateway_health)
         handicap = machine.forwarding.handicap
-        damage = min(damage + handicap.damage, Damage.USELESS) if reported.compares_damage else Damage.NONE
+        damage = min(damage + handicap.damage, Damage.USELESS)
         return msgspec.structs.replace(mine, handicap=handicap._replace(damage=damage))
 
     def _of_peers(self, name: str) -> set[tuple[MemberId, bool, bytes]]:

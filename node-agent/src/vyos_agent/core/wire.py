@@ -220,7 +220,7 @@ class Frame(msgspec.Struct, frozen=True):
     consent: Consent = Consent.NONE
     node: NodeOptions = NodeOptions()
     compares_ports: bool = False
-    """Whether the sender ranks by damage. A member of 0.2 does not ([PORT-4])."""
+    """Always sent, and never read: a member of 0.3 heals no port beside a peer that lacks this flag ([PORT-4])."""
     cut_off: bool = False
     """Whether the sender hears neither a peer nor a neighbor ([PORT-7])."""
     changes_path: bool = False

@@ -124,8 +124,6 @@ class GroupSnapshot:
         """Whether a port is broken, and the owner, or without one any other member, has less damage ([LINK-8])."""
         if not (self.down or self.damaged):
             return False
-        if not self.view.compares_damage:
-            return bool(self.down)
         owners = [standing.candidate for standing in self.view.standings.values() if standing.entry.state in OWNING]
         return any(other.handicap.damage < self.mine.handicap.damage for other in owners or self.view.candidates)
 
@@ -190,11 +188,6 @@ class GroupView:
         """The earliest time at which any member may claim the group, if no more frames arrive."""
         blocked = (self.releasing_until_ms, self.unknown_until_ms)
         return max((b for b in blocked if b is not None), default=None)
-
-    @property
-    def compares_damage(self) -> bool:
-        """Whether all peers rank by damage. One of 0.2 would give the group back to a damaged member ([PORT-4])."""
-        return all(standing.peer.compares_ports or standing.peer.leaving for standing in self.standings.values())
 
     def direct(self, member: MemberId) -> Standing | None:
         """Return a member that is heard directly. Only such a member can take part in a handover ([HAND-12])."""

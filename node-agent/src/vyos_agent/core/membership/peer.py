@@ -102,7 +102,6 @@ class Peer:
     """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
     missed: dict[int, int] = dataclasses.field(default_factory=dict)
     """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
-    compares_ports: bool = False
     changes_path: bool = False
     cut_off: bool = False
     cut_off_ms: int = FOREVER_AGO
@@ -133,7 +132,7 @@ class Peer:
         """Return one bit for each frame up to the sequence `until` that a link has lost, the lowest for the newest."""
         gap = max(0, until - self.links[link][0]) if link in self.heard_on else wire.LEAVE_AHEAD
         # A new beginning, or sequences that were never sent on this link.
-        if gap >= wire.LEAVE_AHEAD or self.changes_path or not self.compares_ports:
+        if gap >= wire.LEAVE_AHEAD or self.changes_path:
             return 0
         return (self.missed.get(link, 0) << gap | (1 << gap) - 1) % (1 << LOSS_WINDOW)
 

@@ -188,8 +188,6 @@ class Peers:
             self.revised |= (frame.node.macs, frame.node.digest) != (peer.options.macs, peer.options.digest)
             peer.options = frame.node
         peer.changes_path, peer.cut_off, peer.cut_off_ms = frame.changes_path, frame.cut_off, at_ms
-        if frame.compares_ports != peer.compares_ports:
-            peer.compares_ports, self.changed = frame.compares_ports, True
         if frame.consent is not peer.consent:
             peer.consent, self.changed = frame.consent, True
             peer.reconnects += frame.consent is wire.Consent.BACKING_OFF  # it may have announced this node's addresses

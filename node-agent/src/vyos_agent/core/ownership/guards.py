@@ -335,9 +335,7 @@ def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
     link_loss = m.link_loss
     if link_loss is None or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
         return False
-    better = list(snap.view.candidates)
-    if snap.view.compares_damage:
-        better = [c for c in better if c.handicap.damage < snap.mine.handicap.damage]
+    better = [c for c in snap.view.candidates if c.handicap.damage < snap.mine.handicap.damage]
     heard = [s for c in better if (s := snap.view.direct(c.member)) is not None]
     if not any(s.peer.acked > link_loss.ack_floor for s in heard):
         return False

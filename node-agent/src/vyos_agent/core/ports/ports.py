@@ -100,7 +100,7 @@ class Ports:
         before = self.problems, self._health.ports
         partners = [self._peers.table[member] for member in self._partners]
         self._find_missing([peer for peer in partners if not peer.leaving], config, now)
-        living = [peer for peer in partners if peer.alive and peer.compares_ports and not peer.leaving]
+        living = [peer for peer in partners if peer.alive and not peer.leaving]
         self._losses.review(config, self._health, living, now)
         self.problems = self._losses.problems
         urgent = 0
@@ -125,8 +125,7 @@ class Ports:
             last_ms = max(self._peers.evidence_ms(peer), self._started_ms)
             missing_ms[peer.id] = last_ms + int(MISSED_KEEPALIVES * (peer.keepalive_ms or config.keepalive_ms))
         self.heard = [peer for peer in peers if peer.alive and now < missing_ms[peer.id]]
-        comparing = [peer for peer in peers if peer.compares_ports or not peer.was_alive]
-        self.missing = [peer for peer in comparing if now >= missing_ms[peer.id]]
+        self.missing = [peer for peer in peers if now >= missing_ms[peer.id]]
         self._alone_ms = max((at_ms for at_ms in missing_ms.values() if at_ms > now), default=NEVER_MS)
 
     def _review(self, port: Port, groups: Summary, now: int, *, has_room: bool) -> None:
