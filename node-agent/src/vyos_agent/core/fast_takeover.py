@@ -83,6 +83,13 @@ class FastTakeover:
         verdict = self._verdict
         return frozenset(() if verdict is None or verdict.wrong else (verdict.peer.id,))
 
+    @property
+    def barred(self) -> frozenset[str]:
+        """The groups that this member must neither claim nor keep, because its own link may explain the silence."""
+        if self._verdict is None:
+            return frozenset()
+        return frozenset(machine.group.name for machine in self._groups.all if not self._health.linked(machine.group))
+
     def due_ms(self) -> list[int]:
         """When `review` and `update` must be called if no event comes before."""
         due = [self._backoff.until_ms] if self.consent is Consent.BACKING_OFF else []
@@ -134,7 +141,7 @@ class FastTakeover:
             return False
         entry = verdict.peer.groups.get(machine.id)
         owner_is_deaf = over and verdict.missed and entry is not None and entry.state in OWNING
-        return owner_is_deaf or not self._health.linked(machine.group)
+        return owner_is_deaf or machine.group.name in self.barred
 
     def update(self, config: Config, now: int) -> None:
         """Set `consent`, `pinged` and `state` after the groups' decisions ([FAST-4], [FAST-5])."""

@@ -522,6 +522,7 @@ class Node:
             relocated=self.relocated,
             mute=self._contact.mute,
             presumed_dead=self._fast_takeover.presumed_dead,
+            barred=self._fast_takeover.barred,
             cut_off=self._cut_off.view,
             voting=self._quorum.votes,
             quorum_needed=self._quorum.in_force,

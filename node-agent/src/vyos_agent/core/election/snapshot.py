@@ -81,6 +81,8 @@ class NodeSnapshot:
     """No heartbeat link can carry a frame, and no member is alive."""
     presumed_dead: frozenset[MemberId] = frozenset()
     """Members that a fast takeover has declared dead, and whose dead interval is not over yet."""
+    barred: frozenset[str] = frozenset()
+    """The groups that this member must not claim while a fast takeover may still turn out to be false ([FAST-9])."""
     cut_off: CutOffView = dataclasses.field(default_factory=CutOffView)
 
 

@@ -114,6 +114,7 @@ def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> N
     # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
     open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
     open_to_claims &= snap.node.may_claim and not _may_miss_the_owner(m, snap)
+    open_to_claims &= m.group.name not in snap.node.barred
     m.lacks_quorum = False
     if not (open_to_claims and snap.node.awake and m.can_hold(snap)) or damped:
         standby.vacant_since_ms = None
