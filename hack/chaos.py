@@ -33,7 +33,7 @@ from testbed.lan import disturbances
 from testbed.lan.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
-from testbed.matrix import faults, runner, trial
+from testbed.matrix import faults, runner
 from testbed.matrix.systems import SYSTEMS
 from testbed.programs import packages
 from vyos_agent.daemon.components.lan import TEACH_S
@@ -574,7 +574,7 @@ def _matrix_round(seed: str, drawn: collections.Counter[str]) -> bool:
     drawn.update(map(str, row))
     logs = Path("build/chaos", seed)
     outcome = runner.run(system, row, logs)
-    if not outcome.marks or trial.is_left_open(row, outcome, has_cable=SYSTEMS[system].has_cable):
+    if not outcome.marks:
         return True
     print(f"chaos: FAILED: {outcome}; the logs are in {logs}")
     return False

@@ -115,7 +115,7 @@ FAST_TAKEOVER = (
         "fast-keeps-without-a-link",
         "a standby that was itself cut off gives the group back",
         "_must_return",
-        "not self._health.linked(machine.group)",
+        "machine.group.name in self.barred",
         "False",
         _SIM + "test_standby_that_has_lost_both",
     ),

@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from testbed import commits
-from testbed.matrix import faults, page, trial
+from testbed.matrix import faults, page
 from testbed.matrix.faults import Row
 from testbed.matrix.runner import run, select
 from testbed.matrix.systems import SYSTEMS
@@ -77,8 +77,8 @@ def main() -> int:
     with ThreadPoolExecutor(options.sites) as threads:
         outcomes = list(threads.map(lambda job: judge(job[0], job[1], options.results), selected))
     verdicts: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
-    for (system, row), outcome in zip(selected, outcomes, strict=True):
-        verdicts[system][_verdict(system, row, outcome)] += 1
+    for (system, _), outcome in zip(selected, outcomes, strict=True):
+        verdicts[system][_verdict(outcome)] += 1
     for system, counts in verdicts.items():
         summary = ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common())
         print(f"{system}: {summary}; logs are in {options.results / system}")
@@ -100,13 +100,10 @@ def _write_page(outcomes: Iterable[tuple[tuple[str, Row], Outcome]], commit: str
         print(f"wrote {page.write(by_system, 'unknown', results)}; only a first run of committed code is published")
 
 
-def _verdict(system: str, row: Row, outcome: Outcome | None) -> str:
+def _verdict(outcome: Outcome | None) -> str:
     if outcome is None:
         return "not run"
-    if not outcome.marks:
-        return "right"
-    is_open = SYSTEMS[system].is_ours and trial.is_left_open(row, outcome, has_cable=SYSTEMS[system].has_cable)
-    return "left open" if is_open else "wrong"
+    return "wrong" if outcome.marks else "right"
 
 
 if __name__ == "__main__":

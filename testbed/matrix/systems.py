@@ -27,7 +27,7 @@ class Recommended:
     shared, destination, target = INSIDE, FAR, "198.51.100.9"
     """The clients' gateway, what they ping, and what the check pings."""
     limit_s = 15
-    keeps_connections = is_ours = has_cable = True
+    keeps_connections = is_ours = True
 
     def __init__(self, routers: Gateway) -> None:
         self.routers, self.group = routers, routers.spec["groups"][0]
@@ -75,7 +75,7 @@ class Plain(Recommended):
 
     title = "a floating IP on one link"
     destination = INSIDE
-    keeps_connections = has_cable = False
+    keeps_connections = False
 
     @staticmethod
     def has_part(fault: Fault) -> bool:

@@ -112,11 +112,19 @@ def run(site: Site, row: Row, watch_s: float = WATCH_S) -> Outcome:
     return outcome
 
 
-def is_left_open(row: Row, outcome: Outcome, *, has_cable: bool) -> bool:
-    """Return whether docs/limits.md excuses all marks of a row, because its only heartbeat link is lossy."""
-    is_lossy = any(fault.kind == "loss" and fault.part.endswith(".lan") for fault in row)
-    has_second_link = has_cable and all(fault.part != "cable" for fault in row)
-    return is_lossy and not has_second_link and set(outcome.marks) <= NOT_SERVED
+def judge_operation(site: Site, operate: Callable[[], float], watch_s: float = WATCH_S) -> Outcome:
+    """Run an operation during the present faults, and repair them. `operate` returns how many seconds it may cost."""
+    began_s = site.now_s()
+    allowed_s = operate()
+    site.wait(watch_s)
+    lost_s = _loss(site, began_s).total_s
+    outcome = Outcome([], holders=sorted(site.holders()), lost_s=lost_s, reported=sorted(site.reports()))
+    if not _is_served(site):
+        outcome.marks.append(Mark.UNSERVED)
+    elif lost_s > allowed_s:
+        outcome.marks.append(Mark.INTERRUPTED)
+    _repair(site, outcome)
+    return outcome
 
 
 def _last_fault(site: Site, row: Row, watch_s: float) -> Outcome:

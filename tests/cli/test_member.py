@@ -114,6 +114,11 @@ def test_force_moves_a_group_or_explains_why_it_stays(routers: Lan) -> None:
     done = run(routers, "r1", "force", "active", "--wait", "20")
     assert (done.returncode, done.stdout) == (0, "Requesting to take over cluster resources\nedge/cluster: r2 -> r1\n")
     routers.held_by("r1")
+    assert run(routers, "r1", "force", "standby", "--override").returncode == 0
+    assert all("--override" in run(routers, name, "status").stdout for name in ("r1", "r2"))
+    assert run(routers, "r1", "force", "active").returncode == 0
+    routers.held_by("r1")
+    assert "--override" not in run(routers, "r1", "status").stdout
     unknown = run(routers, "r1", "force", "active", "lan")
     assert (unknown.returncode, unknown.stdout) == (1, "")
     assert "edge/cluster" in unknown.stderr

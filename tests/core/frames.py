@@ -106,7 +106,6 @@ def extended(data: bytes, key: bytes = OLD) -> bytes:
     options_at = groups_at + header[11] * GROUP
     peers = [bytearray(data[at : at + PEER]) for at in range(HEADER, groups_at, PEER)]
     groups = [bytearray(data[at : at + GROUP]) for at in range(groups_at, options_at, GROUP)]
-    header[6] |= 0x80
     header[64:] = HEADER + 5, PEER + 2, GROUP + 3, header[67] + 1
     header += b"\xff" * 5
     for peer in peers:

@@ -11,6 +11,7 @@ from core import document
 from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, transcript
 from sim.episode import CATALOGUE
 from sim.scenario import Scenario
+from vyos_agent.core.membership import late_peers
 from vyos_agent.core.ownership.group import GroupMachine, ImpossibleTransitionError
 from vyos_agent.core.ownership.states import TRANSITIONS
 from vyos_api import lease_timing
@@ -24,7 +25,9 @@ SEEDS = (0, 1, 2, 3, 6, 10, 14, 16)
 
 @pytest.mark.rule("LEASE-7")
 @pytest.mark.parametrize("seed", range(16))
-def test_no_second_holder_after_the_tolerated_number_of_lost_frames(seed: int) -> None:
+def test_no_second_holder_after_the_tolerated_number_of_lost_frames(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    # The lost frames span the longest time if nobody asks for more of them, as in a large cluster.
+    monkeypatch.setattr(late_peers, "GAP_MIN_MS", 30_000)
     rng = random.Random(f"promise {seed}")
     while True:
         keepalive_ms = rng.choice((50, 100, 250, 500, 600, 1_000, 1_200, 3_000, 5_000))

@@ -6,11 +6,13 @@ import pytest
 
 from core import frames
 from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer
-from core.lab import KEY, SHARED, D, K, ScriptedPeer, owner, owning
+from core.lab import KEY, SHARED, D, K, Lab, ScriptedPeer, config, group, owner, owning
 from core.scenes import V, answer, given, moving, targeted
 from vyos_agent.core import wire
+from vyos_agent.core.events import LinkChanged
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
 
 STATE, HANDOVER, CAUSE = 11, 18, 19
@@ -107,3 +109,12 @@ def test_group_is_taken_for_an_unknown_cause() -> None:
 def test_frames_have_the_flag_without_which_release_0_3_heals_no_port() -> None:
     lab, _ = owner()
     assert all(frame.compares_ports for _, frame in lab.sent_frames)
+
+
+@pytest.mark.rule("PORT-10")
+@pytest.mark.parametrize(("knows_trust_order", "minor_damage"), [(True, 4), (False, 0)])
+def test_damage_is_minor_only_if_all_members_rank_it_so(knows_trust_order: bool, minor_damage: int) -> None:
+    lab, peer = owner(lab=Lab(config(groups=[group(addresses=(SHARED, Address("10.3.0.1", 24, "eth2")))])))
+    peer.send_frame(knows_trust_order=knows_trust_order)
+    lab.feed(LinkChanged("eth2", up=False))
+    assert (lab.entry().handicap.damage, lab.entry().minor_damage) == (4, minor_damage)

@@ -115,7 +115,7 @@ def test_interruption_is_a_gap_but_a_restart_is_not() -> None:
     b.send_frame()
     assert receiver.counted() == {None: 1}
     again = receiver.scripted_peer("b", incarnation=0xB999)
-    receiver.run(D)
+    receiver.run(D + K)  # until a frame has followed the death, for the new incarnation to acknowledge
     for _ in range(3):
         again.send_frame()
         receiver.run(K)

@@ -37,7 +37,8 @@ def test_conditions_for_a_move_to_a_better_member(how: str) -> None:
     lab, peer = better(how)
     peer.generation = 2
     lab.run(4 * D)
-    assert lab.state() is State.OWNER, "b has another configuration generation"
+    has_asked = any(decided.after is State.ASKING for decided in lab.decided())
+    assert has_asked == (how == "monitors"), "only a fault moves a group to a member with another generation"
 
 
 @pytest.mark.parametrize("how", WAIT)

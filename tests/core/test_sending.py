@@ -134,11 +134,12 @@ def test_receivers_use_the_intervals_of_the_sender() -> None:
 @pytest.mark.parametrize("offset_ms", [K // 2 + 1, K - 1])
 def test_member_of_a_pair_sends_together_with_its_peer(offset_ms: int) -> None:
     lab, (peer,) = owning()
-    peer.stop_sending()
+    peer.keepalive_ms = 3 * K - 1  # so that it is never late, which would cause frames of its own
+    peer.stop_sending().send_frame()
     lab.run(K)
     lab.run(lab.sent_frames[-1][0] + K + offset_ms - lab.now)
     since_ms = lab.now
-    peer.keep_sending()
+    peer.keep_sending(K)
     lab.run(3 * K)
     assert [at_ms - since_ms for at_ms, _ in lab.sent_frames if at_ms >= since_ms] == [0, K, 2 * K, 3 * K]
 

@@ -76,13 +76,16 @@ class Neighbors:
         await asyncio.sleep(sum(WAITS_S) if False in replied.values() else WAITS_S[0])
         heard = port in self._heard
         self._heard.discard(port)
+        shared = (address for address in member.config.addresses if address.interface == interface)
+        networks = [ipaddress.ip_interface((address.ip, address.prefix)).network for address in shared]
+        on_link = tuple(ip for ip in request.monitors if any(ipaddress.ip_address(ip) in net for net in networks))
         if not request.search:
-            return NeighborsReplied(interface, replied, heard)
+            return NeighborsReplied(interface, replied, heard, monitors=on_link)
         known = _packed(self.known[port])
         asking = _packed([host for host, at_ms in self._asked_ms[port].items() if self._world.now < at_ms + STALE_MS])
         if any(address.interface == interface for address in self._world.held[member.name]):
-            return NeighborsReplied(interface, replied, heard, active=known, asking=asking)
-        return NeighborsReplied(interface, replied, heard, idle=known, asking=asking)
+            return NeighborsReplied(interface, replied, heard, active=known, asking=asking, monitors=on_link)
+        return NeighborsReplied(interface, replied, heard, idle=known, asking=asking, monitors=on_link)
 
     def _replies(self, member: Host, packed: bytes, interface: str) -> bool:
         """Broadcast a member's request, and draw whether a reply arrives."""

@@ -203,6 +203,10 @@ class Network:
         ends = {(source, interface), (target, interface)}
         return (source, target) not in self.cut and self.deaf.isdisjoint(ends)
 
+    def blocks_probes(self, host: str, interface: str) -> bool:
+        """Return whether a port loses all broadcast requests, or all their replies."""
+        return 1.0 in self.port_loss.get((host, interface), ()) or (host, interface) in self.no_multicast
+
     def note_cuts(self) -> None:
         """Note which pairs are cut now, because they may not have sent frames that could be lost."""
         for (source, target), pair in self.pairs.items():

@@ -12,7 +12,7 @@ from sim.cluster import cluster
 from testbed.matrix import status
 from testbed.matrix.faults import PAIR, SPLITS, Fault
 from testbed.matrix.hosts import REPLY_S, STEP_S
-from vyos_api.agent.node_config import Address, Route
+from vyos_api.agent.node_config import Address, Group, Route
 
 PUBLIC, PROVIDER = Address("203.0.113.2", 30, "eth1"), "203.0.113.1"
 HOSTS = {"client": "192.168.0.50", "visitor": "192.168.0.51", "idle": "192.168.0.52"}
@@ -47,7 +47,9 @@ class SimulatedSite:
 
     limit_s, has_status = 15, True
 
-    def __init__(self, seed: int, members: tuple[str, ...] = PAIR, *, plain: bool = False, **settings: int) -> None:
+    def __init__(
+        self, seed: int, members: tuple[str, ...] = PAIR, *, plain: bool = False, cable: bool = True, **settings: int
+    ) -> None:
         self.members, self._plain = members, plain
         shared = group(members=members)
         if not plain:
@@ -55,9 +57,9 @@ class SimulatedSite:
             shared = msgspec.structs.replace(shared, addresses=(SHARED, PUBLIC))
         self.world = world = cluster(
             members,
-            groups=[shared],
+            groups=[self.adapt(shared)],
             seed=seed,
-            interfaces=("eth0",) if plain else ("eth0", "eth2"),
+            interfaces=("eth0", "eth2") if cable and not plain else ("eth0",),
             init_dead_ms=30_000,
             asks_first=True,
             check=False,  # the invariants do not know ports, and allow no move without a fault that they know
@@ -72,6 +74,10 @@ class SimulatedSite:
         self._checked_ms = dict.fromkeys(CACHE_MS, 0)
         self._status = status.Collector(desired(world.hosts["r1"].config, 694, {}).config)
         self._ping()
+
+    def adapt(self, shared: Group) -> Group:
+        """Return the group of this site. A subclass may add to it."""
+        return shared
 
     def now_s(self) -> float:
         return self.world.now / 1000
@@ -129,7 +135,9 @@ class SimulatedSite:
                 side = {"r2", *(HOSTS[host] for host in SPLITS[kind])}
                 if "idle" in SPLITS[kind]:  # that host invents the others
                     side.update(INVENTED)
-                for near, far in itertools.product(side, {*self.members, *HOSTS.values(), *INVENTED} - side):
+                for near, far in itertools.product(
+                    side, {*self.members, *world.neighbors.hosts["eth0"], *INVENTED} - side
+                ):
                     network.cut_on |= {(near, far, "eth0"), (far, near, "eth0")}
         before, network.deaf = network.deaf, {port for fault in self._faults for port in self._without_carrier(fault)}
         for name, interface in sorted(before ^ network.deaf):

@@ -1,4 +1,4 @@
-"""`make matrix ON=sim`: the rows of testbed/matrix/README.md in virtual time, and all pairs of its faults."""
+"""`make matrix ON=sim`: the rows of testbed/matrix/README.md in virtual time, all pairs of faults, and operations."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from sim.operations import OPERATIONS, STANDING, OperatedSite
 from sim.site import SimulatedSite
 from testbed.matrix import faults, systems, trial
 from testbed.matrix.faults import PAIR, SINGLES, Fault, Row
@@ -22,7 +23,7 @@ def wrong(row: Row, seed: str = SEED, **system: Any) -> str:
     with contextlib.closing(site.world):
         trial.await_service(site)
         outcome = trial.run(site, row)
-    if not outcome.marks or trial.is_left_open(row, outcome, has_cable=not system.get("plain")):
+    if not outcome.marks:
         return ""
     return "\n".join((f"{faults.name(row)}: {outcome}", *site.world.log))
 
@@ -59,3 +60,46 @@ def test_single_fault(fault: Fault, system: dict[str, Any]) -> None:
 @pytest.mark.parametrize("first", SINGLES, ids=str)
 def test_all_pairs(first: Fault) -> None:
     assert not "\n\n".join(filter(None, (wrong((first, second)) for second in SINGLES if second.part != first.part)))
+
+
+OPERATION_ROWS = [
+    f"{links}/{fault}/{operation}"
+    for fault in STANDING
+    for links in ("cable", "no-cable")
+    if links == "cable" or fault.part.endswith(".lan")
+    for operation in OPERATIONS
+]
+SAMPLE = (
+    "no-cable/r2.lan:silent/restart-good",
+    "no-cable/r2.lan:no-tx/restart-good",
+    "no-cable/r2.lan:no-rx/restart-good",
+    "no-cable/r2.lan:no-rx/restart-bad",
+    "cable/r1.lan:silent/r1-misses-edit",
+    "cable/r1.wan:silent/r2-misses-edit",
+    "cable/r1.wan:silent/flap",
+    "cable/lan:split-clients/check",
+)
+"""The rows that `make test` runs."""
+MAY_INTERRUPT = {
+    "no-cable/r1.lan:carrier/flap": "each outage is shorter than the dead interval, and no link can report it",
+    "cable/r1:no-forward/flap": "each outage is shorter than the `fall` of the forwarding check",
+    **dict.fromkeys(
+        ("cable/r1.lan:loss/flap", "no-cable/r1.lan:loss/flap", "cable/r1.wan:loss/flap"),
+        "a sixth of the frames is lost, which may take more than a minute to tell from chance",
+    ),
+}
+"""The rows that are known to cost more than they should (docs/limits.md), and why."""
+
+
+@pytest.mark.parametrize(
+    "row", [pytest.param(row, marks=pytest.mark.slow if row in SAMPLE else pytest.mark.soak) for row in OPERATION_ROWS]
+)
+def test_operation_during_a_fault(row: str) -> None:
+    links, fault, operation = row.split("/")
+    site = OperatedSite(zlib.crc32(f"{SEED} {row}".encode()), *faults.parse(fault), cable=links == "cable")
+    with contextlib.closing(site.world):
+        trial.await_service(site)
+        outcome = OPERATIONS[operation](site)
+    if row in MAY_INTERRUPT and outcome.marks == [trial.Mark.INTERRUPTED]:
+        pytest.xfail(MAY_INTERRUPT[row])
+    assert not outcome.marks, "\n".join((str(outcome), *site.world.log))

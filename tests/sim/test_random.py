@@ -231,6 +231,12 @@ def test_failover_ready_counts_the_votes_of_three_members(fault: str, verdict: s
     assert (outcome.broken, outcome.facts[verdict]) == (None, 1)
 
 
+def test_standby_that_fails_a_required_check_is_not_ready() -> None:
+    transcript = "scenario 705046435/0/ready/quorum/any\n+1000 check-fails b g0 1981\nquiet owner-dies"
+    outcome = episode.play(*episode.read(transcript))
+    assert (outcome.broken, outcome.facts["not ready"]) == (None, 1)
+
+
 def test_standby_whose_configuration_the_witness_rejects_is_not_ready() -> None:
     transcript = "scenario 168544034/11/ready/quorum/any\n+0 no-config a 1\n+0 cordon b 1\nquiet owner-dies"
     outcome = episode.play(*episode.read(transcript))

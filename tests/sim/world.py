@@ -392,7 +392,8 @@ class World:
         taken: dict[Address, str | None] = {}
         for address in addresses:
             for name in sorted(self.holders(address).difference(living, [asker.name])):
-                if self.network.carries(name, asker.name, address.interface):
+                is_blocked = any(self.network.blocks_probes(end, address.interface or "") for end in (name, asker.name))
+                if self.network.carries(name, asker.name, address.interface) and not is_blocked:
                     taken[address] = name
             if address in self.strangers:
                 taken[address] = None

@@ -245,6 +245,7 @@ class DegradedReason(enum.StrEnum):
     THROTTLED = "Throttled"
     NOT_REAL_TIME = "NotRealTime"
     DAEMON_OUTDATED = "DaemonOutdated"
+    OVERRIDDEN = "Overridden"
     ROLLOUT_WAITING = "RolloutWaiting"
     SPLIT_BRAIN = "SplitBrain"
     PEER_UNHEARD = "PeerUnheard"
@@ -404,7 +405,7 @@ class Force(enum.StrEnum):
 
 
 class RankingCriterion(_Explained):
-    """Why a member ranks below the best member of a group. The criteria are compared in this order."""
+    """Why a member ranks below the best member of a group. docs/concepts.md has the order of the criteria."""
 
     DAMAGE = "Damage", "a port is broken, or it cannot forward traffic"
     FORWARDING = "Forwarding", "it has failed a forwarding check"

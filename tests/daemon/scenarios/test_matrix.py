@@ -6,6 +6,7 @@ import bisect
 import contextlib
 import itertools
 import random
+import signal
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -17,10 +18,11 @@ import pytest
 from daemon.support import wire
 from e2e.test_upgrade_from_previous import PREVIOUS, extract
 from testbed.lan import disturbances
+from testbed.lan.waiting import wait
 from testbed.matrix import faults, runner, trial
 from testbed.matrix.faults import Fault
 from testbed.matrix.site import MORE_HOSTS, RealSite, site
-from testbed.matrix.systems import Recommended
+from testbed.matrix.systems import Plain, Recommended
 from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, BROADCAST, ETH_P_ARP
 from vyos_agent.daemon.lan.listener import ETHERNET
 from vyos_agent.daemon.lan.port_budget import PACKETS_MAX
@@ -147,6 +149,55 @@ def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
             if fault.part == "cable":  # r2 then claims the group, and the announcements of a move do not wait
                 in_doubt = {port: rate for port, rate in in_doubt.items() if port.startswith("r1")}
             assert all(rate.budgeted_peak <= PACKETS_MAX for rate in in_doubt.values())
+
+
+@pytest.mark.e2e_long
+@pytest.mark.rule("ADOPT-8")
+@pytest.mark.parametrize("is_replugged", [False, True])
+def test_restart_of_the_survivor_is_short_unless_its_port_may_be_blocked(tmp_path: Path, is_replugged: bool) -> None:
+    class Patient(Plain):
+        def prepare(self) -> None:
+            super().prepare()
+            self.routers.spec["initDeadInterval"] = "60s"
+
+    with serving(tmp_path, Patient) as built:
+        survivor = built.routers.lan["r1"]
+        built.cause(Fault("r2", "off"))
+        wait(lambda: survivor.reported(state="Dead"), "the death of r2")
+        survivor.end(signal.SIGTERM)
+        if is_replugged:
+            built.routers.lan.bridge("link", "set", "p-r1", "down")
+            built.routers.lan.bridge("link", "set", "p-r1", "up")
+        built.system.start(survivor)
+        time.sleep(12)  # four dead intervals
+        assert built.holders() == (set() if is_replugged else {"r1"})
+
+
+@pytest.mark.e2e_long
+@pytest.mark.rule("LINK-9")
+def test_unplugged_standby_that_drops_heartbeats_replaces_only_a_dead_owner(tmp_path: Path) -> None:
+    with serving(tmp_path) as built:
+        standby = built.routers.lan["r2"]
+        built.cause(Fault("r2.wan", "carrier"))
+        standby.exec("nft", "table inet work { chain c { type filter hook input priority 0; udp dport 694 drop; }; }")
+        wait(lambda: standby.reported(state="Dead"), "r2 to miss the owner")
+        time.sleep(5)  # five probes
+        assert count_moves(built) == 1
+        built.cause(Fault("r1", "off"))
+        wait(lambda: built.holders() == {"r2"}, "the takeover")
+
+
+@pytest.mark.e2e_long
+@pytest.mark.rule("PORT-9")
+def test_deaf_standby_cedes_the_uplink_without_a_false_alarm(tmp_path: Path) -> None:
+    with serving(tmp_path) as built:
+        standby = built.routers.lan["r2"]
+        for fault in faults.parse("cable:carrier+r2.lan:silent"):
+            built.cause(fault)
+        wait(lambda: standby.reported(state="Ceded"), "r2 to cede the uplink")
+        time.sleep(12)  # longer than one announcement holds it back
+        assert not standby.ip("address", "show", "dev", "eth1", "scope", "global")
+        assert standby.reported(kind="Answer") + standby.reported(kind="Routing") == []
 
 
 @pytest.mark.e2e_long

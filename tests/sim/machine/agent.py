@@ -96,6 +96,7 @@ class Agent:
         return {
             "clock": host.clock,
             "kernel": lambda: self.netlink,
+            "boot_id": lambda: str(host.boots),
             "links": functools.partial(LinkMonitor, process),
             "interface_name": INTERFACES.__getitem__,
             "address_worker": functools.partial(_Worker, process, self.netlink),

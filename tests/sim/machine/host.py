@@ -19,6 +19,7 @@ from vyos_agent.core.model import Config, Ending
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS
 from vyos_agent.daemon.lan.address_record import AddressRecord
+from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason
@@ -96,6 +97,8 @@ class Host:
         self.kube_sync = KubeSync(self)
         self.sockets: list[Socket] = []
         self.address_record: AddressRecord | None = None
+        self.sole_ownership: SoleOwnership | None = None
+        self.boots = 0
         self.disk: dict[str, int] = {}
         """The epochs in the state directory."""
         self.endpoints: tuple[Endpoints, ...] = ()
@@ -208,6 +211,7 @@ class Host:
         if self.agent is not None and self.agent.process.alive:
             self.agent.process.kill()
             self.sockets.clear()
+            self.on_used = lambda event: None
             self.trap = None
             if self.guardian is not None:
                 self.guardian.daemon_ended()
@@ -216,6 +220,7 @@ class Host:
         """Power off the machine. Only the disk keeps its content."""
         self.shut_down()
         self.powered = False
+        self.boots += 1
         self.kernel.restore(Tables())
         self.systemd.restore(())
 

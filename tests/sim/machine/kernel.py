@@ -11,7 +11,16 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from vyos_agent.daemon.kernel.routing.routes import RouteState
-from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Egress, KernelAddress, Link, Put, object_removals, removal
+from vyos_agent.daemon.kernel.rtnetlink import (
+    ARPHRD_ETHER,
+    Egress,
+    KernelAddress,
+    Link,
+    LinkDetails,
+    Put,
+    object_removals,
+    removal,
+)
 from vyos_api.agent.node_config import Address, KernelObject, Route
 
 if typing.TYPE_CHECKING:
@@ -55,6 +64,7 @@ class Kernel:
     def __init__(self, host: Host) -> None:
         self._host = host
         self.tables = Tables()
+        self._carrier_changes: dict[str, int] = {}
         self.carrier: dict[str, bool] = {}
         self.mute: set[str] = set()
         """Interfaces without an address of their own, which cannot send heartbeats."""
@@ -72,6 +82,7 @@ class Kernel:
 
     def set_carrier(self, interface: str, up: bool) -> None:
         self.carrier[interface] = up
+        self._carrier_changes[interface] = self._carrier_changes.get(interface, 0) + 1
         if up:
             self._host.world.link_recovered(self._host)
         self._host.world.disturbed()
@@ -111,7 +122,8 @@ class Kernel:
         if name not in INTERFACES:
             return None
         is_up = self.carrier.get(name, True)
-        return Link(INTERFACES.index(name), name, self._host.mac, ARPHRD_ETHER, is_up, promotes=True)
+        details = LinkDetails(carrier_changes=self._carrier_changes.get(name, 0))
+        return Link(INTERFACES.index(name), name, self._host.mac, ARPHRD_ETHER, is_up, promotes=True, details=details)
 
     def entries(self) -> list[KernelAddress]:
         """Return all addresses as netlink reports them, with whole seconds of their lifetimes."""

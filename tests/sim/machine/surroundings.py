@@ -15,6 +15,7 @@ from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.client import WAITS, OwnerSilent
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.prober import ClusterProbes, ReplyFilter
+from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.sync_protocol import ClusterSyncConfig, GroupKey, GroupState, GroupSyncConfig, MergeResult
@@ -50,6 +51,12 @@ class Disk(StateStore):
 
     def save_addresses(self, cluster_id: bytes, record: AddressRecord) -> None:
         self._host.address_record = record
+
+    def sole_ownership(self, cluster_id: bytes) -> SoleOwnership | None:
+        return self._host.sole_ownership
+
+    def save_sole_ownership(self, cluster_id: bytes, record: SoleOwnership | None) -> None:
+        self._host.sole_ownership = record
 
     def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
         return self._host.endpoints
@@ -139,9 +146,11 @@ class Checks:
     def report(self) -> None:
         failing = self._host.failing
         if self._answer is not None:
-            self._answer(
-                {g: {name: (g, name) not in failing for name in names} for g, names in self._names.items()}, {}
-            )
+            results = {g: {name: (g, name) not in failing for name in names} for g, names in self._names.items()}
+            errors = {
+                g: {name: "simulated" for name in names if (g, name) in failing} for g, names in self._names.items()
+            }
+            self._answer(results, errors)
 
     async def close(self) -> None:
         pass

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
 import pytest
 
 from sim import episode
@@ -257,6 +258,19 @@ def test_link_that_begins_to_work_later_is_pinged() -> None:
     world.heal()
     world.run(D)
     assert world.history.facts["echo request on eth2"]
+
+
+@pytest.mark.rule("FAST-9")
+def test_member_that_returns_a_group_for_a_lost_carrier_does_not_claim_its_own_release() -> None:
+    """`make sim SEED=55116968` found that it did so without end."""
+    addresses = SHARED, Address("10.3.0.1", 24, "eth2")
+    world = pair(groups=[msgspec.structs.replace(group(), addresses=addresses)], check=False)
+    since = world.now
+    world.hosts["a"].power_off()
+    world.run(2 * T)
+    world.hosts["b"].kernel.set_carrier("eth2", up=False)
+    world.run(D + K)
+    assert (len(moves(world, since)), world.holders()) == (2, {"b"})
 
 
 @pytest.mark.rule("FAST-9")

@@ -3,57 +3,34 @@
 from __future__ import annotations
 
 import itertools
-from typing import Any
 
 import msgspec
 import pytest
 
 from sim.build import INTERNET, SHARED, group
 from sim.cluster import D, K, cluster, moves, transcript
+from sim.ports import (
+    FAULTS,
+    GUEST,
+    GUESTS,
+    HOSTS,
+    LIMIT_MS,
+    connect,
+    damaged,
+    reported,
+    run,
+    silence,
+    site,
+    with_guests,
+)
 from sim.world import World
 from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
 from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.ports.history import HOLD_MS
 from vyos_agent.core.ports.port import SLOW_ROUND_MS
 from vyos_agent.core.ports.survey import NEIGHBORS
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason
-
-FAULTS = {"silent": (1.0, 1.0), "no-tx": (1.0, 0.0), "no-rx": (0.0, 1.0), "loss": (0.5, 0.5)}
-LIMIT_MS = 15_000
-HOSTS = [f"192.168.0.{number}" for number in range(50, 60)]
-
-
-def site(members: str = "ab", neighbors: int = 3, **settings: Any) -> World:
-    # The invariants allow no move without a fault that they know.
-    world = cluster(members, interfaces=("eth0", "eth1"), check=False, **settings)
-    connect(world, HOSTS[:neighbors])
-    return world
-
-
-def connect(world: World, hosts: list[str]) -> None:
-    """Let exactly these hosts be on the LAN, and ask for the gateway."""
-    world.neighbors.hosts["eth0"] = hosts
-    for host in hosts:
-        world.neighbors.resolve(host, SHARED)
-
-
-def run(world: World, for_ms: int = LIMIT_MS, **faults: str) -> str:
-    """Give the LAN ports of exactly these members a fault. Returns the members that have got the group in this time."""
-    since_ms = world.now
-    world.network.port_loss = {(name, "eth0"): FAULTS[kind] for name, kind in faults.items()}
-    world.run(for_ms)
-    return "".join(name for _, name, _ in moves(world, since_ms))
-
-
-def damaged(world: World) -> str:
-    return "".join(name for name, host in world.hosts.items() if host.node and host.node.report().damaged_ports["g"])
-
-
-def reported(world: World) -> set[str]:
-    reports = {name: host.node.report() for name, host in world.hosts.items() if host.node}
-    return {
-        f"{name} {link} {problem}" for name in reports for (link, _), problem in reports[name].link_problems.items()
-    }
 
 
 @pytest.mark.rule("PORT-3")
@@ -63,7 +40,8 @@ def test_group_stays_away_from_a_broken_port_until_it_is_repaired(members: str, 
     assert run(world, a=fault) == "b", transcript(world)
     assert moves(world)[-1][2] is Reason.PORT_FAILED
     assert (run(world, 2 * LIMIT_MS, a=fault), damaged(world)) == ("", "a")
-    assert (run(world, 20_000), damaged(world), reported(world)) == ("a", "", set())
+    recovery_ms = HOLD_MS + 2 * D if fault == "loss" else 20_000
+    assert (run(world, recovery_ms), damaged(world), reported(world)) == ("a", "", set())
     assert (run(world, b=fault), damaged(world)) == ("", "b")
 
 
@@ -141,36 +119,15 @@ def test_loss_on_all_ports_and_clients_that_come_and_go_move_nothing(loss: float
     assert len(moves(world)) == 1
 
 
-GUESTS, GUEST = Address("10.3.0.1", 24, "eth2"), "10.3.0.50"
-
-
-def with_guests(**fields: Any) -> World:
-    """Return a pair with a second LAN, on which the members have neither heartbeats nor addresses of their own."""
-    shared = msgspec.structs.replace(group(**fields), addresses=(SHARED, GUESTS))
-    world = site(groups=[shared])
-    world.neighbors.unnumbered.add("eth2")
-    world.neighbors.hosts["eth2"] = [GUEST]
-    world.neighbors.resolve(GUEST, GUESTS)
-    return world
-
-
-def silence(world: World, name: str, for_ms: int) -> str:
-    """Let a member's port to the guests lose all frames. Returns the members that have got the group in this time."""
-    since_ms = world.now
-    world.network.port_loss[name, "eth2"] = FAULTS["silent"]
-    world.run(for_ms)
-    return "".join(name for _, name, _ in moves(world, since_ms))
-
-
 @pytest.mark.rule("PORT-4")
-def test_group_returns_to_a_damaged_member_only_from_one_that_never_passed() -> None:
+def test_group_stays_on_a_damaged_member_only_if_no_other_one_forwards() -> None:
     world = with_guests(checks=[INTERNET])
     world.dropping = {"b"}
     assert silence(world, "a", 120_000) == "ba"
     world = with_guests(checks=[INTERNET])
     assert silence(world, "a", 60_000) == "b"
     world.dropping = {"a", "b"}
-    assert silence(world, "a", 60_000) == ""
+    assert silence(world, "a", 60_000) == "ab"
 
 
 @pytest.mark.rule("PORT-6")
@@ -220,7 +177,7 @@ def test_repeats_of_a_deaf_owner_do_not_hold_back_a_standby_that_knows_no_neighb
     world = cluster(groups=[shared], check=False, settle=False)
     world.run(2 * K)  # the repeats of the first claim now run
     assert run(world, D + 2 * K, a="silent") == "b"
-    assert (run(world, a="silent"), world.owners()) == ("", {"b"})
+    assert (run(world, a="silent"), world.holders(GUESTS)) == ("", {"b"})
 
 
 @pytest.mark.rule("PORT-9")
@@ -230,7 +187,7 @@ def test_announcement_from_before_a_takeover_does_not_undo_it() -> None:
     world = cluster(groups=[shared], check=False, keepalive_ms=200, dead_ms=800)
     assert run(world, 550, a="silent") == ""
     world.neighbors.announced(world.hosts["a"], GUESTS)
-    assert (run(world, 5_000, a="silent"), world.owners()) == ("b", {"b"})
+    assert (run(world, 5_000, a="silent"), world.holders(GUESTS)) == ("b", {"b"})
 
 
 def after_fast_takeover(deaf: str, neighbors: int) -> World:
@@ -254,7 +211,7 @@ def test_group_does_not_return_to_a_deaf_owner_after_a_fast_takeover(has_mute_ho
         if has_mute_host:
             world.neighbors.resolve(HOSTS[0], SHARED)
         world.run(500)
-    assert (moves(world, since_ms), world.owners()) == ([], {"b"})
+    assert (moves(world, since_ms), world.holders(GUESTS)) == ([], {"b"})
 
 
 @pytest.mark.rule("PORT-9")
@@ -276,4 +233,4 @@ def test_member_that_got_the_group_back_keeps_it_when_the_lan_is_idle_again() ->
     since_ms = world.now
     connect(world, [])
     world.run(2 * LIMIT_MS)
-    assert (moves(world, since_ms), world.owners()) == ([], {"a"})
+    assert (moves(world, since_ms), world.holders(GUESTS)) == ([], {"a"})

@@ -20,7 +20,8 @@ def test_timer_at_rest_expires_only_to_send_a_frame() -> None:
         deadlines_ms = set()
         for _ in range(2_000):
             world.run(1)
-            deadlines_ms.add(host.node.deadline)
+            if host.node.deadline <= host.now + 1:  # a peer's frame postpones the time at which it would be late
+                deadlines_ms.add(host.node.deadline)
         assert len(deadlines_ms) <= 2_000 // 100 + 1
 
 

@@ -263,6 +263,8 @@ class ForceRequest(Request, frozen=True, tag="force"):
     group: str | None = None
     insist: bool = False
     """Move a group even if its target is not in sync."""
+    override: bool = False
+    """Move a group whatever the target's ports and rank, and keep it there. A daemon of 0.3 ignores this."""
 
 
 class ForceAnswer(Answer, frozen=True):
@@ -415,6 +417,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
     standby_problems: tuple[Problem, ...] | None = None
     """What the heartbeats and the sync stream show about the other standbys; None from a daemon of 0.2."""
+    overridden: bool = False
+    """Whether the owner has the group by `force --override`."""
 
 
 class PeerStatus(Message, frozen=True):

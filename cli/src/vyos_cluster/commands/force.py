@@ -16,16 +16,18 @@ import typer
 from vyos_agent import control_client
 from vyos_api.agent.control_protocol import (
     TIMEOUT_MS,
+    ClusterStatus,
     ForceAnswer,
     ForceRequest,
     GroupReport,
+    GroupStatus,
     Report,
     ReportAnswer,
     ReportRequest,
     StatusAnswer,
     StatusRequest,
 )
-from vyos_api.states_and_reasons import Force, State
+from vyos_api.states_and_reasons import FailoverEffect, Force, State
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
@@ -45,6 +47,7 @@ CONFIRMATION = {
     Force.STANDBY: "Attempting to release cluster resources",
 }
 """The texts of VyOS's `force cluster active` and `force cluster standby`."""
+OVERRIDE_LIMITS = "--override needs 0.4 on both members, and does not outrank the quorum or onFailure: Release"
 MOVING = frozenset({State.GIVING, State.YIELDING})
 """States of a member that has not released the group yet (docs/protocol.md)."""
 
@@ -54,6 +57,9 @@ Wait = Annotated[
     float, typer.Option("--wait", min=0, max=3600, metavar="SECONDS", help="How long to wait for moves; 0: no wait.")
 ]
 Insist = Annotated[bool, typer.Option("--insist", help="Move a group even if its connections are lost.")]
+Override = Annotated[
+    bool, typer.Option("--override", help="Move a group whatever the target's ports and rank, and keep it there.")
+]
 app = typer.Typer(no_args_is_help=True)
 as_on_vyos = typer.Typer(no_args_is_help=True, help="The same commands, as they are called on VyOS.")
 app.add_typer(as_on_vyos, name="cluster")
@@ -65,6 +71,9 @@ def _about() -> None:
 
     On a router, the command goes to its own daemon. Over Kubernetes, it goes to the given router or to the group's
     owner. This needs the permission to exec in the agents' pods.
+
+    With --override, a group moves whatever the target's ports and rank. It stays there until another command, or until
+    that member dies, loses a carrier or fails another check.
 
     Exit codes: 0 if the groups have moved, or with --wait 0 if the daemon accepted the command; 3 if they have not
     moved; 1 if the daemon or Kubernetes cannot be queried, the group or router does not exist, or with connection
@@ -85,12 +94,13 @@ def active(
     ] = None,
     wait: Wait = WAIT_S,
     insist: Insist = False,
+    override: Override = False,
 ) -> None:
     """Take a group, or all groups, from the owner: VyOS's `force cluster active`."""
     node_of(where, node)
     if not isinstance(where, Path) and node is None:
         raise typer.BadParameter("give the router that takes the group with --node")
-    _force(Force.ACTIVE, where, node, target, wait, insist=insist)
+    _force(Force.ACTIVE, where, node, target, wait, insist=insist, override=override)
 
 
 @app.command()
@@ -110,6 +120,7 @@ def standby(
     ] = None,
     wait: Wait = WAIT_S,
     insist: Insist = False,
+    override: Override = False,
 ) -> None:
     """Give a group, or all groups, to the best other member: VyOS's `force cluster standby`.
 
@@ -118,27 +129,38 @@ def standby(
     node_of(where, node)
     if not isinstance(where, Path) and (node, target) == (None, None):
         raise typer.BadParameter("give a cluster or group, or a router with --node")
-    _force(Force.STANDBY, where, node, target, wait, insist=insist)
+    _force(Force.STANDBY, where, node, target, wait, insist=insist, override=override)
 
 
 def _force(
-    to: Force, where: Path | Kubectl, node: str | None, target: str | None, wait_s: float, *, insist: bool
+    to: Force,
+    where: Path | Kubectl,
+    node: str | None,
+    target: str | None,
+    wait_s: float,
+    *,
+    insist: bool,
+    override: bool,
 ) -> None:
     with exit_on_error("force"):
         daemon, selection = agent_pod.select_daemon(where, node, target)
         report = ask(daemon, ReportRequest(), ReportAnswer).report
         if target is None and not report.clusters:
             raise control_client.ControlError(f"{NOT_CONFIGURED.strip()} on {report.node}")
-        ask(daemon, ForceRequest(to, *selection, insist), ForceAnswer)
+        ask(daemon, ForceRequest(to, *selection, insist, override), ForceAnswer)
         typer.echo(CONFIRMATION[to])
-        reasons = _follow(to, daemon, selection, _groups(report, selection), wait_s) if wait_s else []
+        reasons = (
+            _follow(to, daemon, selection, _groups(report, selection), wait_s, override=override) if wait_s else []
+        )
     for reason in reasons:
         typer.echo(f"vyos-cluster force: {reason}", err=True)
     if reasons:
         raise typer.Exit(NOT_MOVED)
 
 
-def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Groups, wait_s: float) -> list[str]:
+def _follow(
+    to: Force, where: Path | AgentPod, selection: Selection, before: Groups, wait_s: float, *, override: bool
+) -> list[str]:
     """Wait until each group has moved or cannot move, and print its owner. Returns the reasons for failed moves."""
     end_s = time.monotonic() + wait_s
     revision: int | None = None
@@ -147,8 +169,8 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
         report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
         revision, current = report.revision, _groups(report, selection)
         pending = [key for key in before if key not in current or not _has_moved(to, report.node, current[key])]
-        status = ask(where, StatusRequest(), StatusAnswer) if pending else None
-        refusals = _refusals(to, status) if status else {}
+        status = ask(where, StatusRequest(), StatusAnswer) if pending or override else None
+        refusals = _refusals(to, status, override=override) if status else {}
         if all(key in refusals for key in pending) or time.monotonic() >= end_s:
             break
     for key, group in current.items():
@@ -159,7 +181,16 @@ def _follow(to: Force, where: Path | AgentPod, selection: Selection, before: Gro
             views = [view.group() for view in from_resource.views(where.kubectl.clusters()[0], None)]
     causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
     late = f"no member was ready for the request, or the move takes longer than {wait_s:g} s"
-    return [f"{'/'.join(key)} has not moved: {refusals.get(key, late)}{causes.get(key, '')}" for key in pending]
+    if override:
+        late += f"; {OVERRIDE_LIMITS}"
+    reasons = [f"{'/'.join(key)} has not moved: {refusals.get(key, late)}{causes.get(key, '')}" for key in pending]
+    if override and status:
+        overridden = {(c.cluster, group.name) for c in status.clusters for group in c.groups if group.overridden}
+        # `force standby` does nothing to a group that another member owns.
+        concerned = [key for key, group in before.items() if to is Force.ACTIVE or group.owner == report.node]
+        unprotected = [key for key in concerned if key not in overridden and key not in pending]
+        reasons += [f"{'/'.join(key)} has no override, and may move again: {OVERRIDE_LIMITS}" for key in unprotected]
+    return reasons
 
 
 def _owner_change(previous: str | None, owner: str | None) -> str:
@@ -174,16 +205,27 @@ def _causes(to: Force, node: str, group: GroupSummary) -> str:
     return "".join(f"\n  On {m.name}: {printable(problem_line(problem))}" for m in targets for problem in m.problems)
 
 
-def _refusals(to: Force, status: StatusAnswer) -> dict[tuple[str, str], str]:
+def _refusals(to: Force, status: StatusAnswer, *, override: bool) -> dict[tuple[str, str], str]:
     """Return why no member can take a group as requested, for each such group."""
     refusals = {}
     for cluster, group in ((c, g) for c in status.clusters for g in c.groups):
         targets = [member for member in group.members if (member == status.node) == (to is Force.ACTIVE)]
         reasons = {member: from_daemon.why_not_candidate(status.node, cluster, group, member) for member in targets}
-        if group.owner not in targets and all(reasons.values()):
-            clauses = (f"{member} cannot take it, because {' and '.join(why)}" for member, why in reasons.items())
+        overridable = any(_could_override(cluster, group, status.node, member) for member in targets)
+        if group.owner not in targets and all(reasons.values()) and not (override and overridable):
+            clauses = [f"{member} cannot take it, because {' and '.join(why)}" for member, why in reasons.items()]
+            if overridable:
+                clauses.append("to move it despite a port or a rank, add --override")
             refusals[cluster.cluster, group.name] = "; ".join(clauses)
     return refusals
+
+
+def _could_override(cluster: ClusterStatus, group: GroupStatus, node: str, member: str) -> bool:
+    """Whether nothing that the daemon on `node` knows would keep `--override` from moving a group to a member."""
+    if member in group.maintenance or from_daemon.candidate_of(group, member).state != State.STANDBY:
+        return False
+    own = [problem for problem in cluster.problems if member == node and problem.concerns(group.name)]
+    return all(problem.effect != FailoverEffect.BLOCKS_TAKEOVER for problem in own)
 
 
 def _has_moved(to: Force, node: str, group: GroupReport) -> bool:

@@ -167,6 +167,8 @@ class Explanation:
         if (move := group.handover) is not None:
             how = "is given the group" if move.given else "is asked to take the group"
             yield f"A handover is in progress: {move.target} {how} ({move.reason})."
+        elif group.overridden:
+            yield f"It stays on {group.owner} by force --override, until another command or a new fault there."
         elif group.owner is not None:
             yield from self._stays(from_daemon.candidate_of(group, group.owner))
         yield from (f"{line}." for line in member_votes.lines(member_votes.of_daemon(node, self.cluster)))

@@ -128,7 +128,7 @@ class AddressPlan:
     def _wanted_objects(self, machines: Iterable[GroupMachine]) -> Objects:
         """Return the routes and rules of the groups that may add their addresses, or that keep them."""
         owned = (m for m in machines if m.group.objects and (m.renewed or (m.wanted and m.group.name in self._objects)))
-        return {m.group.name: m.group.objects for m in owned}
+        return {m.group.name: m.objects for m in owned}
 
     def served(self, machines: Iterable[GroupMachine], now: int) -> list[Address]:
         """Return the addresses of these groups that this node may announce now ([ARP-2])."""

@@ -117,6 +117,8 @@ class AskNeighbors:
     """Whether the result must list other neighbors that could be asked."""
     urgent: bool = False
     """Whether the port is in doubt, so that clients may be waiting for the result."""
+    monitors: tuple[bytes, ...] = ()
+    """The user's monitors. They are not asked; the result says which of them are on this link."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

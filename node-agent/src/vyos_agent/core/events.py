@@ -118,6 +118,8 @@ class NeighborsReplied:
     """The other neighbors that the kernel knows."""
     members: tuple[bytes, ...] = ()
     """The hosts that have turned out to be members. They were named before their daemons were heard."""
+    monitors: tuple[bytes, ...] = ()
+    """Those of `AskNeighbors.monitors` that are neighbors on this link."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -206,6 +208,15 @@ class Forced:
 
     command: Force
     group: str | None = None
+    override: bool = False
+    """Whether the command outranks the ranking ([MOVE-14])."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Restarted:
+    """This member served these groups without a living peer until a moment ago, and no carrier has changed since."""
+
+    groups: frozenset[str]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -291,6 +302,7 @@ Notification = (
     | GatewaysChecked
     | Served
     | Forced
+    | Restarted
     | Configured
     | Hinted
     | Stopping

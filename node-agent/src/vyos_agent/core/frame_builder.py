@@ -10,7 +10,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Send
 from vyos_agent.core.election.snapshot import RELEASING_EPOCH, GroupSnapshot
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NOBODY, Config
+from vyos_agent.core.model import NOBODY, Cause, Config
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_api.states_and_reasons import OWNING
 
@@ -48,6 +48,7 @@ def frame(
         consent=consent,
         node=node,
         compares_ports=True,
+        knows_trust_order=True,
         cut_off=cut_off,
         changes_path=bool(config.former),
     )
@@ -86,7 +87,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         monitors=snap.mine.monitors,
         list_hash=snap.mine.list_hash,
         handover=machine.signal.kind,
-        cause=machine.signal.cause,
+        cause=machine.signal.cause or (Cause.OVERRIDE if machine.is_overridden else Cause.NONE),
         hard=machine.signal.hard,
         target=machine.signal.partner,
         claim_owner=heard.owner if heard else NOBODY,
@@ -99,6 +100,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         verdict=machine.forwarding.verdict,
         forwards=machine.forwarding.passes,
         handicap=snap.mine.handicap,
+        minor_damage=snap.mine.minor_damage,
         profile=machine.forwarding.gateway_health.profile,
     )
 

@@ -172,6 +172,7 @@ class Groups:
             current = machine.state in OWNING or name in self._health.in_sync
             machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
             news |= machine.copy.in_doubt and not doubted  # the frame asks the owner for a reply
+            ports = self._health.ports_of(machine.group)
             snap = self._snapshots[name] = GroupSnapshot(
                 node=node,
                 view=reported,
@@ -181,7 +182,10 @@ class Groups:
                 prepared=name not in self._health.unprepared,
                 check_lag_ms=self._health.checks.lag_ms(machine.group),
                 down=self._health.down(machine.group),
-                damaged=frozenset(name for name, port in self._health.ports_of(machine.group).items() if port.damage),
+                damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
+                uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
+                may_lack_uplink=self._health.may_lack_uplink(machine.group),
+                failed_checks=self._health.failed_checks(machine.group),
                 occupied=self._health.occupies(machine.group),
                 address_links=node.config.address_links(machine.group),
             )
@@ -219,13 +223,15 @@ class Groups:
             Claim(node.me, machine.epoch, rank),
             self._health.gateways.get(group.name, GatewayHealth()),
         )
-        damage = self._health.damage(group)
+        of_ports = self._health.damage(group, by_trust_order=reported.all_know_trust_order)
         is_doubted = any(port.is_doubted for port in self._health.ports_of(group).values())
-        machine.forwarding.record_cause(group, node.now, is_present=bool(damage) or is_doubted or gateway_health.unfit)
+        machine.forwarding.record_cause(
+            group, node.now, is_present=bool(of_ports.total) or is_doubted or gateway_health.unfit
+        )
         machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, gateway_health)
         handicap = machine.forwarding.handicap
-        damage = min(damage + handicap.damage, Damage.USELESS)
-        return msgspec.structs.replace(mine, handicap=handicap._replace(damage=damage))
+        damage = min(of_ports.total + handicap.damage, Damage.USELESS)
+        return msgspec.structs.replace(mine, handicap=handicap._replace(damage=damage), minor_damage=of_ports.minor)
 
     def _of_peers(self, name: str) -> set[tuple[MemberId, bool, bytes]]:
         """Return (peer, in sync, profile) from the last snapshot, for each peer that is in sync or has a profile."""
@@ -306,4 +312,5 @@ def _shown(machine: GroupMachine) -> object:
     """Return the parts of a group's report that can change without a decision."""
     forwarding = machine.forwarding.results, machine.forwarding.handicap
     addresses = machine.first_use.withheld, machine.held_by_peer
-    return machine.owner_tracker.owner, machine.services.shown, machine.copy.in_sync, forwarding, addresses
+    owner = machine.owner_tracker.owner, machine.is_overridden
+    return owner, machine.services.shown, machine.copy.in_sync, forwarding, addresses

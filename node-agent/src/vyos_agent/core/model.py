@@ -10,6 +10,7 @@ import dataclasses
 import enum
 import functools
 import hashlib
+from collections.abc import Iterable
 from typing import NamedTuple, NewType
 
 from vyos_api.agent.node_config import Address, Group, KernelObject, Macvlan, Route
@@ -62,6 +63,14 @@ def member_ids(group: Group) -> frozenset[MemberId]:
 def rank_of(member: MemberId, group: Group) -> int:
     """Return a member's place in the group's order of preference. Raises ValueError if it is not a member."""
     return _ids(group.members).index(member)
+
+
+def first_on_each_port(addresses: Iterable[Address]) -> list[Address]:
+    """Return the first of these addresses on each interface, in their order."""
+    by_interface: dict[str | None, Address] = {}
+    for address in addresses:
+        by_interface.setdefault(address.interface, address)
+    return list(by_interface.values())
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -310,6 +319,8 @@ class Cause(enum.IntEnum):
     UNSUPPORTED = 12
     """The sender declines because it does not know the handover signal that it received."""
     PORT_FAILED = 13
+    OVERRIDE = 14
+    """A user's request that outranks the ranking. The new owner goes on stating it while it is in force ([MOVE-14])."""
 
 
 class Ending(enum.StrEnum):

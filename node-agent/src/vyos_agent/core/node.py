@@ -23,6 +23,7 @@ from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeover
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
+from vyos_agent.core.membership import late_peers
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.path_change import PathChange
 from vyos_agent.core.membership.peer import FOREVER_AGO
@@ -46,7 +47,7 @@ from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
 
 SEQUENCE_MAX = wire.LOW_32 - 256
 """The number of frames after which a node restarts with a new incarnation (16 months at 100 frames a second). Peer
@@ -117,6 +118,7 @@ class Node:
         news = self._decide(now, out) if decided else False
         news |= self._update_fast_takeover(now)
         asks = isinstance(event, events.EchoesMissed) and self._fast_takeover.doubt(now, first=event.first)
+        asks |= now >= late_peers.request_ms(self._peers, self.config, self._schedule.last_ms)
         self._send_if_due(now, out, news=news or confirmed or asks, asks=asks)
         self._act(now, out, decided=decided)
         if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
@@ -136,6 +138,16 @@ class Node:
         """Whether to announce an address that `mac` also uses. A deaf owner would hold back a peer ([PORT-9])."""
         is_muted = address in self._cut_off.muted(self._groups.all, self.config)
         return not (is_muted and self._cut_off.senders(address, mac))
+
+    def outranks_unheard(self, address: Address, now: int) -> bool:
+        """Whether to take an address from an unheard member, because this one serves the group's LAN ([ELECT-22]).
+
+        That member has not replied for the group's address on the LAN, so it cannot reach the clients there.
+        """
+        machine = self._groups.get(self.config.group_of(address))
+        if machine is None or any(withheld.interface in self.config.interfaces for withheld in machine.withheld):
+            return False
+        return self._cut_off.serves_lan(self._address_plan.served([machine], now))
 
     def leave(self, send: Send) -> Leave | None:
         """Return what the guardian must do if this process dies after sending this frame.
@@ -161,6 +173,12 @@ class Node:
     def alone(self) -> bool:
         """Whether no other living member of the configuration could take this node's groups."""
         return not any(p.id in self._peers.members and not p.leaving for p in self._peers.living())
+
+    @property
+    def has_lost_all_peers(self) -> bool:
+        """Whether there are other members, and each is dead, has left, or is cut off ([ADOPT-8])."""
+        peers = [self._peers.table[member] for member in self._peers.members]
+        return bool(peers) and all(peer.leaving or peer.cut_off or not peer.alive for peer in peers)
 
     @property
     def wants_address_use(self) -> bool:
@@ -204,6 +222,7 @@ class Node:
                 if member in self._names
             },
             damaged_ports={group.name: self._damaged_ports(group) for group in self.config.my_groups},
+            unstable_ports=frozenset(name for name, port in self._health.ports.items() if name and port.is_unstable),
             cut_off=self._cut_off.is_cut_off,
             mute=self._contact.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
@@ -237,8 +256,8 @@ class Node:
 
     def _damaged_ports(self, group: Group) -> tuple[str, ...]:
         ports = {name: port for name, port in self._health.ports_of(group).items() if name and self._health.up(name)}
-        deaf = self._ports.heartbeat_lans if group.name in self._cut_off.view.held_back else ()
-        return tuple(name for name, port in ports.items() if port.damage or name in deaf)
+        deaf = () if self._cut_off.view.ceded.isdisjoint(group.addresses) else self._ports.heartbeat_lans
+        return tuple(name for name, port in ports.items() if port.is_faulty or name in deaf)
 
     def _checks(self, group: Group) -> dict[str, bool | None]:
         machine = self._groups.get(group.name)
@@ -278,6 +297,8 @@ class Node:
                     self._address_plan.repeats.begin([interface], self.config, now)
                 if up and not self._health.up(interface):
                     self._address_plan.repeats.begin([interface], self.config, now)
+                if up != self._health.up(interface) and interface_of(interface):
+                    self._contact.forget_restart()
                 self._health.record_link(interface, up=up, carries=carries)
                 self._ports.review_soon()
                 self._record_carrier(now)
@@ -305,10 +326,12 @@ class Node:
             case events.Served(group, state, message):
                 if (serving := self._groups.get(group)) is not None:
                     serving.served(state, message, now)
-            case events.Forced(command, group):
+            case events.Forced(command, group, override):
                 for machine in self._groups.all:
                     if group in (None, machine.group.name):
-                        machine.force(command, now, self.config.keepalive_ms)
+                        machine.force(command, now, self.config.keepalive_ms, override=override)
+            case events.Restarted(groups):
+                self._contact.record_restart(groups, now + self.config.dead_ms)
             case events.Configured(config):
                 self._configure(config, now)
                 self._record_carrier(now)
@@ -498,6 +521,7 @@ class Node:
         living = [p for p in others if p.alive]
         heard = [p for p in others if p.alive or p.unproved]
         reconfirmed = self._stall_guard.acknowledged(self._peers)
+        may_reclaim = reconfirmed and self.config.quorum is Quorum.NONE
         return NodeSnapshot(
             now=now,
             me=self._me,
@@ -522,6 +546,7 @@ class Node:
             relocated=self.relocated,
             mute=self._contact.mute,
             presumed_dead=self._fast_takeover.presumed_dead,
+            reclaimable=self._contact.reclaimable(now) if may_reclaim else frozenset(),
             barred=self._fast_takeover.barred,
             cut_off=self._cut_off.view,
             voting=self._quorum.votes,
@@ -682,6 +707,7 @@ class Node:
 
     def _next_deadline(self, now: int) -> int:
         due = [self._schedule.next_ms, self._schedule.reply_ms, self._decide_ms, self._path_change.due_ms]
+        due.append(late_peers.request_ms(self._peers, self.config, self._schedule.last_ms))
         due += self._groups.summary.announce_ms
         due += self._address_plan.repeats.due_ms()
         due += self._stall_guard.due_ms(self.config.dead_ms)

@@ -63,6 +63,12 @@ class CoreGroupReport:
     """The result of each forwarding check that this standby runs through the present owner."""
     profiles: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     """The `GatewayHealth.profile` of each other living member that has one."""
+    overridden: bool = False
+    """Whether the owner has the group by `force --override`."""
+    ceded: tuple[Address, ...] = ()
+    """The addresses that this owner leaves to a peer that it does not hear."""
+    probes_owner: bool = False
+    """Whether this standby claims nothing, because the unheard owner may still serve the LAN."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -104,6 +110,8 @@ class NodeReport:
     """The heartbeat links that lose the frames of a living peer, by interface and peer."""
     damaged_ports: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
     """The interfaces that get far fewer replies from their neighbors than those of another member, by group."""
+    unstable_ports: frozenset[str] = frozenset()
+    """The interfaces that have failed again and again. They count as damaged."""
     cut_off: bool = False
     """Whether this member hears neither a peer nor a neighbor."""
     mute: bool = False
@@ -166,6 +174,11 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         favored=snap.mine.favored,
         failed_forwarding=machine.forwarding.failed,
         owner_forwarding=_owner_forwarding(machine, snap),
+        overridden=machine.is_overridden or any(s.entry.is_overridden for s in snap.view.standings.values()),
+        ceded=tuple(
+            address for address in machine.group.addresses if address in machine.ceded and machine.state in OWNING
+        ),
+        probes_owner=machine.owner_probe is not None and machine.owner_probe.holds_back,
         profiles={
             _name(m, snap.node.names): s.entry.profile for m, s in snap.view.standings.items() if s.entry.profile
         },

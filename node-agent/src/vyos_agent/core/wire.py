@@ -71,6 +71,7 @@ LEAVE_AHEAD = 128
 still running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
 _LEAVING, _REPLY_REQUESTED, _COMPARES_PORTS, _CUT_OFF, _CHANGES_PATH = 1, 2, 16, 32, 64
+_KNOWS_TRUST_ORDER = 128
 _CONSENT_SHIFT = 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _WITHHOLDS_ALL, _CLAIM_WITHHOLDS_ALL = 1, 2, 4, 8, 16, 32, 64
@@ -81,7 +82,8 @@ _OF_NODE = GroupId(0)
 _DIGEST_BYTES = 4
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
-"""`GroupEntry.forwards`, and `GroupEntry.handicap` without its damage. That follows, except in frames of 0.2."""
+"""`GroupEntry.forwards`, and `GroupEntry.handicap` without its damage. That follows, except in frames of 0.2. Then
+comes `GroupEntry.minor_damage`, unless it is 0."""
 _PORT_VALUE, _REPLIES = struct.Struct("!IB??B"), struct.Struct("!BHB")
 """The beginning of a `PortReport`, and the number of its `replies`. For each of them, and then for each proposed
 neighbor: `asked`, `replied`, and the length of the address."""
@@ -186,9 +188,16 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     forwards: bool = False
     """Whether the sender is the owner, and passes all forwarding checks."""
     handicap: Handicap = Handicap()
+    minor_damage: int = 0
+    """The part of `handicap.damage` that weighs less than checks and monitors ([PORT-10])."""
     profile: bytes = b""
     keeping: bool = False
     """Whether a standby still holds addresses of a group that was removed and added again ([SKEW-12])."""
+
+    @property
+    def is_overridden(self) -> bool:
+        """Whether the sender owns the group by `force --override` ([MOVE-14])."""
+        return self.state is State.OWNER and self.cause is Cause.OVERRIDE
 
 
 class NodeOptions(msgspec.Struct, frozen=True, cache_hash=True):
@@ -225,6 +234,8 @@ class Frame(msgspec.Struct, frozen=True):
     """Whether the sender hears neither a peer nor a neighbor ([PORT-7])."""
     changes_path: bool = False
     """Whether the sender has a previous path, and so does not send each frame on all links."""
+    knows_trust_order: bool = False
+    """Whether the sender follows [PORT-9] and [PORT-10] as of 0.4."""
 
 
 def split(frame: Frame) -> tuple[Frame, ...]:
@@ -271,6 +282,7 @@ def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
     groups, option_count = _pack_groups(frame.groups, frame.node)
     flags = frame.leaving * _LEAVING | frame.reply_requested * _REPLY_REQUESTED | frame.consent << _CONSENT_SHIFT
     flags |= frame.compares_ports * _COMPARES_PORTS | frame.cut_off * _CUT_OFF | frame.changes_path * _CHANGES_PATH
+    flags |= frame.knows_trust_order * _KNOWS_TRUST_ORDER
     body = _HEADER.pack(
         MAGIC,
         VERSION,
@@ -414,6 +426,7 @@ def _decode(body: bytes) -> Frame | Drop:
         compares_ports=bool(flags & _COMPARES_PORTS),
         cut_off=bool(flags & _CUT_OFF),
         changes_path=bool(flags & _CHANGES_PATH),
+        knows_trust_order=bool(flags & _KNOWS_TRUST_ORDER),
     )
 
 
@@ -492,8 +505,10 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return msgspec.structs.replace(entry, verdict=Verdict(*_VERDICT_VALUE.unpack_from(value)))
     if kind == _RECORD and len(value) >= _RECORD_VALUE.size:
         forwards, *handicap = _RECORD_VALUE.unpack_from(value)
-        damage = value[_RECORD_VALUE.size] if len(value) > _RECORD_VALUE.size else 0
-        return msgspec.structs.replace(entry, forwards=forwards, handicap=Handicap(damage, *handicap))
+        damage, minor_damage, *_ = value[_RECORD_VALUE.size :].ljust(2, b"\0")
+        return msgspec.structs.replace(
+            entry, forwards=forwards, handicap=Handicap(damage, *handicap), minor_damage=minor_damage
+        )
     if kind == _PROFILE:
         return msgspec.structs.replace(entry, profile=entry.profile + value)
     if kind == _FAVORED:
@@ -517,7 +532,8 @@ def _pack_options(g: GroupEntry) -> list[bytes]:
         options.append((_VERDICT, _VERDICT_VALUE.pack(*g.verdict)))
     if g.forwards or any(g.handicap):
         damage, *handicap = g.handicap
-        options.append((_RECORD, _RECORD_VALUE.pack(g.forwards, *handicap) + bytes([damage])))
+        damages = [damage, g.minor_damage] if g.minor_damage else [damage]
+        options.append((_RECORD, _RECORD_VALUE.pack(g.forwards, *handicap) + bytes(damages)))
     return [_pack_option(kind, g.group, value) for kind, value in options]
 
 

@@ -40,6 +40,7 @@ from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.components.journal import Journal
 from vyos_agent.daemon.components.lan import LanComponent
 from vyos_agent.daemon.components.ports import PortComponent
+from vyos_agent.daemon.components.restart import RestartComponent
 from vyos_agent.daemon.components.routing import RoutingComponent
 from vyos_agent.daemon.components.services import ServiceComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
@@ -154,6 +155,7 @@ class Cluster:
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
             self._gateways,
             ConfigurationComponent(self),
+            RestartComponent(self, shared.links, shared.state, shared.system.boot_id()),
             HookComponent(self, shared.hooks),
             self._services,
             self._connections,
@@ -291,13 +293,14 @@ class Cluster:
         """Return this member's changes of ownership since the cluster was started here."""
         return self._journal.history()
 
-    def force(self, command: Force, group: str | None) -> bool:
+    def force(self, command: Force, group: str | None, *, override: bool) -> bool:
         """Apply an administrator's command. Returns whether it applies to a group of this member."""
         mine = [g.name for g in self.desired.core.my_groups]
         if not mine or group not in (None, *mine):
             return False
-        ClusterLogger(logger, f"{self.desired.config.cluster}/{group or '*'}").info("%s requested", command.value)
-        self.turn(Forced(command, group))
+        log = ClusterLogger(logger, f"{self.desired.config.cluster}/{group or '*'}")
+        log.info("%s requested%s", command.value, " with --override" if override else "")
+        self.turn(Forced(command, group, override))
         return True
 
     def links_changed(self, links: Mapping[str, Link | None]) -> None:

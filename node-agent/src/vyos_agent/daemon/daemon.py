@@ -476,22 +476,28 @@ class Daemon:
             daemon_problems=self._self_check.problems,
         )
 
-    async def await_targets(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
+    async def await_targets(
+        self, command: Force, cluster: str | None, group: str | None, *, override: bool
+    ) -> list[str]:
         """Wait until a command's targets are ready and in sync. After a timeout, return why they are not in sync."""
         end_ms = clock.now() + PREPARE_LIMIT_MS
         while True:
             reasons, is_early = list[str](), False
             for supervisor in self._named(cluster):
                 if (status := supervisor.query("status", Cluster.status)) is not None:
-                    reasons += lacking_copies(status, supervisor.desired.core.me, command, group)
-                    is_early |= awaits_target(status, supervisor.desired.core.me, command, group)
+                    reasons += lacking_copies(status, supervisor.desired.core.me, command, group, override=override)
+                    is_early |= not override and awaits_target(status, supervisor.desired.core.me, command, group)
             if not (reasons or is_early) or clock.now() >= end_ms:
                 return reasons
             await asyncio.sleep(TARGETS_POLL_S)
 
-    def force(self, command: Force, cluster: str | None, group: str | None) -> list[str]:
+    def force(self, command: Force, cluster: str | None, group: str | None, *, override: bool = False) -> list[str]:
         """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""
-        forced = (supervisor for supervisor in self._named(cluster) if supervisor.call(Cluster.force, command, group))
+        forced = (
+            supervisor
+            for supervisor in self._named(cluster)
+            if supervisor.call(Cluster.force, command, group, override=override)
+        )
         return [supervisor.desired.config.cluster for supervisor in forced]
 
     def _rejections(self) -> tuple[RejectedCluster, ...]:

@@ -21,6 +21,7 @@ from vyos_agent.daemon.config.configure_request import AppliedGroups
 from vyos_agent.daemon.host.unit_ledger import SavedUnits
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_api.agent.control_protocol import problem
 from vyos_api.agent.node_config import KeySet, NodeConfig
@@ -31,6 +32,7 @@ TITLE = "vyos-cluster"
 VERSION = 1
 CONFIG, EPOCHS, ENDPOINTS, GROUPS = ".config", ".epochs", ".endpoints", ".groups"
 ADDRESSES = ".addresses"
+SOLE = ".sole"
 RETIRED = ".adopted"
 """Suffix of the marker file for a cluster that Kubernetes has taken over from a manifest. It is never deleted."""
 POD = "pod"
@@ -83,6 +85,7 @@ class StateStore:
         self._stopping = False
         self._failing: dict[Path, str] = {}
         self._addresses: dict[bytes, AddressRecord] = {}
+        self._sole: dict[bytes, SoleOwnership] = {}
         self._retired: set[bytes] = set()
         self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
@@ -96,6 +99,7 @@ class StateStore:
             self._addresses = self._read_all(ADDRESSES, AddressRecord)
             self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
             self._groups = self._read_all(GROUPS, AppliedGroups)
+            self._sole = self._read_all(SOLE, SoleOwnership)
             self._retired = {bytes.fromhex(path.stem) for path in self._files(RETIRED)}
             self._thread.start()
 
@@ -171,6 +175,10 @@ class StateStore:
         record = self._addresses.get(cluster_id)
         return record if record is not None and record.uid == uid else AddressRecord(uid)
 
+    def sole_ownership(self, cluster_id: bytes) -> SoleOwnership | None:
+        """Return which groups this member has last served without a living peer, if any."""
+        return self._sole.get(cluster_id)
+
     def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
         """Return the endpoints and keys in use, newest first. There are several if a change was in progress."""
         return self._endpoints.get(cluster_id, ())
@@ -216,6 +224,14 @@ class StateStore:
             self._addresses[cluster_id] = record
             self._write(self._path(cluster_id, ADDRESSES), record)
 
+    def save_sole_ownership(self, cluster_id: bytes, record: SoleOwnership | None) -> None:
+        """Store which groups this member serves without a living peer. None deletes the record."""
+        if record is None:
+            self._sole.pop(cluster_id, None)
+        else:
+            self._sole[cluster_id] = record
+        self._write(self._path(cluster_id, SOLE), record)
+
     def save_endpoints(self, cluster_id: bytes, endpoints: tuple[Endpoints, ...]) -> None:
         """Store the endpoints and keys in use, so that a change in progress continues after a restart."""
         if self._endpoints.get(cluster_id) == endpoints:
@@ -240,7 +256,8 @@ class StateStore:
         self._configs.pop(cluster_id, None)
         self._groups.pop(cluster_id, None)
         self._addresses.pop(cluster_id, None)
-        for kind in (CONFIG, EPOCHS, ENDPOINTS, GROUPS, ADDRESSES):
+        self._sole.pop(cluster_id, None)
+        for kind in (CONFIG, EPOCHS, ENDPOINTS, GROUPS, ADDRESSES, SOLE):
             self._write(self._path(cluster_id, kind), None)
 
     def _write(self, path: Path | None, body: msgspec.Struct | None) -> None:

@@ -12,6 +12,9 @@ from vyos_agent.core.model import Config, Damage, LinkName, MemberId, wire_id
 from vyos_agent.core.wire import MAC_BYTES, MACS_MAX
 from vyos_api.agent.node_config import Group
 
+PORTS_DAMAGE_MAX = Damage.OUTDONE - 1
+"""However many ports are broken, their sum stays below the next kind of `Damage`."""
+
 
 class PortHealth(NamedTuple):
     """What the neighbors and the other members show about an interface with shared addresses."""
@@ -21,6 +24,20 @@ class PortHealth(NamedTuple):
     is_doubted: bool = False
     """Whether the members lose many frames between them. The fault may be that of another member."""
     is_untested: bool = False
+    is_unstable: bool = False
+    """Whether the port has failed again and again, although it may work at this moment ([PORT-11])."""
+
+    @property
+    def is_faulty(self) -> bool:
+        """Whether the port is damaged or unstable."""
+        return bool(self.damage) or self.is_unstable
+
+
+class PortDamage(NamedTuple):
+    """The sum of the `Damage` of a group's ports, and the part of it that weighs less than checks and monitors."""
+
+    total: int
+    minor: int = 0
 
 
 class LocalHealth:
@@ -81,19 +98,48 @@ class LocalHealth:
         return frozenset(address.interface for address in group.addresses if not self.up(address.interface))
 
     def ports_of(self, group: Group) -> dict[str | None, PortHealth]:
-        """Return the interfaces of a group's addresses."""
+        """Return the interfaces of a group's addresses, in the order of the configuration."""
         unknown = PortHealth()
         return {address.interface: self.ports.get(address.interface, unknown) for address in group.addresses}
 
-    def damage(self, group: Group) -> int:
-        """Return the sum of the `Damage` of a group's ports ([PORT-4])."""
-        uplinks, lans = list[Damage](), list[Damage]()
-        for interface, port in self.ports_of(group).items():
+    def damage(self, group: Group, *, by_trust_order: bool) -> PortDamage:
+        """Return the damage of a group's ports ([PORT-4]). Without `by_trust_order`, count as 0.3 does ([PORT-10])."""
+        ports = self.ports_of(group)
+        uplinks: list[Damage] = []
+        lans: list[Damage] = []
+        for interface, port in ports.items():
             side = uplinks if port.is_uplink else lans
             side.append(port.damage if self.up(interface) else Damage.TOTAL)
         if {Damage.TOTAL} in (set(uplinks), set(lans)):
-            return Damage.USELESS
-        return min(sum(uplinks) + sum(lans), Damage.OUTDONE - 1)
+            return PortDamage(Damage.USELESS)
+        total = sum(uplinks) + sum(lans)
+        if not by_trust_order:
+            return PortDamage(min(total, PORTS_DAMAGE_MAX))
+        total += sum(Damage.PARTIAL for port in ports.values() if port.is_unstable and not port.damage)
+        total = min(total, PORTS_DAMAGE_MAX)
+        main_lan = lans[0] if lans else Damage.NONE
+        return PortDamage(total, minor=max(0, total - sum(uplinks) - main_lan))
+
+    def may_lack_uplink(self, group: Group) -> bool:
+        """Whether this member is known not to forward, or has lost a link that may be its way out ([LINK-9]).
+
+        Only `uplinks` and default routes show which port is an uplink. Without them, any lost carrier counts.
+        """
+        if self.gateways.get(group.name, GatewayHealth()).unfit:
+            return True
+        uplinks = {interface: port for interface, port in self.ports_of(group).items() if port.is_uplink}
+        if uplinks or group.uplinks:  # a member is unfit if one of `group.uplinks` is down
+            return any(port.damage or not self.up(interface) for interface, port in uplinks.items())
+        if not self.linked(group):
+            return True
+        results = self.checks.of(group)
+        return any(check.immediate and results.get(check.name) is False for check in group.checks)
+
+    def failed_checks(self, group: Group) -> frozenset[str]:
+        """Return the checks that fail on this node, without those of Services, and the monitors that it has lost."""
+        checks = [name for name, passes in self.checks.own(group).items() if passes is False]
+        monitors = [address for address in group.monitors if self.monitors.get(address) is False]
+        return frozenset(checks + monitors)
 
     def up_links(self, interfaces: Iterable[LinkName]) -> frozenset[int]:
         """Return the numbers of the heartbeat links that have a carrier."""

@@ -43,19 +43,26 @@ class Claim:
 class Criterion(enum.IntEnum):
     """The fields of `Health`, in their order."""
 
-    DAMAGE, FORWARDING, CHECKS, MONITORS, SERVICES = range(5)
+    DAMAGE, FORWARDING, CHECKS, MONITORS, MINOR_DAMAGE, SERVICES = range(6)
 
 
 class Health(NamedTuple):
-    """All that the detectors say about one member (docs/concepts.md). Lower is better, and facts come first."""
+    """All that the detectors say about one member (docs/concepts.md). Lower is better.
+
+    The order follows what clients lose. A member without its uplink serves nobody, whatever its checks say. One that
+    lacks the guests' VLAN serves everybody else, so it is better than one whose proxy has died. Each member splits its
+    own damage into these two parts. That keeps the ranking an order among any number of members.
+    """
 
     damage: int
-    """What is known to be broken: the sum of the `Damage` of ports and settings."""
+    """The sum of the `Damage` of the settings, the uplinks and the main LAN."""
     forwarding: tuple[int, ...]
     """The failed forwarding checks, which may also be the provider's fault."""
     checks: int
     monitors: int
     """The numbers of checks and monitors that pass, negated."""
+    minor_damage: int
+    """The sum of the `Damage` of the other LANs, and of ports that are only unstable."""
     services: tuple[int, bool]
     """The number of Kubernetes Services without a pod here, and whether this member is not favored."""
 
@@ -78,28 +85,44 @@ class Candidate(msgspec.Struct, frozen=True):
     favored: bool = False
     """Whether the member's Node is Ready while another member's is not ([FAVOR-1])."""
     handicap: Handicap = Handicap()
+    minor_damage: int = 0
+    """The part of `handicap.damage` that weighs less than checks and monitors ([PORT-10])."""
+
+    @property
+    def major_damage(self) -> int:
+        """The part of `handicap.damage` that outweighs checks and monitors."""
+        return self.handicap.damage - self.minor_damage
 
     @property
     def health(self) -> Health:
         """The criteria that can move a group."""
         return Health(
-            damage=self.handicap.damage,
+            damage=self.major_damage,
             forwarding=self.handicap[1:],
             checks=-self.checks,
             monitors=-self.monitors,
+            minor_damage=self.minor_damage,
             services=(self.unserved, not self.favored),
         )
 
     def is_healthier(self, other: Candidate) -> bool:
         """Whether this member is healthier. If their lists of checks and monitors differ, only damage counts."""
         if self.list_hash != other.list_hash:
-            return self.handicap.damage < other.handicap.damage
+            return self._has_less_damage(other)
         return self.health < other.health
+
+    def is_sounder(self, other: Candidate) -> bool:
+        """Whether this member has less damage, and no failed check or monitor outweighs that."""
+        return self._has_less_damage(other) and self.is_healthier(other)
+
+    def _has_less_damage(self, other: Candidate) -> bool:
+        return (self.major_damage, self.minor_damage) < (other.major_damage, other.minor_damage)
 
     def first_difference(self, other: Candidate) -> Criterion | None:
         """Return the first criterion in which two members differ."""
         mine, theirs = self.health, other.health
-        return next((criterion for criterion in Criterion if mine[criterion] != theirs[criterion]), None)
+        comparable = Criterion if self.list_hash == other.list_hash else (Criterion.DAMAGE, Criterion.MINOR_DAMAGE)
+        return next((criterion for criterion in comparable if mine[criterion] != theirs[criterion]), None)
 
     def worse_in(self, better: Candidate) -> RankingCriterion:
         """Return the criterion that ranks this member below another one, as `comes_before` compares them."""
@@ -109,6 +132,8 @@ class Candidate(msgspec.Struct, frozen=True):
         assert criterion is not None
         if criterion is Criterion.SERVICES and self.unserved == better.unserved:
             return RankingCriterion.NODE_READY
+        if criterion is Criterion.MINOR_DAMAGE:
+            return RankingCriterion.DAMAGE
         return RankingCriterion[criterion.name]
 
     def outranks(self, other: Candidate) -> bool:

@@ -37,6 +37,8 @@ class Contact:
         """Whether a member was living when the links failed. It may have taken over since."""
         self._own_fault = False
         """Whether sending fails although all links have a carrier. A peer's death cannot cause such a fault."""
+        self._served_alone: frozenset[str] = frozenset()
+        self._reclaim_ms = 0
 
     @property
     def mute(self) -> bool:
@@ -84,6 +86,19 @@ class Contact:
         """Whether this node may claim a group that never had an owner."""
         return not self.mute and (self._met or now >= self._listens_since_ms + init_dead_ms)
 
+    def record_restart(self, served_alone: frozenset[str], reclaim_ms: int) -> None:
+        """Let this node claim these groups at `reclaim_ms`: no switch port is blocked, and no peer boots with it."""
+        self._served_alone = served_alone
+        self._reclaim_ms = reclaim_ms
+
+    def forget_restart(self) -> None:
+        """Wait as after any other start, because a carrier has changed."""
+        self._served_alone = frozenset()
+
+    def reclaimable(self, now: int) -> frozenset[str]:
+        """Return the groups for which the short wait after a restart is over ([ADOPT-8])."""
+        return self._served_alone if now >= self._reclaim_ms else frozenset()
+
     def due_ms(self, init_dead_ms: int, now: int) -> list[int]:
-        """When `may_claim` or `may_claim_first` becomes true without an event."""
-        return [ms for ms in (self._listens_since_ms + init_dead_ms, self._wait_until_ms) if ms > now]
+        """When `may_claim`, `may_claim_first` or `reclaimable` changes without an event."""
+        return [ms for ms in (self._listens_since_ms + init_dead_ms, self._wait_until_ms, self._reclaim_ms) if ms > now]

@@ -25,7 +25,9 @@ class CutOffView(msgspec.Struct, frozen=True):
     replaced: frozenset[MemberId] = frozenset()
     """Those of them from which a standby takes over."""
     held_back: frozenset[str] = frozenset()
-    """The groups that a peer announces, while this member is cut off."""
+    """The groups that a peer announces on several ports, while this member is cut off."""
+    ceded: frozenset[Address] = frozenset()
+    """The addresses on each port on which a peer announces their group, while this member is cut off."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -81,6 +83,8 @@ class NodeSnapshot:
     """No heartbeat link can carry a frame, and no member is alive."""
     presumed_dead: frozenset[MemberId] = frozenset()
     """Members that a fast takeover has declared dead, and whose dead interval is not over yet."""
+    reclaimable: frozenset[str] = frozenset()
+    """The groups that this member served alone before a short restart, once it has listened for them ([ADOPT-8])."""
     barred: frozenset[str] = frozenset()
     """The groups that this member must not claim while a fast takeover may still turn out to be false ([FAST-9])."""
     cut_off: CutOffView = dataclasses.field(default_factory=CutOffView)
@@ -105,7 +109,13 @@ class GroupSnapshot:
     down: frozenset[str | None]
     """The interfaces of the group's addresses that have no carrier."""
     damaged: frozenset[str | None]
-    """Those that have a carrier, and get too few replies."""
+    """Those that have a carrier, and get too few replies or are unstable."""
+    uplinks: frozenset[str | None]
+    """Those that have the next hop of a default route."""
+    may_lack_uplink: bool
+    """This member may be unable to forward, so it must not displace an owner that is only unheard ([LINK-9])."""
+    failed_checks: frozenset[str]
+    """The user's checks and monitors that fail on this node, without the forwarding checks."""
     occupied: bool
     """One of the group's addresses is permanently configured on this machine."""
     address_links: tuple[int, ...]
@@ -123,16 +133,20 @@ class GroupSnapshot:
 
     @property
     def is_more_damaged(self) -> bool:
-        """Whether a port is broken, and the owner, or without one any other member, has less damage ([LINK-8])."""
+        """Whether a port is broken, and the owner, or without one any other member, is sounder ([LINK-8])."""
         if not (self.down or self.damaged):
             return False
-        owners = [standing.candidate for standing in self.view.standings.values() if standing.entry.state in OWNING]
-        return any(other.handicap.damage < self.mine.handicap.damage for other in owners or self.view.candidates)
+        owners = [standing for standing in self.view.standings.values() if standing.entry.state in OWNING]
+        if not owners:
+            return any(other.is_sounder(self.mine) for other in self.view.candidates)
+        # An owner whose host service has failed is no candidate. Like a failed check, that outweighs minor damage.
+        rivals = [owner.candidate for owner in owners if owner.entry.candidate or self.mine.major_damage]
+        return any(rival.is_sounder(self.mine) for rival in rivals)
 
-    @property
-    def may_claim_first(self) -> bool:
-        """Whether this member may claim the group if it never had an owner ([ELECT-14], [ELECT-16])."""
-        return self.node.may_claim_first and not self.view.occupied
+    def may_claim_first(self, group: Group) -> bool:
+        """Whether this member may claim the group if it has known no owner ([ELECT-14], [ELECT-16], [ADOPT-8])."""
+        has_listened = self.node.may_claim_first or group.name in self.node.reclaimable
+        return has_listened and not self.view.occupied
 
     def on_lans(self, member: MemberId) -> bool:
         """Whether a living member is heard on each heartbeat interface that has one of the addresses ([MOVE-13])."""
@@ -190,6 +204,11 @@ class GroupView:
         """The earliest time at which any member may claim the group, if no more frames arrive."""
         blocked = (self.releasing_until_ms, self.unknown_until_ms)
         return max((b for b in blocked if b is not None), default=None)
+
+    @property
+    def all_know_trust_order(self) -> bool:
+        """Whether no peer is of 0.3, which would give the group back to a member with less damage ([PORT-10])."""
+        return all(standing.peer.knows_trust_order or standing.peer.leaving for standing in self.standings.values())
 
     def direct(self, member: MemberId) -> Standing | None:
         """Return a member that is heard directly. Only such a member can take part in a handover ([HAND-12])."""
@@ -249,6 +268,7 @@ def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozense
         entry.unserved,
         favored=entry.favored,
         handicap=entry.handicap,
+        minor_damage=entry.minor_damage,
     )
     return Standing(peer, entry, candidate, peer.id in reachable)
 

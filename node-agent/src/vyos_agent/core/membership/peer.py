@@ -102,10 +102,13 @@ class Peer:
     """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
     missed: dict[int, int] = dataclasses.field(default_factory=dict)
     """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
+    knows_trust_order: bool = False
     changes_path: bool = False
     cut_off: bool = False
     cut_off_ms: int = FOREVER_AGO
     """When `cut_off` was last stated. For a dead peer, that frame is not verified."""
+    unverified_macs: tuple[bytes, ...] = ()
+    """The MAC addresses in that frame. After a restart of this node, a deaf peer has stated no others."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
     """The source address of the peer's newest valid frame, by interface. The key None stands for unicast."""
     options: wire.NodeOptions = dataclasses.field(default_factory=wire.NodeOptions)

@@ -188,6 +188,8 @@ class Peers:
             self.revised |= (frame.node.macs, frame.node.digest) != (peer.options.macs, peer.options.digest)
             peer.options = frame.node
         peer.changes_path, peer.cut_off, peer.cut_off_ms = frame.changes_path, frame.cut_off, at_ms
+        if not frame.leaving:  # the guardian's leave frame has no other flag
+            peer.knows_trust_order = frame.knows_trust_order
         if frame.consent is not peer.consent:
             peer.consent, self.changed = frame.consent, True
             peer.reconnects += frame.consent is wire.Consent.BACKING_OFF  # it may have announced this node's addresses
@@ -293,6 +295,7 @@ class Peers:
         heard = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         if not peer.alive:  # a replay can only cause announcements of this node's own addresses ([PORT-8])
             peer.cut_off, peer.cut_off_ms = frame.cut_off, at_ms
+            peer.unverified_macs = frame.node.macs or peer.unverified_macs
         if peer.was_alive and frame.incarnation == peer.incarnation:
             assert peer.listed is not None
             peer.listed = heard if heard.sequence > peer.listed.sequence else peer.listed

@@ -40,5 +40,5 @@ class FailureBackoff:
         self._failures = min(self._failures + 1, BACKOFF_MAX_MS.bit_length())
 
     def reset(self) -> None:
-        """Forget all failures, after a user's command."""
+        """Forget all failures, after a user's command or a repair."""
         self.until_ms = self.retry_ms = self.reclaim_ms = self._failures = 0

@@ -8,20 +8,22 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Mapping
 
-from vyos_agent.core.addresses import lease
+from vyos_agent.core.addresses import lease, routes
 from vyos_agent.core.addresses.address_defence import AddressDefence
 from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.addresses.first_use import FirstUse
 from vyos_agent.core.effects import Decided, Offer
 from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
-from vyos_agent.core.model import NEVER_MS, MemberId, group_id
+from vyos_agent.core.model import NEVER_MS, Cause, MemberId, group_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
 from vyos_agent.core.ownership.forwarding import Forwarding
 from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
+from vyos_agent.core.ownership.override import Override
+from vyos_agent.core.ownership.owner_probe import OwnerProbe
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_agent.core.ownership.relocation import Relocated
 from vyos_agent.core.ownership.status_claim import ReportedClaims
@@ -29,7 +31,7 @@ from vyos_agent.core.ownership.takeover import OwnerTracker
 from vyos_agent.core.quorum.authority import Authority
 from vyos_agent.core.quorum.ballot import Ballot
 from vyos_agent.core.wire import Handover
-from vyos_api.agent.node_config import Address, Group
+from vyos_api.agent.node_config import Address, Group, KernelObject
 from vyos_api.limits import EPOCH_MAX
 from vyos_api.states_and_reasons import OWNING, Force, Reason, Serving, State
 
@@ -79,6 +81,7 @@ class GroupMachine:
         self.first_use = FirstUse()
         self.held_by_peer: tuple[Address, ...] = ()
         """The addresses that another owner holds, by its own frames and with the same configuration."""
+        self._owner_has_other_generation = False
         self.announcements = AnnouncementTimer()
         self.services = Services()
         self.copy = ConnectionCopy()
@@ -89,6 +92,8 @@ class GroupMachine:
         """The owner whose handover to this member has failed. Its offer is rejected until the offer is withdrawn."""
         self.force_active_until_ms: int | None = None
         """Until when this member asks the owner for the group, after `force active`."""
+        self.force_active_cause = Cause.REQUESTED
+        """OVERRIDE if that command had `--override`."""
         self.signal = handover.SILENT
         """What this member's frame says about a handover."""
         self.offer: Offer | None = None
@@ -102,6 +107,8 @@ class GroupMachine:
         """The loss of a link that the group's addresses need, while this member owns the group."""
         self.unplaced: frozenset[Address] = frozenset()
         """The addresses that the kernel has rejected on an interface that is still down or missing ([LINK-8])."""
+        self.ceded: frozenset[Address] = frozenset()
+        """The addresses that this member leaves to a peer, because it is cut off and the peer uses them ([PORT-9])."""
         self.ballot = Ballot(self.id)
         """This member's vote for another member's claim."""
         self.lacks_quorum = False
@@ -124,6 +131,36 @@ class GroupMachine:
         return self.current.ownership.accepted if isinstance(self.current, states.Owning) else None
 
     @property
+    def objects(self) -> tuple[KernelObject, ...]:
+        """The routes and rules of an owner, without the routes that the kernel would reject for a ceded address."""
+        if not self.ceded:
+            return self.group.objects
+        return tuple(item for item in self.group.objects if not routes.depends_on(item, self.ceded))
+
+    @property
+    def is_overridden(self) -> bool:
+        """Whether this member owns the group by `force --override`."""
+        return isinstance(self.current, states.Owning) and self.current.ownership.override is not None
+
+    @property
+    def wants_override(self) -> bool:
+        """Whether `force active --override` is waiting for the group."""
+        return self.force_active_until_ms is not None and self.force_active_cause is Cause.OVERRIDE
+
+    @property
+    def owner_probe(self) -> OwnerProbe | None:
+        """The probes with which this standby asks the LAN for an owner that it no longer hears."""
+        return self.current.owner_probe if isinstance(self.current, states.Standby) else None
+
+    @property
+    def expected_at_owner(self) -> tuple[Address, ...]:
+        """The addresses for which another owner should reply, even if one of the two members has missed an edit."""
+        if not self._owner_has_other_generation:
+            return self.held_by_peer
+        known = self.first_use.known(address.scoped for address in self.group.addresses)
+        return tuple(address for address in self.group.addresses if address.scoped in known)
+
+    @property
     def withdrawn(self) -> bool:
         """Whether this member is a suspended owner that must remove its addresses."""
         return isinstance(self.current, states.Suspended) and self.current.withdrawn
@@ -141,7 +178,7 @@ class GroupMachine:
     @property
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
-        withheld, pending = self.first_use.withheld, self.unplaced.union(self.pending_config.addresses)
+        withheld, pending = self.first_use.withheld, self.unplaced.union(self.pending_config.addresses, self.ceded)
         if not (withheld or pending):
             return self.group.addresses
         return tuple(
@@ -225,8 +262,11 @@ class GroupMachine:
     def withholds_all(self, snap: GroupSnapshot) -> bool:
         """Whether this owner withholds all addresses, and so loses against an owner that holds any ([SETTLE-8]).
 
-        Always false during a handover, which the target must win, and with a quorum rule, where the votes decide.
+        Always false during a handover, which the target must win, and with a quorum rule, where the votes decide. An
+        owner that has ceded a port says the same, because the peer is the one that serves the clients.
         """
+        if self.ceded and self.state in OWNING:
+            return True
         withheld = self.first_use.withheld
         if not withheld or self.state not in OWNING or self.accepted is not None or snap.node.voting:
             return False
@@ -273,6 +313,8 @@ class GroupMachine:
             due.append(self.link_loss.at_ms + LINK_LOSS_WAIT_MS)
         if isinstance(self.current, states.Owning):
             due += self.authority.due_ms(), self.current.ownership.prepare_by_ms
+        if self.owner_probe is not None:
+            due.append(self.owner_probe.due_ms)
         if accepted := self.accepted:
             due += accepted.until_ms, accepted.add_by_ms, accepted.hard_wait_until_ms
         match self.current:
@@ -318,6 +360,8 @@ class GroupMachine:
         self.copy.claimed(first=last is None)
         peer = snap.name(last.owner) if last is not None else None
         ownership = states.Ownership(prepare_by_ms=None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS)
+        if self.wants_override:
+            ownership.override = Override()
         self._enter(states.Owner(ownership), self.owner_tracker.reason(snap), snap.now, peer)
 
     def take(self, snap: GroupSnapshot, giver: Standing) -> None:
@@ -326,11 +370,16 @@ class GroupMachine:
         self.first_use.begin(snap.now, first=False)
         self.copy.claimed(first=False)
         ownership = states.Ownership(accepted=handover.accept(self.group, snap, giver))
+        if giver.entry.cause is Cause.OVERRIDE:
+            ownership.override = Override()
         self._enter(states.Owner(ownership), handover.taker_reason(giver), snap.now, snap.name(giver.peer.id))
 
-    def ask(self, owner: states.Owner, snap: GroupSnapshot, reason: Reason, target: MemberId) -> None:
+    def ask(
+        self, owner: states.Owner, snap: GroupSnapshot, reason: Reason, target: MemberId, *, override: bool
+    ) -> None:
         """Begin a planned move."""
         move = handover.begin(self.group, snap, reason, target)
+        move.override = override
         self._enter(states.Asking(owner.ownership, move), reason, snap.now, snap.name(target))
 
     def give(self, asking: states.Asking, snap: GroupSnapshot) -> None:
@@ -465,6 +514,14 @@ class GroupMachine:
             self.link_loss = LinkLoss(snap.now, snap.node.sent.newest, snap.down)
         self.unplaced = frozenset(address for address in self.unplaced if address.interface in snap.down)
 
+    def review_override(self, snap: GroupSnapshot) -> None:
+        """End an override after a new fault, and find the addresses to cede, of which there are none while it lasts."""
+        if isinstance(self.current, states.Owning):
+            ownership = self.current.ownership
+            if ownership.override and not ownership.override.review(self.group, snap, self.forwarding.failed):
+                ownership.override = None
+        self.ceded = frozenset() if self.is_overridden else snap.node.cut_off.ceded.intersection(self.group.addresses)
+
     def addresses_added(self, now: int, announce_count: int) -> None:
         """Record that the kernel has added an address of this owner, for the first time or again."""
         if isinstance(self.current, states.Owning):
@@ -495,11 +552,13 @@ class GroupMachine:
         configuration, because it may list them in a different order.
         """
         self.held_by_peer = ()
+        self._owner_has_other_generation = False
         rival = strongest(snap.view.claims)
         if rival is None:
             return
         standing = snap.view.standings.get(rival.owner)
         numbered = standing is not None and standing.peer.generation == snap.node.config.generation
+        self._owner_has_other_generation = standing is not None and standing.entry.state in OWNING and not numbered
         bits = standing.entry.withheld if standing is not None and numbered and standing.entry.state in OWNING else None
         withheld = frozenset(address.scoped for i, address in enumerate(self.group.addresses) if (bits or 0) >> i & 1)
         if standing is not None and bits is not None and standing.entry.ready:
@@ -522,6 +581,8 @@ class GroupMachine:
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
         """Return the addresses for which a conflict probe is due."""
+        if self.owner_probe is not None:
+            return self.owner_probe.ask(now)
         if self.state is not State.OWNER:
             return ()
         pending = self.pending_config.addresses
@@ -529,6 +590,8 @@ class GroupMachine:
 
     def record_probe(self, asked: Collection[Address], taken: Collection[Address]) -> None:
         """Record the result of a conflict probe. It is ignored during a suspension or a move."""
+        if self.owner_probe is not None:
+            self.owner_probe.record(asked, taken)
         mine = {address.scoped for address in self.group.addresses} & {address.scoped for address in asked}
         if mine and self.state is State.OWNER:
             self.first_use.answered(mine - {address.scoped for address in taken})
@@ -579,12 +642,20 @@ class GroupMachine:
         self.rank = -1
         self.stop(now, Reason.REMOVED, at_once=True)
 
-    def force(self, command: Force, now: int, keepalive_ms: int) -> None:
-        """Carry out a user's command: ask the owner for the group, or give it away if this member owns it."""
-        if command is Force.STANDBY:
-            self.move_policy.forced = self.state in OWNING
-        elif self.state not in OWNING:
+    def force(self, command: Force, now: int, keepalive_ms: int, *, override: bool) -> None:
+        """Carry out a user's command: ask the owner for the group, or give it away if this member owns it.
+
+        On the owner, `force active` begins or ends an override.
+        """
+        cause = Cause.OVERRIDE if override else Cause.REQUESTED
+        if isinstance(self.current, states.Owning):
+            if command is Force.STANDBY:
+                self.move_policy.forced = cause
+            else:
+                self.current.ownership.override = Override() if override else None
+        elif command is Force.ACTIVE:
             self.backoff.reset()
+            self.force_active_cause = cause
             self.force_active_until_ms = now + handover.timeout_ms(keepalive_ms, keepalive_ms)
 
     def reconfigure(self, group: Group, now: int, *, running: bool) -> None:

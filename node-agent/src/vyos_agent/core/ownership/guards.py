@@ -12,6 +12,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import Cause, MemberId, member_ids
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
+from vyos_agent.core.ownership.owner_probe import OwnerProbe
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
@@ -46,6 +47,7 @@ def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
 def _has_moved(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
     before = m.state
+    m.review_override(snap)
     match m.current:
         case states.Listening():
             _listening(m, m.current, snap)
@@ -71,7 +73,8 @@ def _listening(m: GroupMachine, listening: states.Listening, snap: GroupSnapshot
     if listening.adoption is not None:
         _adopt_or_leave(m, listening, listening.adoption, snap)
         return
-    ready = snap.node.listened and m.pending_config.since_ms is None
+    has_listened = snap.node.listened or m.group.name in snap.node.reclaimable
+    ready = has_listened and m.pending_config.since_ms is None
     swept = _holds_none(m, snap, excluding=snap.node.relocated)
     # The state Standby tells the peers that this member holds no address. Hearing an owner ends the wait for the other
     # members, because the only purpose of that wait is to discover an existing owner.
@@ -112,15 +115,18 @@ def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> N
     vacant = all(claim.owner in snap.node.cut_off.replaced for claim in snap.view.claims)
     open_to_claims = vacant and snap.view.blocked_until_ms is None and m.pending_config.since_ms is None
     # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
-    open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first
-    open_to_claims &= snap.node.may_claim and not _may_miss_the_owner(m, snap)
+    open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first(m.group)
+    open_to_claims &= snap.node.may_claim and (m.wants_override or not _may_miss_the_owner(m, snap))
     open_to_claims &= m.group.name not in snap.node.barred
     m.lacks_quorum = False
     if not (open_to_claims and snap.node.awake and m.can_hold(snap)) or damped:
         standby.vacant_since_ms = None
+        standby.owner_probe = None
         return
     if standby.vacant_since_ms is None:
         standby.vacant_since_ms = snap.now
+    if _owner_may_still_serve(m, standby, snap) and not m.wants_override:
+        return
     place = m.owner_tracker.place(snap, since=m.candidate_since)
     # All candidates notice the vacancy at once. Each waits until a better candidate's claim could have arrived.
     if snap.now - standby.vacant_since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
@@ -139,6 +145,18 @@ def _may_miss_the_owner(m: GroupMachine, snap: GroupSnapshot) -> bool:
     return m.group.name in node.cut_off.held_back or (lacks_heartbeat_lan and bool(node.dead & member_ids(m.group)))
 
 
+def _owner_may_still_serve(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> bool:
+    """Whether this member lacks an uplink, and has not seen that the unheard owner is gone from the LAN ([LINK-9])."""
+    # With a quorum rule, a claim needs the votes without which the previous owner releases the group.
+    is_unheard = m.owner_tracker.reason(snap) is Reason.PEER_DEAD and not snap.node.quorum_needed
+    if standby.owner_probe is None and snap.may_lack_uplink and is_unheard:
+        standby.owner_probe = OwnerProbe(snap.now)
+    if standby.owner_probe is None:
+        return False
+    standby.owner_probe.follow(m.group, snap)
+    return standby.owner_probe.holds_back
+
+
 def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
     if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
         return
@@ -149,15 +167,17 @@ def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
         else:
             m.release(Reason.NO_QUORUM, snap.now)
         return
-    proposal = None if _is_unsettled(m, snap) else m.move_policy.choose(m.group, m.me, snap)
+    proposal = None
+    if not _is_unsettled(m, snap):
+        proposal = m.move_policy.choose(m.group, m.me, snap, is_overridden=m.is_overridden)
     if proposal is not None and proposal.target is not None:
-        m.ask(owner, snap, proposal.reason, proposal.target)
+        m.ask(owner, snap, proposal.reason, proposal.target, override=proposal.override)
         return
     if proposal is not None and proposal.reason in handover.ALWAYS_RELEASED:
         m.release(proposal.reason, snap.now)
         return
     if proposal is not None:
-        m.move_policy.forced = False
+        m.move_policy.forced = None
         m.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
     _keep_epoch_ahead(m, snap)
     m.defence.defend(snap, m.announcements, in_handover=m.accepted is not None)
@@ -314,7 +334,7 @@ def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | No
 
     An owner with a quorum is not beaten by an owner without addresses, because the latter has no quorum.
     """
-    if m.group.name in snap.node.cut_off.held_back:
+    if m.group.name in snap.node.cut_off.held_back and not m.is_overridden:
         m.release(Reason.PORT_FAILED, snap.now)
         return True
     rivals = [c for c in snap.view.claims if c.owner != excluding and c.owner not in snap.node.cut_off.overruled]
@@ -334,9 +354,9 @@ def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
     An older frame proves nothing, because a switch that restarts disconnects the candidates too.
     """
     link_loss = m.link_loss
-    if link_loss is None or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
+    if link_loss is None or m.is_overridden or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
         return False
-    better = [c for c in snap.view.candidates if c.handicap.damage < snap.mine.handicap.damage]
+    better = [c for c in snap.view.candidates if c.is_sounder(snap.mine)]
     heard = [s for c in better if (s := snap.view.direct(c.member)) is not None]
     if not any(s.peer.acked > link_loss.ack_floor for s in heard):
         return False
@@ -363,6 +383,10 @@ def _is_willing(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     # The giver repeats GO until it hears of the failure. Each repetition would cause another claim ([HAND-16]).
     if giver.peer.id == m.declined:
         return False
+    if m.ceded:  # for a moment after a partition; this member would lose the group again at once
+        return False
+    if giver.entry.cause is Cause.OVERRIDE:
+        return m.can_hold(snap) and snap.node.quorum_possible
     # In a hard move, a cordoned member or one that backs off is better than no owner.
     return m.can_hold(snap) if giver.entry.hard else m.candidate(snap)
 
@@ -412,7 +436,7 @@ def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
         m.force_active_until_ms = None
         m.record_decision(Reason.CANCELLED)
     if m.force_active_until_ms is not None and owner is not None:
-        return handover.HandoverSignal(Handover.WANT, owner.owner, Cause.REQUESTED)
+        return handover.HandoverSignal(Handover.WANT, owner.owner, m.force_active_cause)
     return handover.refusal_of_unknown(snap)
 
 

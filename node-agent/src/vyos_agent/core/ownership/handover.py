@@ -61,6 +61,7 @@ CAUSES = {
 _REASONS = {cause: reason for reason, cause in CAUSES.items()} | {
     Cause.LEAVING: Reason.PEER_LEFT,
     Cause.REMOVED: Reason.PEER_RELEASED,
+    Cause.OVERRIDE: Reason.HANDOVER_REQUESTED,
 }
 _HARD_REASONS = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.SERVICE_FAILED})
 """Reasons for which an owner hands over to any standby, even one that is unhealthy or not ready."""
@@ -113,6 +114,8 @@ class PlannedMove:
     asked_ms: int
     ack_floor: int
     """This node's sequence number before the pending ASK or GO. A reply must acknowledge a later frame ([HAND-4])."""
+    override: bool = False
+    """Whether a user has requested the move with `--override`."""
     preparing_ms: int | None = None
     """When the target last replied PREPARING."""
     given_ms: int | None = None
@@ -129,7 +132,8 @@ class PlannedMove:
     def signal(self) -> HandoverSignal:
         """The handover signal in the owner's frames."""
         kind = Handover.ASK if self.go_ms is None else Handover.GO
-        return HandoverSignal(kind, self.target, CAUSES[self.reason], self.hard)
+        cause = Cause.OVERRIDE if self.override else CAUSES[self.reason]
+        return HandoverSignal(kind, self.target, cause, self.hard)
 
     def reply(self, target: Standing | None, me: MemberId) -> Handover:
         """Return PREPARING, READY or REFUSE if the target's frame answers the latest request, else NONE.
@@ -254,6 +258,24 @@ def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
     return _could_take(standing) and standing.peer.generation == snap.node.config.generation
 
 
+def healers(group: Group, snap: GroupSnapshot) -> list[ranking.Candidate]:
+    """Return the ready members that may get the group for being healthier, best first ([MOVE-1]).
+
+    A member may miss an edit for days, and must still replace an owner that fails its clients. Kubernetes Services and
+    the order of preference are no such reason, because another configuration may reverse them.
+    """
+    members = []
+    for standing in snap.view.standings.values():
+        name = snap.name(standing.peer.id)
+        if is_ready(standing, snap):
+            members.append(standing.candidate)
+        elif _could_take(standing) and name in group.members and name not in group.maintenance:
+            is_fault = standing.candidate.first_difference(snap.mine) is not ranking.Criterion.SERVICES
+            if is_fault and standing.candidate.is_healthier(snap.mine):
+                members.append(standing.candidate)
+    return _preferred(members, snap)
+
+
 def successor(group: Group, snap: GroupSnapshot, *, tried: Iterable[MemberId]) -> Standing | None:
     """Return the best other member of the group that could take it now, regardless of its generation."""
     offering = [
@@ -283,7 +305,9 @@ def wanting(snap: GroupSnapshot) -> Standing | None:
     """Return a member that asks this owner for the group (`force active`) and could take it."""
     for standing in snap.view.standings.values():
         entry = standing.entry
-        if entry.handover is Handover.WANT and entry.target == snap.node.me and is_ready(standing, snap):
+        if entry.handover is not Handover.WANT or entry.target != snap.node.me:
+            continue
+        if is_ready(standing, snap) or (entry.cause is Cause.OVERRIDE and standing.direct):
             return standing
     return None
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from vyos_agent.core.election.ranking import BetterMembers, Candidate, Criterion
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.model import UNICAST, Damage, MemberId
+from vyos_agent.core.model import UNICAST, Cause, Damage, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_api.agent.node_config import Group
@@ -41,6 +41,7 @@ class ProposedMove:
 
     reason: Reason
     target: MemberId | None
+    override: bool = False
 
 
 class MovePolicy:
@@ -49,8 +50,8 @@ class MovePolicy:
     def __init__(self) -> None:
         self.leave_reason: Reason | None = None
         """Why this member must no longer own the group: Leaving or Removed; None if it may own it."""
-        self.forced = False
-        """A user asked this owner to stand by."""
+        self.forced: Cause | None = None
+        """REQUESTED or OVERRIDE if a user has asked this owner to stand by."""
         self.failed_here = False
         """A host service failed on this owner."""
         self.damper = FailureBackoff()
@@ -68,7 +69,8 @@ class MovePolicy:
 
     def restart(self) -> None:
         """Forget everything, because this member began or ceased to own the group."""
-        self.forced = self.failed_here = False
+        self.forced = None
+        self.failed_here = False
         self._alone_ms = None
         self._kept = False
         self._tried.clear()
@@ -83,7 +85,7 @@ class MovePolicy:
             self._refused.fail(now)
         elif move.given_ms is not None or move.reason is Reason.CORDONED:
             self.damper.fail(now)
-        self.forced = False
+        self.forced = None
         self._restart_watches()
 
     def record_services(self, *, running: bool, failed: bool) -> bool:
@@ -102,7 +104,7 @@ class MovePolicy:
             return Reason.CHECK_FAILED
         return Reason.SERVICE_FAILED if self.failed_here else None
 
-    def choose(self, group: Group, me: str, snap: GroupSnapshot) -> ProposedMove | None:
+    def choose(self, group: Group, me: str, snap: GroupSnapshot, *, is_overridden: bool) -> ProposedMove | None:
         """Return the move that should begin now; None to keep the group."""
         self._due_ms = [self.damper.until_ms, self._refused.until_ms]
         hard = self.hard(group, me, snap)
@@ -114,22 +116,37 @@ class MovePolicy:
             targets = handover.targets(snap, hard=True, tried=self._tried)
             return None if not targets and self._target_comes_soon(snap) else _to_best(hard, targets)
         ready = handover.targets(snap, hard=False, tried=())
-        self._monitors.update((c.member for c in ready if _is_worth_a_move(c, snap.mine)), snap.now)
+        if (requested := self._requested(group, ready, snap)) is not None:
+            return requested
+        if is_overridden:
+            self._restart_watches()
+            return None
+        healers = handover.healers(group, snap)
+        self._monitors.update((c.member for c in healers if _is_worth_a_move(c, snap.mine)), snap.now)
         intact = [c for c in ready if not c.handicap.damage]
         outranking = [c for c in intact if group.auto_failback and c.outranks(snap.mine) and _may_be_on_lans(c, snap)]
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
-        lasting = (c.member for c in outranking if not any(other.is_healthier(c) for other in ready))
+        lasting = (c.member for c in outranking if not any(other.is_healthier(c) for other in healers))
         self._ranks.update(lasting, snap.now)
+        if self.damper.active(snap.now):
+            return None
+        as_sound = [c for c in ready if not (c.minor_damage and snap.mine.is_sounder(c))]
+        if snap.node.config.standby and as_sound and self._successor_has_config(group, snap):
+            return ProposedMove(Reason.CORDONED, as_sound[0].member)
+        return self._better(group, healers, snap)
+
+    def _requested(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
+        """Return the move that a user has asked for, on this member or on a standby."""
+        if self.forced is Cause.OVERRIDE:
+            standbys = handover.targets(snap, hard=True, tried=())
+            allowed = (c.member for c in standbys if snap.name(c.member) not in group.maintenance)
+            return ProposedMove(Reason.HANDOVER_REQUESTED, next(allowed, None), override=True)
         if self.forced:
             return _to_best(Reason.HANDOVER_REQUESTED, ready)
         wanting = handover.wanting(snap)
-        if wanting is not None:
-            return ProposedMove(Reason.HANDOVER_REQUESTED, wanting.peer.id)
-        if self.damper.active(snap.now):
+        if wanting is None:
             return None
-        if snap.node.config.standby and ready and self._successor_has_config(group, snap):
-            return ProposedMove(Reason.CORDONED, ready[0].member)
-        return self._better(group, ready, snap)
+        return ProposedMove(Reason.HANDOVER_REQUESTED, wanting.peer.id, override=wanting.entry.cause is Cause.OVERRIDE)
 
     def _successor_has_config(self, group: Group, snap: GroupSnapshot) -> bool:
         """Whether the best successor has the new configuration, or has had a dead interval to get it ([MOVE-10]).
@@ -229,7 +246,7 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot) -> _Adva
     frames_ms = MONITORS_KEEPALIVES * max(snap.node.config.keepalive_ms, peer.keepalive_ms)
     soon_ms = min(frames_ms, CARRIER_MS)
     match candidate.first_difference(mine):
-        case Criterion.DAMAGE if snap.damaged or snap.down:
+        case Criterion.DAMAGE | Criterion.MINOR_DAMAGE if snap.damaged or snap.down:
             return _Advantage(Reason.PORT_FAILED, soon_ms)
         case Criterion.CHECKS if snap.check_lag_ms is not None:
             return _Advantage(Reason.CHECK_FAILED, frames_ms + snap.check_lag_ms)

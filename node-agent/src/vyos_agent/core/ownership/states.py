@@ -21,6 +21,8 @@ from collections.abc import Mapping
 
 from vyos_agent.core.addresses.lease import Adoption
 from vyos_agent.core.ownership.handover import AcceptedHandover, PlannedMove
+from vyos_agent.core.ownership.override import Override
+from vyos_agent.core.ownership.owner_probe import OwnerProbe
 from vyos_api.states_and_reasons import State
 
 TRANSITIONS: Mapping[State, frozenset[State]] = {
@@ -46,6 +48,7 @@ class Ownership:
     """When the addresses are added at the latest, if this member took over before it was prepared."""
     acquiring: bool = True
     """Whether the effect `Acquired` is still due for the claim, or for an address that was added since."""
+    override: Override | None = None
 
 
 class NotMember:
@@ -69,6 +72,7 @@ class Standby:
     state = State.STANDBY
     vacant_since_ms: int | None = None
     """Since when the group has had no owner, and this member has been waiting for its turn to claim it."""
+    owner_probe: OwnerProbe | None = None
 
 
 @dataclasses.dataclass(slots=True)

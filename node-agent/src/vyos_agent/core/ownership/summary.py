@@ -52,7 +52,7 @@ class Summary:
             self.renews = self.renews or bool(machine.renewed)
             self.owned_interfaces.update(address.interface for address in machine.announced)
             if machine.state is State.STANDBY and (claim := machine.owner_tracker.owner) is not None:
-                for address in machine.held_by_peer:
+                for address in machine.expected_at_owner:
                     self.held_by_peers.setdefault((address.interface, claim.owner), address)
             self.wants_reply |= machine.wants_reply
             self.fast_frames |= machine.fast_frames

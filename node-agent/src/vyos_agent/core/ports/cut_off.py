@@ -2,6 +2,12 @@
 
 It cannot know whether its port is deaf, or it is the sole survivor on an idle LAN. So it claims as usual, and the
 other members overrule it ([PORT-7] to [PORT-9]).
+
+If no heartbeat gets through, only ARP on the other ports can show it that the group has an owner. Any host there can
+forge that, so it counts only for the port on which it arrives. For example, the standby's LAN port falls silent. The
+owner misses it, and announces the public address on the uplink every 3 s. The standby claims the group, but *cedes*
+the uplink, and its gateway address reaches nobody. Had a host on the uplink forged these announcements after the
+owner's death, the LAN would still have its gateway.
 """
 
 from __future__ import annotations
@@ -12,16 +18,19 @@ from vyos_agent.core.effects import Announce, AnnounceAgain
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.snapshot import CutOffView
 from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.membership.late_peers import LATE_KEEPALIVES
 from vyos_agent.core.membership.peer import FOREVER_AGO, Peer
-from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId
+from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId, first_on_each_port
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.port import ROUND_MS, SLOW_ROUND_MS
 from vyos_agent.core.ports.ports import Ports
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Quorum, Reason
+from vyos_api.states_and_reasons import OWNING, Quorum, Reason
 
 HOLD_BACK_MS = 3 * SLOW_ROUND_MS + 1_000
 """For how long a peer's announcement holds a cut-off member back. Two announcements in a row may be lost."""
+HOLD_BACK_PORTS = 2
+"""Announcements on so many ports hold the whole group back. An owner could not repeat them on each of 100 VLANs."""
 REPLACE_MS = 2_000
 """For how long an owner must be cut off before a standby takes over. Four more rounds rule out lost replies."""
 ANSWER_DELAY_MS, ANSWER_GAP_MS = 5, 150
@@ -42,8 +51,10 @@ class CutOff:
         self._is_connected = self._is_pending = self._may_be_deaf = False
         self._cut_off_until_ms = self._same_lan_until_ms = 0
         self._overruled_since_ms: dict[MemberId, int] = {}
-        self._announced_ms: dict[str, int] = {}
-        """When a peer last announced an address of each group, while this member was alone."""
+        self._announced_ms: dict[tuple[str, str | None], int] = {}
+        """When a peer last announced an address while this member was alone, by group and interface."""
+        self._ceded_ms: dict[str, int] = {}
+        """When this member last ceded a port, by group. Adding its addresses again counts as a takeover."""
         self._answers: set[Address] = set()
         self._answer_ms, self._answered = FOREVER_AGO, 0
         self._beacon_ms, self._beacon_gap_ms = NEVER_MS, ROUND_MS
@@ -53,7 +64,7 @@ class CutOff:
         """Whether `record` has any use for an event."""
         return bool(self._ports.missing or self.view.overruled)
 
-    def update(self, machines: Iterable[GroupMachine], config: Config, now: int) -> bool:
+    def update(self, machines: Collection[GroupMachine], config: Config, now: int) -> bool:
         """Apply the latest review of the ports. Returns whether `is_cut_off` or `view` has changed."""
         before, ports = (self.is_cut_off, self.view), self._ports
         lans = ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
@@ -63,12 +74,20 @@ class CutOff:
         self._may_be_deaf = bool(lans) and ports.alone
         if ports.alone:
             is_deaf = bool(lans) and all(survey and survey.is_deaf for survey in surveys)
-            self._cut_off_until_ms = NEVER_MS if is_deaf else 0
+            if is_deaf or self._is_mute(config, now):
+                self._cut_off_until_ms = NEVER_MS
+            elif self.view.ceded:  # after a repair, a neighbor may be heard before the owner's next frame
+                next_frame_ms = now + int(LATE_KEEPALIVES * config.keepalive_ms)
+                self._cut_off_until_ms = min(self._cut_off_until_ms, next_frame_ms)
+            else:
+                self._cut_off_until_ms = 0
         else:
-            self._announced_ms = {}
             # The first frames after the repair settle the claims, so they must still have the flag.
             self._cut_off_until_ms = min(self._cut_off_until_ms, now + config.keepalive_ms)
         self.is_cut_off = now < self._cut_off_until_ms
+        if not ports.alone:
+            self._forget_announcements(machines)
+        held_back, ceded = self._left_to_peers(machines if self.is_cut_off else (), now)
         overruled = self._cut_off_peers(config, now) if self._is_connected and not self.is_cut_off else []
         self._overruled_since_ms = {peer.id: self._overruled_since_ms.get(peer.id, now) for peer in overruled}
         if not overruled:
@@ -76,7 +95,8 @@ class CutOff:
         self.view = CutOffView(
             overruled=frozenset(self._overruled_since_ms),
             replaced=frozenset(peer for peer, at_ms in self._overruled_since_ms.items() if now >= at_ms + REPLACE_MS),
-            held_back=frozenset(self._announced_groups(machines, now) if self.is_cut_off else ()),
+            held_back=held_back,
+            ceded=ceded,
         )
         is_unheard = bool(ports.missing) or any(map(_is_alone, ports.heard))
         if not (lans and is_unheard) or now < self._same_lan_until_ms:
@@ -94,7 +114,7 @@ class CutOff:
             self._answers.add(address)
         elif senders and event.is_announcement:  # other requests may come from the kernel of a dead daemon
             if address.interface not in config.interfaces:
-                self._announced_ms |= {group.name: now for group in config.groups if address in group.addresses}
+                self._announced_ms[config.group_of(address), address.interface] = now
             elif not self._cut_off_peers(config, now):
                 self._same_lan_until_ms = now + SAME_LAN_MS
 
@@ -102,7 +122,7 @@ class CutOff:
         """Return the peers that may have used a shared address with this MAC address."""
         is_virtual = mac.hex(":") == address.mac
         peers = (*self._ports.heard, *self._ports.missing)
-        return {peer.id for peer in peers if is_virtual or mac in peer.options.macs}
+        return {peer.id for peer in peers if is_virtual or mac in (peer.options.macs or peer.unverified_macs)}
 
     def muted(self, machines: Iterable[GroupMachine], config: Config) -> set[Address]:
         """Return the addresses whose repeats and refreshes would hold back a peer that may be better ([PORT-9])."""
@@ -110,6 +130,10 @@ class CutOff:
             return set()
         unsure = (machine for machine in machines if not self._may_hold_back_peers(machine))
         return {address for m in unsure for address in m.announced if address.interface not in config.interfaces}
+
+    def serves_lan(self, served: Iterable[Address]) -> bool:
+        """Whether one of these addresses is on a heartbeat LAN, and the neighbors reply while a peer is missing."""
+        return self._is_connected and any(address.interface in self._ports.heartbeat_lans for address in served)
 
     def is_due(self, now: int) -> bool:
         """Whether `announcements` may have a result."""
@@ -128,7 +152,8 @@ class CutOff:
         imminent: list[Address] = []
         for machine in filter(self._may_hold_back_peers, machines):
             usable = [address for address in machine.announced if address in served]
-            beacons += [a for a in usable if a.interface not in config.interfaces and self._health.up(a.interface)][:1]
+            elsewhere = [a for a in usable if a.interface not in config.interfaces and self._health.up(a.interface)]
+            beacons += first_on_each_port(elsewhere)[:HOLD_BACK_PORTS]
             if machine.announcements.is_imminent(now):
                 imminent += usable
         if beacons and now >= self._beacon_ms:
@@ -141,16 +166,56 @@ class CutOff:
         """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""
         return [self._beacon_ms, self._answer_ms if self._answers else NEVER_MS]
 
-    def _announced_groups(self, machines: Iterable[GroupMachine], now: int) -> Iterator[str]:
-        """Yield the groups that a peer has just announced. If that was before a takeover, the peer may have yielded."""
+    def _forget_announcements(self, machines: Iterable[GroupMachine]) -> None:
+        """Let the frames decide again. An owner goes on ceding until they have, or it would draw the traffic."""
+        unsettled = {machine.group.name for machine in machines if self.is_cut_off and machine.state in OWNING}
+        self._announced_ms = {
+            (group, port): at_ms for (group, port), at_ms in self._announced_ms.items() if group in unsettled
+        }
+        self._ceded_ms.clear()
+
+    def _is_mute(self, config: Config, now: int) -> bool:
+        """Whether a restarted peer's frames arrive, but neither it nor a neighbor replies to this member."""
+        if not self._may_be_deaf or self._is_connected or self._is_pending:
+            return False
+        senders = (peer for peer in self._ports.missing if not peer.cut_off)
+        return any(now < frame.at_ms + config.dead_ms for peer in senders for frame in peer.unproved.values())
+
+    def _left_to_peers(self, machines: Iterable[GroupMachine], now: int) -> tuple[frozenset[str], frozenset[Address]]:
+        """Return the groups that are held back as a whole, and the addresses that are ceded."""
+        held_back: set[str] = set()
+        ceded: set[Address] = set()
+        # An owner of 0.3 announces on one port only, and relies on that for all others.
+        is_beside_0_3 = any(peer.was_alive and not peer.knows_trust_order for peer in self._ports.missing)
         for machine in machines:
-            at_ms = self._announced_ms.get(machine.group.name, FOREVER_AGO)
-            if now < at_ms + HOLD_BACK_MS and not _took_over_since(machine, at_ms):
-                yield machine.group.name
+            addresses = [address for address in machine.group.addresses if self._is_announced(machine, address, now)]
+            if not addresses:
+                continue
+            ceded.update(addresses)
+            self._ceded_ms[machine.group.name] = now
+            # Any owner dials on an uplink by DHCP or PPPoE, and no announcement there could make it cede that.
+            if is_beside_0_3 or machine.group.uplinks or len(first_on_each_port(addresses)) >= HOLD_BACK_PORTS:
+                held_back.add(machine.group.name)
+        return frozenset(held_back), frozenset(ceded)
+
+    def _is_announced(self, machine: GroupMachine, address: Address, now: int) -> bool:
+        """Whether a peer has just announced on this address's port. After a takeover there, it may have yielded."""
+        at_ms = self._announced_ms.get((machine.group.name, address.interface), FOREVER_AGO)
+        return now < at_ms + HOLD_BACK_MS and not self._took_over_since(machine, at_ms)
+
+    def _took_over_since(self, machine: GroupMachine, at_ms: int) -> bool:
+        """Whether this member has taken all addresses since, by a claim or because it no longer cedes any."""
+        if machine.state not in OWNING or not self.view.ceded.isdisjoint(machine.group.addresses):
+            return False
+        if self._ceded_ms.get(machine.group.name, FOREVER_AGO) > at_ms:
+            return True
+        # PEER_RELEASED is the reason of a previous owner that claims again after it was held back.
+        is_takeover = machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER, Reason.PEER_RELEASED)
+        return is_takeover and machine.since_ms > at_ms
 
     def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
         """Whether this owner reaches the LAN. If no member does, the one that has just taken over stays."""
-        took_over = _took_over_since(machine, self._ports.alone_since_ms)
+        took_over = self._took_over_since(machine, self._ports.alone_since_ms)
         if machine.reason is Reason.FAST_TAKEOVER and self._is_pending:
             took_over = False  # it precedes the survey, which may yet show that the previous owner serves the clients
         has_carrier = any(map(self._health.up, self._ports.heartbeat_lans))
@@ -160,11 +225,6 @@ class CutOff:
         """Return the peers that say that they are cut off. One that has been deaf since its start is never verified."""
         peers = (*self._ports.heard, *self._ports.missing)
         return [peer for peer in peers if peer.cut_off and now < peer.cut_off_ms + max(config.dead_ms, peer.dead_ms)]
-
-
-def _took_over_since(machine: GroupMachine, at_ms: int) -> bool:
-    """PEER_RELEASED is the reason of a previous owner that claims again after it was held back."""
-    return machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER, Reason.PEER_RELEASED) and machine.since_ms > at_ms
 
 
 def _is_alone(peer: Peer) -> bool:

@@ -77,8 +77,8 @@ class LinkLosses:
                 number, link = config.interfaces.index(name), before.get((name, peer.id)) or _DoubtedLink()
                 # With unicast, a LAN may drop all multicast on purpose.
                 expected = number in peer.links or UNICAST not in config.interfaces
-                # During an edit, the peer may use other links, so only a known silence counts.
-                is_edited = bool(config.former) or peer.changes_path or peer.generation != config.generation
+                # While the heartbeats move, the peer may use other links, so only a known silence counts.
+                is_edited = bool(config.former) or peer.changes_path
                 overdue = not is_edited and now >= max(peer.since_ms, self._up_ms[name]) + peer.dead_ms
                 silent = number not in peer.heard_on and ((expected and overdue) or link.is_silent)
                 missed = peer.missed_on(number, peer.newest - peer.parts)  # the newest frame may be on its way

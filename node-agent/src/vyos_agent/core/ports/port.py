@@ -5,9 +5,11 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Mapping
 
+from vyos_agent.core.addresses import routes
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId, PortReport, Replies, wire_id
+from vyos_agent.core.ports.history import PortHistory
 from vyos_agent.core.ports.link_losses import LINGER_MS
 from vyos_agent.core.ports.survey import PortSurvey
 from vyos_api.agent.node_config import Address, Group, Route
@@ -30,6 +32,7 @@ class Port:
     def __init__(self, name: str, config: Config, now: int) -> None:
         self.name = name
         self.survey: PortSurvey | None = None
+        self.history = PortHistory()
         self.contact = Replies(b"")
         """The replies for a shared address that another member holds. Without such an address, nothing is asked."""
         self.isolated = name not in config.interfaces
@@ -42,6 +45,7 @@ class Port:
         self._situation: object = None
         self._owner: Address | None = None
         self.next_hops: tuple[bytes, ...] = ()
+        self._stated_id = 0
         self.configure(config)
 
     def configure(self, config: Config) -> None:
@@ -52,8 +56,18 @@ class Port:
         if next_hops != self.next_hops:
             self.next_hops, self.survey = next_hops, None
         addresses = [address for group in config.groups for address in group.addresses]
-        self.ids = sorted(wire_id(address.scoped) for address in addresses if address.interface == self.name)
+        ids = [wire_id(address.scoped) for address in addresses if address.interface == self.name]
+        self.ids = sorted(ids)
         """The identities of this port in frames, because its name may differ between the members."""
+        if self._stated_id not in ids:  # a member that misses an edit would not know the identity of a new address
+            self._stated_id = ids[0]
+        users = [group for group in config.groups if any(address.interface == self.name for address in group.addresses)]
+        self._monitors = tuple(ipaddress.ip_address(monitor).packed for group in users for monitor in group.monitors)
+
+    @property
+    def _only_next_hops(self) -> bool:
+        """Whether this is a provider's link, on which no other host is asked."""
+        return bool(self.next_hops) and not self.has_heartbeats
 
     @property
     def doubt(self) -> Doubt:
@@ -72,7 +86,7 @@ class Port:
             return self._asked_ms + ROUND_MS
         if self.survey and (self.next_hops or not self.isolated):
             return self._asked_ms + SLOW_ROUND_MS
-        return self._asked_ms + (UPLINK_REST_MS if self.next_hops else REST_MS)
+        return self._asked_ms + (UPLINK_REST_MS if self.next_hops or self.has_heartbeats else REST_MS)
 
     @property
     def misses_owner(self) -> bool:
@@ -82,6 +96,8 @@ class Port:
 
     def is_untested(self, now: int) -> bool:
         """Whether the first reply of the owner, or a verdict, may still come."""
+        if self.survey is not None and self.survey.leader_fails:
+            return False
         is_awaited = not self.has_heartbeats and bool(self.next_hops or self.contact.asked)
         return is_awaited and now < self._untested_until_ms
 
@@ -94,8 +110,14 @@ class Port:
         if address != self._owner:
             self._owner, self.contact = address, Replies(ipaddress.ip_address(address.ip).packed if address else b"")
             self._dull_rounds = 0
+            self.history.forget_samples()
             if self.is_untested(now) and self.survey is None:
                 self._asked_ms = now - SLOW_ROUND_MS
+
+    def keep_verdict(self, now: int) -> None:
+        """Let a damage last although nobody can confirm it, because a takeover may depend on it ([LINK-9])."""
+        if self.survey is not None and self.survey.damage:
+            self._doubted_until_ms = now + LINGER_MS
 
     def follow(
         self, doubt: Doubt, of_peers: Mapping[MemberId, PortReport], now: int, *, me: MemberId, owns: bool
@@ -108,11 +130,11 @@ class Port:
         if now >= self._doubted_until_ms or not self.is_urgent:
             self.survey = None
             return
-        mine = PortReport(self.ids[0], doubt, isolated=self.isolated)
+        mine = PortReport(self._stated_id, doubt, isolated=self.isolated)
         if self.survey is None:
-            only_next_hops = bool(self.next_hops) and not self.has_heartbeats
-            self.survey = PortSurvey(mine, self.next_hops, only_next_hops=only_next_hops, owns=owns)
-        self.survey.follow(mine, of_peers, me=me, owns=owns)
+            self.history.forget_samples()
+            self.survey = PortSurvey(mine, self.next_hops, only_next_hops=self._only_next_hops, owns=owns)
+        self.survey.follow(mine, of_peers, now, me=me, owns=owns)
         if self.survey.situation != self._situation:
             self._situation, self._dull_rounds = self.survey.situation, 0
 
@@ -122,7 +144,8 @@ class Port:
         urgent = self.is_urgent and bool(self.survey or self.contact.missed)
         if self.survey is None:
             return AskNeighbors(self.name, self.contact.address, urgent=urgent)
-        return AskNeighbors(self.name, self.contact.address, self.survey.hosts, self.survey.searches, urgent)
+        monitors = () if self._only_next_hops else self._monitors
+        return AskNeighbors(self.name, self.contact.address, self.survey.hosts, self.survey.searches, urgent, monitors)
 
     def record(self, result: NeighborsReplied, now: int) -> None:
         """Apply the result of a round."""
@@ -136,7 +159,10 @@ class Port:
                 self.isolated, self._untested_until_ms = False, 0
         if self.survey is not None:
             had_hosts = bool(self.survey.hosts)
+            if (sample := self.survey.sample(result, self.contact.address)) is not None:
+                self.history.record(sample, now)
             self.survey.record(result, now)
+            self.history.record_verdict(now, is_damaged=bool(self.survey.damage))
             if self.survey.hosts and not had_hosts and not result.replied:  # this round has sent nothing
                 self._asked_ms = now - ROUND_MS
 
@@ -144,12 +170,10 @@ class Port:
 def _next_hops(group: Group, interface: str) -> list[bytes]:
     """Return the packed next hops of a group's default routes on an interface."""
     shared = [address for address in group.addresses if address.interface == interface]
-    networks = [ipaddress.ip_interface((address.ip, address.prefix)).network for address in shared]
     next_hops = []
     for route in group.objects:
         if isinstance(route, Route) and route.via and route.to.endswith("/0"):
-            next_hop = ipaddress.ip_address(route.via)
-            is_in_subnet = route.interface is None and any(next_hop in network for network in networks)
-            if route.interface == interface or is_in_subnet:
-                next_hops.append(next_hop.packed)
+            is_here = route.interface == interface or routes.leaves_by(route, shared)
+            if is_here:
+                next_hops.append(ipaddress.ip_address(route.via).packed)
     return next_hops

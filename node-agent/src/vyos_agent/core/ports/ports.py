@@ -43,6 +43,7 @@ class Ports:
         self._reviewed_ms: int | None = None
         self._alone_ms = NEVER_MS
         self._digest = 0
+        self._monitor_results: object = None
 
     @property
     def alone(self) -> bool:
@@ -99,14 +100,18 @@ class Ports:
         self._reviewed_ms = now
         before = self.problems, self._health.ports
         partners = [self._peers.table[member] for member in self._partners]
-        self._find_missing([peer for peer in partners if not peer.leaving], config, now)
+        # A peer that has left and started again with a deaf port cannot be verified, but says that it is cut off.
+        self._find_missing([peer for peer in partners if peer.cut_off or not peer.leaving], config, now)
         living = [peer for peer in partners if peer.alive and not peer.leaving]
         self._losses.review(config, self._health, living, now)
         self.problems = self._losses.problems
+        self._track_monitors(living)
+        # While the heartbeats move, not each frame takes each link. That lasts for as long as a member misses the edit.
+        counts_frames = not (config.former or any(peer.changes_path for peer in living))
         urgent = 0
         # An isolated LAN is always in doubt, and must not take the place of a port that has just failed.
         for port in sorted(self._ports.values(), key=lambda port: port.isolated and not port.next_hops):
-            self._review(port, groups, now, has_room=urgent < URGENT_MAX)
+            self._review(port, groups, now, has_room=urgent < URGENT_MAX, counts_frames=counts_frames)
             urgent += port.survey is not None or bool(port.contact.missed)
         self._health.ports = {name: _health(port, now) for name, port in self._ports.items()}
         return (self.problems, self._health.ports) != before
@@ -119,6 +124,16 @@ class Ports:
         """When to call `update` and `requests` if no event comes before."""
         return [self._alone_ms, *(port.due_ms for port in self._ports.values())]
 
+    def _track_monitors(self, peers: list[Peer]) -> None:
+        """Let the surveys return to the monitors whenever any member's pings to them have another result."""
+        of_peers = [entry.monitors for peer in peers for entry in peer.groups.values()]
+        results = (self._health.monitors, of_peers)
+        if results != self._monitor_results:
+            self._monitor_results = results
+            for port in self._ports.values():
+                if port.survey is not None:
+                    port.survey.ask_monitors_again()
+
     def _find_missing(self, peers: list[Peer], config: Config, now: int) -> None:
         missing_ms = {}
         for peer in peers:
@@ -128,17 +143,18 @@ class Ports:
         self.missing = [peer for peer in peers if now >= missing_ms[peer.id]]
         self._alone_ms = max((at_ms for at_ms in missing_ms.values() if at_ms > now), default=NEVER_MS)
 
-    def _review(self, port: Port, groups: Summary, now: int, *, has_room: bool) -> None:
+    def _review(self, port: Port, groups: Summary, now: int, *, has_room: bool, counts_frames: bool) -> None:
         is_up = self._health.up(port.name)
         port.is_urgent = has_room and is_up
-        if port.has_heartbeats:
+        if port.has_heartbeats and counts_frames:
             port.ask_for(None, now)
-            doubt = Doubt.ALONE if self.alone else self._losses.doubt(port.name)
         else:
             # The kernel of a dead owner would still reply, and draw a virtual MAC address to its port.
             held = (groups.held_by_peers.get((port.name, peer.id)) for peer in self.heard if is_up)
             port.ask_for(next(filter(None, held), None), now)
-            doubt = port.doubt
+        doubt = port.doubt
+        if port.has_heartbeats:
+            doubt = Doubt.ALONE if self.alone else max(doubt, self._losses.doubt(port.name))
         of_peers: dict[MemberId, PortReport] = {}
         for peer in self.heard:
             for report in peer.options.ports:
@@ -150,6 +166,8 @@ class Ports:
                 self.problems[port.name, peer.id] = LinkProblem.UNREACHABLE
             elif is_deaf and peer.id in of_peers and port.has_heartbeats:
                 self.problems[port.name, peer.id] = LinkProblem.ONE_WAY
+        if any(peer.alive for peer in self.missing):
+            port.keep_verdict(now)
         port.follow(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
 
 
@@ -160,4 +178,5 @@ def _health(port: Port, now: int) -> PortHealth:
         is_uplink=bool(port.next_hops),
         is_doubted=survey is not None and survey.loses_many,
         is_untested=port.is_untested(now),
+        is_unstable=port.history.is_unstable(now),
     )

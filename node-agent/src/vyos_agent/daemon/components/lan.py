@@ -150,7 +150,8 @@ class LanComponent(Component):
         return [peer.name for peer in self._member.node.peers() if peer.state in AWAY]
 
     def _yields_to(self, address: Address, mac: bytes, by_proxy: bool) -> bool:
-        return self._record.yields_to(address, mac, unheard=[] if by_proxy else self._unheard())
+        ignores_members = by_proxy or self._member.node.outranks_unheard(address, now())
+        return self._record.yields_to(address, mac, unheard=[] if ignores_members else self._unheard())
 
     def _on_used(self, event: AddressUsed) -> None:
         key = event.address, event.is_announcement
@@ -197,6 +198,8 @@ class LanComponent(Component):
         known = self._in_use
         self._in_use = {address: mac for address, mac in known.items() if address not in asked}
         for address, mac in duplicates.items():
+            if not self._member.owns(self._member.desired.core.group_of(address)):
+                continue  # a standby has asked for the owner, so a reply is no conflict
             self._in_use[address] = known.get(address, mac)
             if address not in known:
                 log = ClusterLogger(logger, self._member.desired.config.cluster)

@@ -53,9 +53,11 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         if request.to not in commands:
             raise RequestError(f"to: must be {' or '.join(commands)}")
         command = Force(request.to)
-        if not request.insist and (why := await daemon.await_targets(command, request.cluster, request.group)):
-            raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
-        concerned = daemon.force(command, request.cluster, request.group)
+        if not request.insist:
+            why = await daemon.await_targets(command, request.cluster, request.group, override=request.override)
+            if why:
+                raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
+        concerned = daemon.force(command, request.cluster, request.group, override=request.override)
         if not concerned:
             raise RequestError(_not_a_member(daemon, request.cluster, request.group))
         return protocol.ForceAnswer(tuple(concerned))

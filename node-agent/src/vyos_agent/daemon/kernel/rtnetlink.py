@@ -52,7 +52,7 @@ IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class LinkDetails:
-    """The properties of an interface that matter for macvlans. Their changes are not reported to clusters."""
+    """The properties of an interface whose changes are not reported to clusters. Most matter for macvlans."""
 
     enabled: bool = False
     """Whether the interface is administratively up."""
@@ -64,6 +64,8 @@ class LinkDetails:
     alias: str = ""
     ipv4: Mapping[str, int] = dataclasses.field(default_factory=dict, hash=False)
     """The values of IPV4_SETTINGS."""
+    carrier_changes: int = 0
+    """How often the carrier has come or gone since the interface was created."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -410,6 +412,7 @@ def _link(reply: bytes) -> Link:
             mtu=number(attributes.get(LinkAttribute.MTU)),
             alias=os.fsdecode(attributes.get(LinkAttribute.ALIAS, b"").rstrip(b"\0")),
             ipv4=ipv4,
+            carrier_changes=number(attributes.get(LinkAttribute.CARRIER_CHANGES)),
         ),
     )
 

@@ -21,6 +21,8 @@ GAP_MS = 10_000
 """The shortest interval between announcements after a conflict, so that two nodes do not trigger each other."""
 RECHECK_MS = 500
 """The interval of the probes during a conflict. It keeps ARP below the 15 packets a second that switches allow."""
+CEDED = Role(owner=None, mine=False)
+"""No reply for an address that is left to a peer is wrong, but the core still needs that peer's announcements."""
 
 OnDuplicates = Callable[[Mapping[Address, bytes]], None]
 
@@ -73,7 +75,7 @@ class AddressChecks:
         groups = {group.name: group for group in core.groups}
         self._probes.set(
             {
-                address: Role(report.owner, mine=report.state in OWNING)
+                address: CEDED if address in report.ceded else Role(report.owner, mine=report.state in OWNING)
                 for report in node.report().groups
                 if report.name in groups
                 for address in groups[report.name].addresses

@@ -165,6 +165,7 @@ class Neighborhood:
             active=self._usable((neighbor for neighbor in known if neighbor.active), link, shared, excluded),
             asking=self._usable(asking, link, shared, excluded),
             idle=self._usable(idle, link, shared, excluded),
+            monitors=self._usable((Neighbor(host, b"", False) for host in request.monitors), link, shared, excluded),
             members=tuple(
                 host for host in request.hosts if members.has(host, port.macs.get(ipaddress.ip_address(host)))
             ),

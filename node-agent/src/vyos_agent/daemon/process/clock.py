@@ -36,6 +36,11 @@ def now() -> Millis:
     return Millis(SOURCE.get().monotonic_ns() // NS_PER_MS)
 
 
+def uptime_ms() -> int:
+    """Return the milliseconds since the machine has booted, including the time for which it was suspended."""
+    return SOURCE.get().clock_gettime_ns(time.CLOCK_BOOTTIME) // NS_PER_MS
+
+
 def wall_ms() -> int:
     """Return wall-clock milliseconds since 1970, for display only."""
     return SOURCE.get().time_ns() // NS_PER_MS

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from vyos_agent.core.model import UNICAST, Config
-from vyos_agent.core.report import NodeReport
+from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.transport.link_check import interface_down
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group
@@ -49,7 +49,7 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
 
 
 def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
-    """Yield the heartbeat links that lose frames, and the ports that the neighbors show to be at fault."""
+    """Yield the links that lose frames, the ports that are at fault, and the commands that override such verdicts."""
     me, without_multicast = core.me, _heard_by_unicast_only(report)
     senders: dict[tuple[str, LinkProblem], list[str]] = {}
     for (interface, peer), state in sorted(report.link_problems.items()):
@@ -71,15 +71,46 @@ def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
         yield from _for_users(lossy_link, core, effect)
     for group, damaged in report.damaged_ports.items():
         for interface in damaged:
+            fault = "rarely or never reaches its neighbors"
             hint = f"check the cable, the switch port and the VLAN of {me}"
+            if interface in report.unstable_ports:
+                fault = "has repeatedly lost its neighbors"
+                hint += "; this ends when the port has worked for 30 s, or for up to 8 minutes after relapses"
             yield Problem(
                 kind=ProblemKind.GATEWAY,
                 name=interface,
                 state=FailoverReason.PORT_FAILED,
                 group=group,
                 effect=FailoverEffect.RANKS_LOWER,
-                message=f"{me} rarely or never reaches its neighbors on {interface}: {hint}",
+                message=f"{me} {fault} on {interface}: {hint}",
             )
+    for owned in report.groups:
+        if owned.overridden and owned.owner == me:
+            yield override(owned)
+        for port in dict.fromkeys(address.interface or "" for address in owned.ceded):
+            yield Problem(
+                kind=ProblemKind.LINK,
+                name=port,
+                state="Ceded",
+                group=owned.name,
+                reason=DegradedReason.HEARTBEATS_LOST,
+                effect=FailoverEffect.RISKS_OUTAGE,
+                message=f"{me} leaves the addresses on {port} to an unheard member that announces them: repair the "
+                "heartbeats or, if that member is off, find the host that uses its MAC address",
+            )
+
+
+def override(group: CoreGroupReport) -> Problem:
+    """Return the problem that shows an override. It is one, because no verdict on a port moves the group meanwhile."""
+    return Problem(
+        kind=ProblemKind.AGENT,
+        name=group.name,
+        state=DegradedReason.OVERRIDDEN,
+        group=group.name,
+        effect=FailoverEffect.NONE,
+        message=f"{group.owner} keeps the group by force --override, whatever its ports and its rank: to end that, run "
+        f"force active on {group.owner}",
+    )
 
 
 def _for_users(problem: Problem, core: Config, effect: FailoverEffect) -> list[Problem]:

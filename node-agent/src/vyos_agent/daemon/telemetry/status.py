@@ -12,6 +12,7 @@ import msgspec
 
 from vyos_agent.core.model import Handicap, LinkName
 from vyos_agent.core.report import CoreGroupReport, NodeReport
+from vyos_agent.daemon.telemetry import core_problems
 from vyos_agent.sync_protocol import GroupState
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Group, NodeConfig, object_texts
@@ -97,6 +98,7 @@ def _group(
         owner_forwarding={check.name: group.owner_forwarding.get(check.name) for check in written.forwarding_checks},
         settle_ms=max((c.fall * max(c.interval_ms, c.timeout_ms) + c.timeout_ms for c in owner_checks), default=0),
         peer_problems=peer_problems,
+        overridden=group.overridden,
         standby_problems=tuple(_of_standbys(me, written, group, peer_problems)),
     )
 
@@ -104,13 +106,15 @@ def _group(
 def _of_standbys(
     me: str, written: Group, group: CoreGroupReport, sync_problems: Mapping[str, str]
 ) -> Iterator[protocol.Problem]:
-    """Yield the problems of the other standbys, or that there is no standby at all."""
+    """Yield the problems of the other members, or that there is no standby at all."""
 
     def problem(member: str, reason: FailoverReason, effect: FailoverEffect, message: str) -> protocol.Problem:
         return protocol.Problem(
             ProblemKind.PEER, member, reason, group.name, message=message, effect=effect, member=member
         )
 
+    if group.overridden and group.owner not in (None, me):
+        yield msgspec.structs.replace(core_problems.override(group), member=group.owner)
     standbys = [c for c in group.candidates if c.state and c.name not in (group.owner, *written.maintenance)]
     if not standbys:
         message = "no standby could take over: start another member, or end its maintenance"
@@ -149,10 +153,12 @@ def awaits_target(status: protocol.ClusterStatus, me: str, command: Force, name:
     )
 
 
-def lacking_copies(status: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> Iterator[str]:
+def lacking_copies(
+    status: protocol.ClusterStatus, me: str, command: Force, name: str | None, *, override: bool
+) -> Iterator[str]:
     """Yield a message for each group that this command would move to a member that cannot carry its connections."""
     for group, targets in _forced_moves(status, me, command, name):
-        target = next((member for member in targets if member.ready or command is Force.ACTIVE), None)
+        target = next((member for member in targets if member.ready or override or command is Force.ACTIVE), None)
         if target is None or target.in_sync is None:
             continue
         if not target.in_sync:
@@ -174,6 +180,10 @@ def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[protoc
     if report.quorum is not None and not report.quorum.reached:
         witness = f"; the vote of the Kubernetes API is {report.quorum.witness}" if report.quorum.witness else ""
         reasons.append(f"it has {report.quorum.votes} of {report.quorum.needed} votes{witness}")
+    if group.probes_owner:
+        reasons.append(
+            "it has lacked an uplink, and the previous owner still replies on the LAN: repair the heartbeats"
+        )
     if report.mute:
         reasons.append("no heartbeat link carries a frame here")
         reasons += [d.message for d in problems if d.kind == ProblemKind.HEARTBEAT and d.name]

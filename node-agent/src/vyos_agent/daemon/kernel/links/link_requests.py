@@ -42,6 +42,7 @@ class LinkAttribute(enum.IntEnum):
     FAMILIES = 26
     GROUP = 27
     EXTENSIONS = 29
+    CARRIER_CHANGES = 35
     LINK_NAMESPACE = 37
     PROPERTIES = 52
     ALTERNATIVE_NAME = 53

@@ -1,0 +1,104 @@
+"""The history of one port, which outlasts its surveys ([PORT-11]).
+
+A survey judges the last six seconds, and needs more than half of the replies to be missing. That misses a port that is
+silent for 2 s of every 6, or loses 30 % each way. And it acquits a port in each pause of a fault that keeps returning,
+so that `autoFailback` would bring the group back for the next outage. Such ports are *unstable*.
+
+Chance rarely loses two replies in a row, so those are what counts. With x for a lost reply:
+
+    5 % loss each way      ....x.........x...x.....     1 round in 100 is a second miss in a row
+    2 s of every 6         xxxx........xxxx........     1 in 4
+    30 % loss each way     x.xx..x.xxx..x.xx..xx.x.     1 in 4
+"""
+
+from __future__ import annotations
+
+import collections
+import itertools
+from typing import NamedTuple
+
+from vyos_agent.core.membership.peer import FOREVER_AGO
+from vyos_agent.core.model import HISTORY
+
+WINDOW = 64
+"""How many rounds are remembered: 32 s, while replies come and go."""
+REPEATED_MISSES = 10
+"""How many of them must be a second miss in a row. The two faults above reach that in about 20 s."""
+OUTAGES = 3
+"""How often the replies must have stopped. A single outage, however long, is the survey's matter."""
+WORSE_BY = 4
+"""How many times as much as another member's port this one must lose."""
+ONGOING_MISSES = 3
+"""While so many of the last HISTORY replies are missing, an unstable port is not recovering."""
+HOLD_MS = 30_000
+HOLD_MAX_MS = 480_000
+"""For how long an unstable port must work to be trusted again. The time doubles with each relapse."""
+RELAPSE_MS = 120_000
+"""A fault that returns within this time after a recovery is the same fault."""
+
+
+class Sample(NamedTuple):
+    """One round of a survey."""
+
+    missed: bool
+    peer_loss: float | None
+    """The share of its latest replies, from 0 to 1, that the best other member lacks; None if that is unknown."""
+
+
+class PortHistory:
+    """Whether one port is unstable."""
+
+    def __init__(self) -> None:
+        self._samples: collections.deque[Sample] = collections.deque(maxlen=WINDOW)
+        self._damaged_ms = FOREVER_AGO
+        self._is_damaged = False
+        self._is_relapse = False
+        """Whether the port is damaged again, soon after it had recovered."""
+        self._unstable_until_ms = FOREVER_AGO
+        self._hold_ms = HOLD_MS
+
+    def is_unstable(self, now: int) -> bool:
+        """Whether the port has failed repeatedly, and has not worked for long enough since."""
+        return now < self._unstable_until_ms
+
+    def forget_samples(self) -> None:
+        """Begin to count again: for a new survey, or because an owner and a standby measure different paths."""
+        self._samples.clear()
+
+    def record_verdict(self, now: int, *, is_damaged: bool) -> None:
+        """Record whether a survey finds the port damaged."""
+        if is_damaged != self._is_damaged:
+            self._is_damaged = is_damaged
+            self._is_relapse = is_damaged and now < self._damaged_ms + RELAPSE_MS
+        if is_damaged:
+            self._damaged_ms = now
+        if self._is_relapse:
+            self._distrust(now)
+
+    def record(self, sample: Sample, now: int) -> None:
+        """Apply one round."""
+        self._samples.append(sample)
+        if not sample.missed:
+            return
+        latest = list(self._samples)[-HISTORY:]
+        is_ongoing = sum(earlier.missed for earlier in latest) >= ONGOING_MISSES
+        is_compared = any(earlier.peer_loss is not None for earlier in latest)
+        if is_ongoing and is_compared and (self.is_unstable(now) or self._is_worse()):
+            self._distrust(now)
+
+    def _is_worse(self) -> bool:
+        """Whether this port keeps losing replies, while that of another member does not."""
+        misses = [sample.missed for sample in self._samples]
+        outages = [len(list(rounds)) for missed, rounds in itertools.groupby(misses) if missed]
+        if len(outages) < OUTAGES or sum(length - 1 for length in outages) < REPEATED_MISSES:
+            return False
+        peer_losses = [sample.peer_loss for sample in self._samples if sample.peer_loss is not None]
+        return sum(outages) / len(misses) >= WORSE_BY * sum(peer_losses) / len(peer_losses)
+
+    def _distrust(self, now: int) -> None:
+        if not self.is_unstable(now):
+            if now < self._unstable_until_ms + RELAPSE_MS:
+                self._hold_ms = min(2 * self._hold_ms, HOLD_MAX_MS)
+            else:
+                self._hold_ms = 2 * HOLD_MS if self._is_relapse else HOLD_MS
+        self._unstable_until_ms = now + self._hold_ms

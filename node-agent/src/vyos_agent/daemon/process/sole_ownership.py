@@ -1,0 +1,33 @@
+"""What a member remembers so that a restart without a living peer is short (docs/protocol.md [ADOPT-8])."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+
+def read_boot_id() -> str:
+    """Return the kernel's random ID of this boot; "" if /proc/sys is hidden."""
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    except OSError:
+        return ""
+
+
+class SoleOwnership(msgspec.Struct, frozen=True):
+    """The groups that a member owned without a living peer at one moment. This is a state file."""
+
+    uid: str
+    """The cluster's UID."""
+    groups: frozenset[str]
+    boot_id: str
+    uptime_ms: int
+    carriers: dict[str, tuple[int, int]]
+    """The index of each interface of the cluster, and how often its carrier has changed."""
+
+    def is_continued_by(self, later: SoleOwnership, within_ms: int) -> bool:
+        """Whether so little has happened since that no switch port can have begun to block."""
+        is_same_boot = bool(self.boot_id) and self.boot_id == later.boot_id
+        is_recent = 0 <= later.uptime_ms - self.uptime_ms <= within_ms
+        return is_same_boot and is_recent and self.uid == later.uid and self.carriers == later.carriers

@@ -1,0 +1,239 @@
+"""What a member infers from ARP and from lost frames does limited harm."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from sim.build import SHARED, group
+from sim.cluster import D, K, cluster, moves, reconfigure
+from sim.ports import (
+    FAULTS,
+    GUESTS,
+    HOSTS,
+    LIMIT_MS,
+    connect,
+    damaged,
+    reported,
+    run,
+    site,
+)
+from sim.site import PROVIDER, PUBLIC, SimulatedSite
+from sim.world import World
+from testbed.matrix import trial
+from vyos_agent.core.events import AddressUsed, Forced
+from vyos_api.agent.node_config import Address, Route, Uplink
+from vyos_api.states_and_reasons import Force
+
+
+def gateway(*more: Address) -> World:
+    """Return a pair with an uplink, and with heartbeats only on its idle LAN."""
+    routed = group(objects=[Route("0.0.0.0/0", PROVIDER)])
+    world = cluster(groups=[msgspec.structs.replace(routed, addresses=(SHARED, PUBLIC, *more))], check=False)
+    world.neighbors.hosts["eth1"] = [PROVIDER]
+    return world
+
+
+@pytest.mark.rule("PORT-9")
+@pytest.mark.parametrize("gap_ms", [500, 12_000], ids=["from before the takeover", "with pauses"])
+def test_forged_announcements_hold_back_only_their_port(gap_ms: int) -> None:
+    world = gateway(GUESTS)
+    since_ms = world.now
+    world.hosts["a"].power_off()
+    for _ in range(24_000 // gap_ms):
+        world.run(gap_ms)
+        world.hosts["b"].feed(AddressUsed(PUBLIC, world.hosts["a"].mac, is_announcement=True))
+    world.run(K)
+    assert (world.held["b"], len(moves(world, since_ms))) == ({SHARED, GUESTS}, 1)
+    assert not world.hosts["b"].kernel.tables.objects
+    world.run(LIMIT_MS)
+    assert world.held["b"] == {SHARED, PUBLIC, GUESTS}
+    assert world.hosts["b"].kernel.tables.objects
+
+
+@pytest.mark.rule("PORT-9")
+def test_deaf_standby_takes_no_other_lan_from_a_healthy_owner() -> None:
+    world = gateway(GUESTS)
+    connect(world, HOSTS[:1])
+    world.run(40_000)  # until the repeats of the first claim have ended
+    assert run(world, b="silent") == ""
+
+
+@pytest.mark.rule("LINK-9")
+@pytest.mark.parametrize("fault", ["carrier", "silent"])
+def test_member_without_an_uplink_replaces_only_a_dead_owner(fault: str) -> None:
+    world = gateway()
+    connect(world, HOSTS[:1])
+    world.network.port_loss["b", "eth1"] = FAULTS["silent"]
+    world.hosts["b"].kernel.set_carrier("eth1", up=fault != "carrier")
+    world.run(LIMIT_MS)
+    world.network.mute.add(("b", "eth0"))  # like a firewall, this spares ARP
+    world.run(LIMIT_MS)
+    assert len(moves(world)) == 1
+    world.hosts["a"].power_off()
+    world.run(D)
+    assert world.holders() == {"b"}
+
+
+@pytest.mark.rule("PORT-12")
+@pytest.mark.parametrize(("honest", "most"), [(1, 1), (0, 4)])
+def test_hosts_that_ignore_each_owner_cannot_keep_the_group_moving(honest: int, most: int) -> None:
+    world = site(neighbors=0)
+    world.network.mute.add(("b", "eth0"))
+    for _ in range(90):
+        world.network.cut_on = set()
+        connect(world, HOSTS[: 6 + honest])
+        world.network.cut_on = {(owner, host, "eth0") for owner in world.owners() for host in HOSTS[:6]}
+        world.run(1_000)
+    assert 1 <= len(moves(world)) - 1 <= most
+
+
+@pytest.mark.rule("LIFE-11")
+def test_only_link_that_loses_most_frames_is_reported_and_moves_nothing() -> None:
+    world = cluster(check=False)
+    connect(world, HOSTS[:2])
+    world.network.port_loss["b", "eth0"] = (0.6, 0.6)
+    world.run(60_000)
+    assert (len(moves(world)), reported(world)) == (1, {"a eth0 Lossy", "b eth0 Lossy"})
+
+
+@pytest.mark.rule("LIFE-11")
+@pytest.mark.parametrize(("members", "keepalive_ms", "most"), [("ab", K, 64), ("abcdef", K, 7), ("ab", 10, 7)])
+def test_requests_to_a_late_peer_are_bounded(members: str, keepalive_ms: int, most: int) -> None:
+    world = cluster(members, keepalive_ms=keepalive_ms, dead_ms=6 * keepalive_ms, check=False)
+    before = world.network.frames["a"]
+    world.hosts["b"].power_off()
+    world.run(5 * keepalive_ms)
+    assert world.network.frames["a"] - before <= most
+
+
+def flap(world: World, down_ms: int, up_ms: int, times: int, names: str = "a") -> str:
+    """Silence the LAN ports of these members again and again. Returns the members that have got the group."""
+    new_owners = ""
+    for _ in range(times):
+        connect(world, HOSTS[:3])
+        new_owners += run(world, down_ms, **dict.fromkeys(names, "silent"))
+        new_owners += run(world, up_ms)
+    return new_owners
+
+
+@pytest.mark.rule("PORT-11")
+def test_group_leaves_a_port_with_short_outages_once_and_returns_after_the_repair() -> None:
+    world = site(auto_failback=True)
+    assert flap(world, 2_000, 4_000, times=5) == "b"
+    for _ in range(8):
+        assert (flap(world, 2_000, 4_000, times=1), damaged(world)) == ("", "a")
+    assert (run(world, 35_000), damaged(world)) == ("a", "")
+
+
+@pytest.mark.slow
+@pytest.mark.rule("PORT-11")
+def test_group_does_not_fail_back_in_each_pause() -> None:
+    assert flap(site(auto_failback=True), 10_000, 20_000, times=6) in ("b", "bab")
+
+
+@pytest.mark.rule("PORT-11")
+def test_outages_of_both_ports_move_nothing() -> None:
+    assert flap(site(), 2_000, 4_000, times=8, names="ab") == ""
+
+
+@pytest.mark.slow
+@pytest.mark.rule("PORT-11")
+@pytest.mark.parametrize(
+    ("lossy", "interface", "blamed"),
+    [
+        (["r1"], "eth0", "r1"),
+        (["r1"], "eth1", "r1"),
+        (["r2"], "eth1", "r2"),
+        (["r1", "r2"], "eth0", ""),
+        ([PROVIDER], "eth1", ""),
+    ],
+)
+def test_port_that_loses_30_percent_is_blamed_steadily(lossy: list[str], interface: str, blamed: str) -> None:
+    world = SimulatedSite(seed=1).world
+    world.path = lambda owner: True  # otherwise, the forwarding check may move the group first
+    world.run(2 * D)
+    world.network.port_loss = {(name, interface): (0.3, 0.3) for name in lossy}
+    world.run(35_000)
+    for _ in range(30):
+        assert damaged(world) == blamed
+        world.run(1_000)
+    assert [name for _, name, _ in moves(world)[1:]] == (["r2"] if blamed == "r1" else [])
+
+
+@pytest.mark.slow
+@pytest.mark.rule("PORT-6")
+def test_lucky_replies_to_a_lossy_owner_do_not_blame_the_standby() -> None:
+    site = SimulatedSite(seed=5)
+    trial.await_service(site)
+    site.world.network.port_loss["r1", "eth1"] = (0.3, 0.3)
+    site.wait(45)
+    assert (site.holders(), damaged(site.world)) == ({"r2"}, "r1")
+
+
+def test_restarted_member_does_not_wait_for_a_reply_from_an_owner_whose_uplink_is_dead() -> None:
+    world = gateway()
+    world.neighbors.unnumbered.add("eth1")
+    world.network.port_loss["b", "eth1"] = FAULTS["silent"]
+    world.run(LIMIT_MS)
+    world.hosts["a"].terminate()
+    world.run(2_000)
+    world.hosts["a"].start()
+    world.run(8_000)
+    assert world.owners() == {"a"}
+
+
+@pytest.mark.rule("PORT-9")
+def test_member_that_has_ceded_a_port_gets_the_group_back_once_and_whole() -> None:
+    """`make sim SEED=516245472` found that it took and lost the group in turns."""
+    shared = msgspec.structs.replace(group(auto_failback=True, delay_ms=0), addresses=(SHARED, GUESTS))
+    world = cluster(groups=[shared], check=False)
+    assert run(world, a="silent") == "b"
+    assert (run(world, D), world.held["a"]) == ("a", {SHARED, GUESTS})
+
+
+@pytest.mark.rule("LINK-9")
+def test_unplugged_minor_lan_does_not_delay_the_takeover_of_the_main_lan() -> None:
+    shared = msgspec.structs.replace(group(), addresses=(SHARED, PUBLIC, GUESTS))
+    world = cluster(groups=[shared], check=False)
+    world.hosts["b"].kernel.set_carrier("eth2", up=False)
+    assert run(world, D + 2 * K, a="silent") == "b"
+
+
+@pytest.mark.rule("PORT-9")
+def test_deaf_standby_does_not_dial_beside_a_healthy_owner() -> None:
+    shared = msgspec.structs.replace(group(), addresses=(SHARED, GUESTS), uplinks=(Uplink("eth1", None),))
+    world = cluster(groups=[shared], check=False)
+    connect(world, HOSTS[:1])
+    assert run(world, b="silent") == ""
+
+
+@pytest.mark.rule("PORT-9")
+def test_repaired_standby_that_hears_a_neighbor_before_the_owner_takes_nothing() -> None:
+    shared = msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))
+    world = cluster(groups=[shared], check=False, keepalive_ms=5_000, dead_ms=20_000)
+    connect(world, HOSTS[:1])
+    run(world, 26_000, b="silent")
+    run(world, 0)
+    connect(world, HOSTS[:1])
+    run(world)
+    assert world.owners() == {"a"}
+
+
+@pytest.mark.rule("PORT-12")
+def test_fault_that_returns_just_after_a_repair_is_healed_as_fast() -> None:
+    world = site()
+    assert run(world, 7_000, a="silent") == "b"
+    run(world, 6_000)
+    world.hosts["a"].feed(Forced(Force.ACTIVE))
+    assert run(world, K) == "a"
+    assert run(world, 10_000, a="silent") == "b"
+
+
+@pytest.mark.rule("PORT-1")
+@pytest.mark.parametrize("updated", "ab")
+def test_port_is_healed_while_only_one_member_has_moved_its_heartbeats(updated: str) -> None:
+    world = site()
+    reconfigure(world, updated, port=695)
+    assert (run(world, 2 * D), reported(world)) == ("", set())
+    assert run(world, a="silent") == "b"
