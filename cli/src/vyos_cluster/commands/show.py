@@ -9,7 +9,7 @@ from typing import Annotated, Any, NamedTuple
 import msgspec
 import typer
 
-from vyos_api.agent.control_protocol import Problem, StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import ClusterStatus, Problem, StatusAnswer, StatusRequest
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import complete, of_entry
 from vyos_api.states_and_reasons import ConditionType, ProblemKind
@@ -97,7 +97,7 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     problems = [
         (c.cluster, complete(d, reply.node))
         for c in reply.clusters
-        for d in (*(problem for problem in reply.daemon_problems if problem.name in ("", c.cluster)), *c.problems)
+        for d in _stated_problems(reply, c)
         if selection.has(c.cluster, d.group or None) and d.kind not in SHOWN_IN_REPORT
     ]
     rejections = [r for r in reply.refused if selection.has(r.cluster)]
@@ -125,6 +125,13 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
         "Rejected configurations (the previous one stays in use)", rejection_lines
     )
     return _Result(groups, data, below)
+
+
+def _stated_problems(reply: StatusAnswer, cluster: ClusterStatus) -> list[Problem]:
+    """Return the problems of the daemon and of one cluster, including those that other members' heartbeats show."""
+    of_daemon = [problem for problem in reply.daemon_problems if problem.name in ("", cluster.cluster)]
+    of_peers = [problem for group in cluster.groups for problem in group.standby_problems or ()]
+    return [*of_daemon, *cluster.problems, *of_peers]
 
 
 def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selection: Selection) -> _Result:
