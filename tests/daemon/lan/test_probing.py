@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import dataclasses
 import errno
+import functools
 import ipaddress
 import secrets
 import socket
@@ -55,6 +56,9 @@ class Lan:
     def has(self, place: str, *addresses: Address) -> None:
         for address in addresses:
             ip("addr", "add", f"{address.ip}/{address.prefix}", "dev", "eth0", *_nodad(address), netns=place or None)
+            # Even with nodad, a kernel worker joins the solicited-node group later. It adds the local route after that.
+            local_route = (f"-{address.version}", "route", "show", "table", "local", address.ip)
+            wait(functools.partial(ip, *local_route, netns=place or None), f"the local route of {address.ip}")
 
     def loses(self, place: str, *addresses: Address) -> None:
         for address in addresses:
