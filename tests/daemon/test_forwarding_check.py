@@ -1,4 +1,4 @@
-"""The verdict of a forwarding check while the owner dials."""
+"""The verdict of a forwarding check while the owner dials, or forwards only at times."""
 
 from __future__ import annotations
 
@@ -26,3 +26,18 @@ async def test_owner_that_keeps_losing_its_address_fails(monkeypatch: pytest.Mon
     await asyncio.wait_for(decided.wait(), 5)
     runs.cancel()
     assert check.passes is False
+
+
+@pytest.mark.parametrize(
+    ("runs", "is_reported"),
+    [("..x" * 5, True), ("..x" * 5 + "." * 20, True), ("..x" * 5 + "." * 30, False), ("." + "x" * 9 + ".", False)],
+)
+async def test_repeated_short_outages_are_reported_and_fail_nothing(runs: str, is_reported: bool) -> None:
+    spec = Check("internet", ForwardingProbe(("198.51.100.1",)), interval_ms=0, timeout_ms=10, fall=3, rise=1)
+    check = forwarding_check.RunningCheck(spec, lan_works=False)
+    client = mock.Mock(Client, run=mock.AsyncMock(side_effect=[run == "." for run in runs]))
+    notified: list[bool] = []
+    with pytest.raises(StopAsyncIteration):
+        await check.repeat(client, {}, lambda: notified.append(check.is_intermittent))
+    assert check.passes
+    assert notified[-1] == is_reported

@@ -82,7 +82,7 @@ SAMPLE = (
 """The rows that `make test` runs."""
 MAY_INTERRUPT = {
     "no-cable/r1.lan:carrier/flap": "each outage is shorter than the dead interval, and no link can report it",
-    "cable/r1:no-forward/flap": "each outage is shorter than the `fall` of the forwarding check",
+    "cable/r1:no-forward/flap": "each outage is shorter than the `fall` of the forwarding check, and only reported",
     **dict.fromkeys(
         ("cable/r1.lan:loss/flap", "no-cable/r1.lan:loss/flap", "cable/r1.wan:loss/flap"),
         "a sixth of the frames is lost, which may take more than a minute to tell from chance",

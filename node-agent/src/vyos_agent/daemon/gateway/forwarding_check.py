@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
+import itertools
 from collections.abc import Callable, Mapping
 
 from vyos_agent.core.election.damping import Damping
@@ -17,6 +19,10 @@ from vyos_api.states_and_reasons import State
 DIAL_S = 30.0
 """How long failed checks are ignored while the owner has no uplink address. A DHCP client sends four requests in this
 time (RFC 2131 section 4.1)."""
+RECENT_RUNS = 30
+SHORT_OUTAGES = 5
+"""So many separate outages within RECENT_RUNS, by default a minute, are reported even if each is shorter than `fall`.
+A run repeats its request, so that ordinary packet loss rarely fails one."""
 
 
 class ForwardingChecks:
@@ -70,6 +76,9 @@ class RunningCheck:
         """Why the check has no verdict despite enough runs, and how to fix that."""
         self.owner_is_silent = False
         """Whether the owner itself did not reply in the last run without a result."""
+        self.is_intermittent = False
+        """Whether runs keep failing, whatever the verdict. That ends when all recent runs have passed."""
+        self._recent: collections.deque[bool] = collections.deque(maxlen=RECENT_RUNS)
         self._runs_since_pass = 0
         self._dialing = False
         self._grace_until_s = 0.0
@@ -96,7 +105,8 @@ class RunningCheck:
         assert isinstance(spec.probe, ForwardingProbe)
         with contextlib.closing(client):
             while True:
-                next_s, before = loop.time() + spec.interval_ms / 1000, (self.passes, self.why_undecided)
+                next_s = loop.time() + spec.interval_ms / 1000
+                before = self._reported()
                 try:
                     passed = await client.run(spec.probe, macs, spec.timeout_ms / 1000)
                     if passed:
@@ -111,11 +121,17 @@ class RunningCheck:
                         self._record(passed=False)
                     else:
                         self._record_inconclusive(str(error))
-                if (self.passes, self.why_undecided) != before:
+                if self._reported() != before:
                     on_change()
                 await asyncio.sleep(next_s - loop.time())
 
+    def _reported(self) -> object:
+        return self.passes, self.why_undecided, self.is_intermittent
+
     def _record(self, *, passed: bool) -> None:
+        self._recent.append(passed)
+        outages = [result for result, _ in itertools.groupby(self._recent)].count(False)
+        self.is_intermittent = outages >= (1 if self.is_intermittent else SHORT_OUTAGES)
         self.passed_late |= self.passes is None and not passed
         self._runs_since_pass = 0 if passed else self._runs_since_pass + 1
         if self._verdict.record(passed, now()):

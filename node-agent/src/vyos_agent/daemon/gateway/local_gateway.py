@@ -160,6 +160,18 @@ class LocalGateway:
                     FailoverEffect.IMPAIRS_SERVICE if running_check.owner_is_silent else FailoverEffect.RISKS_OUTAGE
                 )
                 yield profile.problem(FailoverReason.FORWARDING_UNKNOWN, effect, running_check.spec.name, message)
+            elif running_check.passes and running_check.is_intermittent:
+                # The user's `fall` decides about a move, and the cause may be the provider or a full uplink.
+                cause = f"forwarding through {self._tests.owner} keeps failing for fewer than `fall` runs"
+                yield Problem(
+                    kind=ProblemKind.GATEWAY,
+                    name=running_check.spec.name,
+                    state="Intermittent",
+                    reason=DegradedReason.CHECK_FAILED,
+                    effect=FailoverEffect.NONE,
+                    message=f"{cause}: check the provider and that owner, and lower `fall` or use force to move",
+                    cause=cause,
+                )
         for check in (check for check in self._group.checks if check.name in self._failed):
             assert isinstance(check.probe, ForwardingProbe)
             fails = self._results.get(check.name) is False
