@@ -146,7 +146,7 @@ chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (
 .PHONY: matrix
 matrix: setup ## cause each fault of a router pair, or ROWS, judge the clients' traffic, and write docs/matrix.md (ON=sim: all pairs)
 ifeq ($(ON),sim)
-	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto tests/sim/test_matrix.py
+	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_matrix.py
 else
 	@$(TESTBED) deps
 	@set -f; $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \

@@ -26,7 +26,7 @@ SEEDS = (0, 1, 2, 3, 6, 10, 14, 16)
 @pytest.mark.rule("LEASE-7")
 @pytest.mark.parametrize("seed", range(16))
 def test_no_second_holder_after_the_tolerated_number_of_lost_frames(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    # The lost frames span the longest time if nobody asks for more of them, as in a large cluster.
+    # The lost frames span the longest time if no member requests more of them, as in a large cluster.
     monkeypatch.setattr(late_peers, "GAP_MIN_MS", 30_000)
     rng = random.Random(f"promise {seed}")
     while True:

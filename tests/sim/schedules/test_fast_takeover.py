@@ -204,6 +204,15 @@ def test_wrong_verdict_ends_at_once_and_no_service_runs_twice(silence: Callable[
     assert (world.serving(), world.arp[SHARED], report(world, "a").state) == ({"b"}, "b", Arming.BACKING_OFF)
 
 
+@pytest.mark.rule("FAST-6")
+def test_wrong_verdict_ends_at_once_before_a_heartbeat_is_late() -> None:
+    world = pair(keepalive_ms=5_000, dead_ms=20_000)
+    blip(world)
+    assert world.owners() == {"a", "b"}
+    world.run(40)
+    assert world.holders() == {"b"}
+
+
 @pytest.mark.rule("FAST-8")
 def test_services_of_a_dead_owner_start_after_its_dead_interval() -> None:
     world = pair(units=UNITS)

@@ -178,7 +178,8 @@ class GroupMachine:
     @property
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
-        withheld, pending = self.first_use.withheld, self.unplaced.union(self.pending_config.addresses, self.ceded)
+        withheld = self.first_use.withheld
+        pending = self.unplaced.union(self.pending_config.addresses, self.ceded)
         if not (withheld or pending):
             return self.group.addresses
         return tuple(
@@ -515,11 +516,14 @@ class GroupMachine:
         self.unplaced = frozenset(address for address in self.unplaced if address.interface in snap.down)
 
     def review_override(self, snap: GroupSnapshot) -> None:
-        """End an override after a new fault, and find the addresses to cede, of which there are none while it lasts."""
+        """End an override after a new fault."""
         if isinstance(self.current, states.Owning):
             ownership = self.current.ownership
             if ownership.override and not ownership.override.review(self.group, snap, self.forwarding.failed):
                 ownership.override = None
+
+    def update_ceded(self, snap: GroupSnapshot) -> None:
+        """Find the addresses to leave to a peer. There are none while an override lasts."""
         self.ceded = frozenset() if self.is_overridden else snap.node.cut_off.ceded.intersection(self.group.addresses)
 
     def addresses_added(self, now: int, announce_count: int) -> None:

@@ -48,6 +48,7 @@ def _has_moved(m: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
     before = m.state
     m.review_override(snap)
+    m.update_ceded(snap)
     match m.current:
         case states.Listening():
             _listening(m, m.current, snap)

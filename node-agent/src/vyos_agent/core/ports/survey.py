@@ -111,7 +111,7 @@ class PortSurvey:
     def _needs_second_opinion(self) -> bool:
         """Whether the group has moved here during this doubt, and now hosts that we picked ignore this owner.
 
-        A host could always ignore whoever owns the group, and so move it back and forth. A new owner therefore asks
+        A host could always ignore the current owner, and so move the group back and forth. A new owner therefore asks
         each host that it serves before it takes the blame. The first owner does not, because its clients are waiting.
         """
         if not (self._report.leads and self._has_followed and self._replies) or self.is_connected:
