@@ -61,6 +61,8 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     """Identifies a request to pass this node's entries to the owner; 0 if there is none."""
     without_copy: bool = False
     """Whether this owner took the group while out of sync, or this standby has had no copy since it started."""
+    owner_alias: str | None = None
+    """What a standby calls the owner if its configuration has never had that name."""
 
 
 class ClusterSyncConfig(msgspec.Struct, frozen=True):

@@ -92,6 +92,26 @@ def test_connections_survive_every_kind_of_move(tmp_path: Path) -> None:
         assert routers.claims(r3) == ["PeerLeft"]
 
 
+def test_sync_goes_on_until_an_owner_that_was_replaced_in_the_spec_hands_over(tmp_path: Path) -> None:
+    with gateway(tmp_path, ("r1", "r2", "r3"), group={"connectionSync": {}, "secondaries": ["r2"]}) as routers:
+        r1, r2, r3 = routers.routers
+        routers.load_firewall()
+        routers.start(r1)
+        routers.start(r2)
+        routers.settle(r1)
+        routers.await_copies()
+        routers.spec["groups"][0]["primary"] = "r3"
+        routers.generation += 1
+        routers.reload(r2)
+        connections = routers.connect(10)
+        wait(lambda: len(entries(r2, "-p", "tcp", "--dport", "7000", "--state", "ESTABLISHED")) == 10, "the copies")
+        routers.start(r3)
+        wait(lambda: r3.state() == "Standby", "the new member")
+        routers.reload(r1)
+        wait(lambda: "r1" not in routers.holders()[0], "the handover")
+        assert connections.check().survived == 10
+
+
 @pytest.mark.rule("SYNC-8")
 def test_connections_that_are_opened_during_a_planned_move_survive(tmp_path: Path) -> None:
     """With one range of ports, both routers could choose the same port at once (docs/connection-sync.md)."""

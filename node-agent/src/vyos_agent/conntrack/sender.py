@@ -86,9 +86,9 @@ class Sender:
     async def serve(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
         """Send a group's entries over a stream, until the stream ends. Raises what `Stream` raises."""
         group = self._context.groups.get(key)
-        if group is None or not self._context.owns(key) or hello.owner != group.owner or hello.epoch > group.epoch:
+        if group is None or not self._context.owns(key) or hello.epoch > group.epoch:
             return
-        if hello.member not in group.members:
+        if hello.owner not in (group.owner, group.owner_alias) or hello.member not in group.members:
             return
         await self._merges.receive(key, hello, stream)
         standby = _Standby(key, hello.member, stream)

@@ -40,6 +40,11 @@ def wire_id(name: str) -> int:
     return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") or 1
 
 
+def placeholder_name(member: int) -> str:
+    """Return what stands for a member whose name the configuration lacks, such as a removed one: its identity."""
+    return f"{member:08x}"
+
+
 @functools.lru_cache(NAMES_MAX)
 def _ids(names: tuple[str, ...]) -> tuple[MemberId, ...]:
     return tuple(MemberId(wire_id(name)) for name in names)

@@ -39,6 +39,7 @@ from vyos_agent.core.model import (
     MemberId,
     group_id,
     interface_of,
+    placeholder_name,
     wire_id,
 )
 from vyos_agent.core.ownership.handover import RESEND_MS
@@ -196,8 +197,14 @@ class Node:
         return None if peer is None or peer.last_ms == FOREVER_AGO else peer.last_ms
 
     def sources(self) -> dict[str, dict[str | None, str]]:
-        """Return where the authentic frames of each peer last came from, by interface. The key None is for unicast."""
-        return {self._names[member]: self._peers.table[member].sources for member in self._peers.members}
+        """Return where the authentic frames of each peer last came from, by interface. The key None is for unicast.
+
+        A living peer that was removed from the configuration is included, because it may still own a group.
+        """
+        members = self._peers.members.union(peer.id for peer in self._peers.living())
+        return {
+            self._names.get(member) or placeholder_name(member): self._peers.table[member].sources for member in members
+        }
 
     def gaps(self) -> dict[str, GapHistogram]:
         """Return the gaps between the heartbeats of each other member, by name. The values change with each frame."""

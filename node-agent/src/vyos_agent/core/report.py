@@ -14,7 +14,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.fast_takeover import FalseTakeover
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, rank_of, wire_id
+from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, placeholder_name, rank_of, wire_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.quorum_rule import QuorumReport
@@ -266,4 +266,4 @@ def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport
 
 def _name(member: MemberId, names: Mapping[MemberId, str]) -> str:
     """Return a member's name, or its identity if the configuration does not name it."""
-    return names.get(member, f"{member:08x}")
+    return names.get(member, placeholder_name(member))

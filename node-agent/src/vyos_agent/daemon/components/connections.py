@@ -11,6 +11,7 @@ import msgspec
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Event, InSync, Listing
+from vyos_agent.core.model import placeholder_name, wire_id
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice, PeerAddress
 from vyos_agent.daemon.gateway import profile
@@ -146,12 +147,16 @@ class ConnectionComponent(Component):
             for peer in peers
             if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface)
         )
+        previous = self._owners.get(group.name)
+        if previous is not None and owner == placeholder_name(wire_id(previous)):
+            owner = previous  # it was removed from the spec, and its stream must go on until it has handed over
         merge = self._merges[group.name].until_ms if group.name in self._merges else 0
         lacking = report.connections_lost or report.reason is Reason.FIRST_CLAIM
         return msgspec.structs.replace(
             sync_config,
             members=group.members,
             owner=owner,
+            owner_alias=placeholder_name(wire_id(owner)) if owner else None,
             epoch=report.epoch,
             paths=paths,
             merge=merge,
