@@ -24,10 +24,10 @@ spec:
       type: string
       jsonPath: '.status.owners'
       description: group=owner
-    - name: Available
+    - name: Ready
       type: string
-      jsonPath: '.status.conditions[?(@.type=="Available")].status'
-      description: every group has exactly one owner, seen by every living member
+      jsonPath: '.status.conditions[?(@.type=="Ready")].status'
+      description: each group's owner serves it with the newest spec
     - name: Failover-Ready
       type: string
       jsonPath: '.status.conditions[?(@.type=="FailoverReady")].status'
@@ -38,9 +38,13 @@ spec:
       description: ready/all
     - name: Reason
       type: string
-      jsonPath: '.status.conditions[?(@.type=="FailoverReady")].reason'
+      jsonPath: '.status.conditions[?(@.type=="Ready")].reason'
+      description: the most important reason of all conditions
+    - name: Available
+      type: string
+      jsonPath: '.status.conditions[?(@.type=="Available")].status'
       priority: 1
-      description: the reason of FailoverReady
+      description: every group has exactly one owner, seen by every living member
     - name: Keepalive
       type: string
       jsonPath: '.spec.keepaliveInterval'
@@ -59,6 +63,11 @@ spec:
     - name: Age
       type: date
       jsonPath: '.metadata.creationTimestamp'
+    - name: Message
+      type: string
+      jsonPath: '.status.conditions[?(@.type=="Ready")].message'
+      priority: 1
+      description: the cause and the fix
     schema:
       openAPIV3Schema:
         description: 'VyOS clustering for routers that are Kubernetes nodes: shared addresses and services with automatic failover.'
@@ -691,9 +700,11 @@ spec:
                     services:
                       description: IP addresses (ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]) and systemd units, in the order in which they start. Without INTERFACE, an address is on the interface whose subnet contains it.
                       items:
+                        anyOf:
+                        - pattern: a systemd unit such as ssh, or a valid IP address with a prefix length and an optional interface, such as 192.168.0.123/24/eth0
+                        - pattern: '^((?P<UNIT>([0-9.:]+@|[0-9.:]*[A-Za-z_\\-])[A-Za-z0-9:_.\\@-]*)|(?P<IPv4_ADDRESS>(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3})/(?P<PREFIX>3[0-2]|[12]?[0-9])(/(?P<INTERFACE>[!-.0-9;-~]{1,127})(/(?P<BROADCAST>(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3}))?)?|(?P<IPv6_ADDRESS>([0-9a-fA-F]{0,4}:){2,8}[0-9a-fA-F.]*)/(12[0-8]|(1[01]|[1-9])?[0-9])(/[!-.0-9;-~]{1,127})?)$'
                         maxLength: 128
                         minLength: 1
-                        pattern: '^((?P<UNIT>([0-9.:]+@|[0-9.:]*[A-Za-z_\\-])[A-Za-z0-9:_.\\@-]*)|(?P<IPv4_ADDRESS>(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3})/(?P<PREFIX>3[0-2]|[12]?[0-9])(/(?P<INTERFACE>[!-.0-9;-~]{1,127})(/(?P<BROADCAST>(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3}))?)?|(?P<IPv6_ADDRESS>([0-9a-fA-F]{0,4}:){2,8}[0-9a-fA-F.]*)/(12[0-8]|(1[01]|[1-9])?[0-9])(/[!-.0-9;-~]{1,127})?)$'
                         type: string
                         x-kubernetes-validations:
                         - message: 'an IP service needs a prefix length: ADDRESS/PREFIX[/INTERFACE[/BROADCAST]]'
@@ -1064,12 +1075,12 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               conditions:
-                description: The conditions Accepted, Programmed, Available, Verified, FailoverReady and Degraded, and with fastTakeover FastTakeoverArmed. Reconciling and Stalled exist only while they are True.
+                description: The conditions Ready, Accepted, Programmed, Available, Verified, FailoverReady and Degraded, and with fastTakeover FastTakeoverArmed. Reconciling and Stalled exist only while they are True.
                 items:
                   description: A condition, in the format of metav1.Condition.
                   properties:
                     type:
-                      description: Accepted, Programmed, Available, Verified, FailoverReady, FastTakeoverArmed, Degraded, Reconciling or Stalled.
+                      description: The name of the condition, such as Ready or FailoverReady.
                       maxLength: 316
                       type: string
                     status:
@@ -1250,7 +1261,7 @@ spec:
                             description: Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not.
                             type: boolean
                           undecided:
-                            description: The monitors and health checks that have no result on the member yet.
+                            description: The monitors and health checks that have no result on the member yet, and host services that are starting.
                             items:
                               maxLength: 256
                               type: string

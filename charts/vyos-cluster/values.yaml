@@ -6,6 +6,9 @@ fullnameOverride: ""
 imagePullSecrets: []
 # Labels that are added to every object of this chart. They cannot replace the chart's own labels.
 commonLabels: {}
+# Render the hooks of `helm uninstall`. auto: not in `helm template`, whose users would apply them like other objects.
+# With Argo CD, set true: it then clears the statuses when the application is deleted.
+uninstallHooks: auto
 
 crds:
   # Install the CustomResourceDefinition with the chart, and upgrade it with the chart.

@@ -39,6 +39,8 @@ You are in the lab. `exit` removes it. Try:
   kubectl edit vyoscluster          vyos-cluster force standby
   power off node2                   on node1 ip address
   power on node2                    on client ping {address}
+  vyos-cluster lab cut node1 eth0   vyos-cluster status
+  vyos-cluster lab mend node1 eth0  vyos-cluster explain
 Without a kubelet, `kubectl exec` and `kubectl logs` do not work; the logs are in $LOGS.
 Only `power on` starts a pod, so the DaemonSet and the Deployment count none.
 """
@@ -159,7 +161,7 @@ def _apply(cluster: Cluster, example: Manifest) -> None:
     release.apply(secret_for(example))
     print(f"\n$ kubectl apply -f - <<END\n{text}END")
     print(cluster.kubectl("apply", "-f", "-", stdin=text), end="", flush=True)
-    for condition in ("Available", "FailoverReady"):
+    for condition in ("Ready", "FailoverReady"):
         release.wait_condition(example["metadata"]["name"], condition)
 
 

@@ -93,7 +93,7 @@ def _isolate_environment() -> None:
             del os.environ[name]
     for name in ("KUBECACHEDIR", "HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"):
         os.environ[name] = str(STATE / name.lower())
-    programs = [bins(), Path(sys.executable).parent, Path(__file__).with_name("bin"), os.environ["PATH"]]
+    programs = [bins(), Path(__file__).with_name("bin"), Path(sys.executable).parent, os.environ["PATH"]]
     os.environ.update(PATH=":".join(map(str, programs)), VYOS_CLUSTER_CACHE=str(cache()), KUBERC="off")
 
 

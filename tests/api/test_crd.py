@@ -56,8 +56,9 @@ def test_invalid_objects_are_refused(client: Client, with_status: dict[str, Any]
     with pytest.raises(Refused) as answer:
         send(case.object(good), dry=True)
     assert answer.value.code == 422
-    assert set(answer.value.fields) == set(case.api_fields or case.fields)
-    is_of_pattern = any("services[" in field for field in case.fields)  # the API server then quotes the pattern
+    assert {"<nil>", *answer.value.fields} == {"<nil>", *(case.api_fields or case.fields)}  # anyOf names no field
+    is_of_pattern = any("services[" in field for field in case.fields)  # these all have the same message
+    assert not any("(?P<" in line for line in answer.value.lines)
     for _, message in case.model_errors() if case.same_message and not is_of_pattern else ():
         assert any(line.endswith(message) for line in answer.value.lines)
 
@@ -244,24 +245,14 @@ def test_largest_status_is_accepted(client: Client) -> None:
 
 def test_kubectl_get(apiserver: ApiServer, client: Client, with_status: dict[str, Any]) -> None:
     merged = with_status["status"]["conditions"] + [
-        with_status["status"]["conditions"][0] | {"type": "Available", "status": "Unknown"},
+        with_status["status"]["conditions"][0] | {"type": "Available", "status": "True"},
+        with_status["status"]["conditions"][0] | {"type": "Ready", "status": "Unknown", "reason": "NoAgents"},
         with_status["status"]["conditions"][0] | {"type": "FailoverReady", "status": "False", "reason": "NoNAT"},
     ]
     client.merge("with-status", {"status": {"conditions": merged}}, status=True)
     head, row = apiserver.kubectl("get", "vyc", "with-status").splitlines()
-    assert head.split() == ["NAME", "OWNERS", "AVAILABLE", "FAILOVER-READY", "MEMBERS", "AGE"]
-    assert row.split()[:5] == ["with-status", "cluster=node1", "Unknown", "False", "2/2"]
+    assert head.split() == ["NAME", "OWNERS", "READY", "FAILOVER-READY", "MEMBERS", "REASON", "AGE"]
+    assert row.split()[:6] == ["with-status", "cluster=node1", "Unknown", "False", "2/2", "NoAgents"]
     head, row = apiserver.kubectl("get", "vyosclusters", "with-status", "-o", "wide").splitlines()
-    assert head.split() == [
-        "NAME",
-        "OWNERS",
-        "AVAILABLE",
-        "FAILOVER-READY",
-        "MEMBERS",
-        "REASON",
-        "KEEPALIVE",
-        "DEAD",
-        "INTERFACES",
-        "AGE",
-    ]
-    assert row.split()[5:9] == ["NoNAT", "5s", "20s", '["eth0","eth1"]']
+    assert head.split()[6:] == ["AVAILABLE", "KEEPALIVE", "DEAD", "INTERFACES", "AGE", "MESSAGE"]
+    assert row.split()[6:10] == ["True", "5s", "20s", '["eth0","eth1"]']

@@ -498,7 +498,9 @@ class TestValues:
 
 def test_sidecar_injection_can_be_turned_off_for_every_hook() -> None:
     values = ("operator.podAnnotations.inject=never", "operator.podLabels.inject=false", "commonLabels.team=net")
-    rendered = yaml.load_all(template(*(f"--set-string={value}" for value in values)), yaml.CSafeLoader)
+    rendered = yaml.load_all(
+        template("--set=uninstallHooks=true", *(f"--set-string={value}" for value in values)), yaml.CSafeLoader
+    )
     workloads = [manifest for manifest in rendered if manifest and manifest["kind"] in ("Deployment", "Job", "Pod")]
     pods = [workload["spec"].get("template", workload)["metadata"] for workload in workloads]
     assert sorted(pod["labels"]["app.kubernetes.io/component"] for pod in pods) == ["operator", "test", "uninstall"]

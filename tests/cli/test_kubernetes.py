@@ -71,6 +71,27 @@ def test_report_of_a_cluster(edge: str, args: tuple[str, ...]) -> None:
     assert result.stdout == wanted + ("  Needs attention:\n    edge: Degraded is True: MemberDown: r9 is dead\n\n")
 
 
+def test_only_reading_commands_guess_the_context_and_not_on_a_router(
+    edge: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr("vyos_cluster.lab.namespaces.RUN", tmp_path)
+    monkeypatch.setattr("vyos_cluster.connect.options.DEFAULT_SOCKET", tmp_path / "run/control.sock")
+    monkeypatch.setattr("vyos_cluster.connect.options.DEFAULT_CONFIG", tmp_path / "cluster.yaml")
+    guessed = run("status", "--node", "r2", name="vyos-cluster")
+    assert (guessed.exit_code, guessed.stdout) == (0, run("status", "--node", "r2").stdout)
+    assert guessed.stderr
+    assert "--api" in run("force", "standby", edge, name="vyos-cluster").stderr
+    (tmp_path / "cluster.yaml").touch()
+    assert run("status", name="vyos-cluster").exit_code == 1
+
+
+def test_unreadable_entry_is_an_unknown_member(edge: str, client: Client) -> None:
+    unreadable = entry("r2", "Standby", "r1", takenOver={"services": "", "since": "0000-01-01T00:00:00Z"})
+    client.merge(edge, {"status": {"nodes": [entry("r1", "Owner", "r1"), unreadable]}}, status=True)
+    (group,) = json.loads(run("status", "-o", "json").stdout)["groups"]
+    assert [member["state"] for member in group["members"]] == ["Owner", None]
+
+
 def test_report_from_the_view_of_a_member(edge: str) -> None:
     assert run("show", "status", "--node", "r2").stdout.startswith("=== Status report on secondary node r2 ===\n")
     no_member = run("show", "status", "--node", "r9")
@@ -163,7 +184,8 @@ def test_wrong_usage(args: tuple[str, ...], message: str) -> None:
     assert message in " ".join(result.stderr.replace("│", " ").split())
 
 
-def test_missing_source_is_an_error() -> None:
+def test_missing_source_is_an_error(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "none"))
     result = run("show", "status", name="vyos-cluster")
     assert result.exit_code == 1
     assert "--socket (or VYOS_CLUSTER_SOCKET) on a router" in " ".join(result.stderr.replace("│", " ").split())

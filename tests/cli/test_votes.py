@@ -18,7 +18,7 @@ def printed(picture: RenderableType) -> str:
     return capture.get()
 
 
-@pytest.mark.parametrize(("witness", "suffix"), [("Unused", ", witness Unused"), (None, "")])
+@pytest.mark.parametrize(("witness", "suffix"), [("Unused", ""), (None, "")])
 def test_votes_are_shown(witness: str | None, suffix: str) -> None:
     quorum = {"votes": 4, "needed": 3, "witness": witness}
     resource = cluster([spec("r1", "r2")], groups=[record("r1")], nodes=[entry("r1", "Owner", "r1", quorum=quorum)])

@@ -42,7 +42,7 @@ def follow(page: str, product: Product, folder: Path, blocks: list[Fence] | None
 def begin(product: Product, folder: Path) -> None:
     """Follow docs/install.md until the cluster has an owner."""
     blocks = marked(START, HOW)
-    last = next(i for i, block in enumerate(blocks) if "condition=Available" in block.script)
+    last = next(i for i, block in enumerate(blocks) if "condition=Ready" in block.script)
     follow(START, product, folder, blocks[: last + 1])
     product.wait_condition(CLUSTER, "Programmed")
 

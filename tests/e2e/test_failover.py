@@ -40,10 +40,10 @@ def test_power_loss_moves_the_address_and_updates_the_status(product: Product, h
         assert entry["epoch"] == 2
         assert entry["addresses"] == [f"{SHARED}/24/eth0"]
         testbed.wait(lambda: product.status(name)["members"] == "1/2", 10, "node1 to be reported as missing")
-        product.wait_condition(name, "Available")
+        product.wait_condition(name, "Ready")
         heading, line = testbed.kubectl("get", "vyosclusters", name).splitlines()
-        assert heading.split() == ["NAME", "OWNERS", "AVAILABLE", "FAILOVER-READY", "MEMBERS", "AGE"]
-        assert [*line.split()[:3], line.split()[-2]] == [name, "g=node2", "True", "1/2"]
+        assert heading.split() == ["NAME", "OWNERS", "READY", "FAILOVER-READY", "MEMBERS", "REASON", "AGE"]
+        assert [*line.split()[:3], line.split()[4]] == [name, "g=node2", "True", "1/2"]
         testbed.wait(lambda: "PeerDead" in {event["reason"] for event in product.events(name)}, 10, "the Event")
         described = testbed.kubectl("describe", "vyosclusters", name)
         assert "PeerDead" in described.partition("Events:")[2]

@@ -13,6 +13,7 @@ from e2e.watch import Holders, stays_available
 from testbed.layout import netns
 from testbed.machines import network, seed
 from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
+from vyos_operator.controllers.rollout.decision import REDETECTION_S
 
 pytestmark = pytest.mark.e2e
 
@@ -173,3 +174,28 @@ def test_drill_moves_the_service_and_brings_it_back(product: Product) -> None:
         done = plugin.run(product, "drill", name)
         assert done.returncode == 0, done.stdout + done.stderr
         product.testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(400, func_only=True)
+def test_standby_whose_sshd_has_failed_holds_a_rollout_until_a_drill(product: Product) -> None:
+    testbed = product.testbed
+    typo = "/etc/ssh/sshd_config.d/typo.conf"
+    with product.cluster(example("typo")) as name:
+        product.wait_condition(name, "FailoverReady")
+        owner = product.agent("node1")
+        testbed.exec("node2", "tee", typo, stdin="Prot 22\n")
+        try:
+            assert plugin.run(product, "drill", name).returncode == 3
+            product.wait_condition(name, "Ready", reason="ServiceFailed", says="node2")
+            testbed.kubectl(f"-n{AGENTS_NAMESPACE}", "rollout", "restart", "daemonset")
+            time.sleep(2 * REDETECTION_S)
+            product.wait_condition(name, "Degraded", reason="RolloutWaiting", says=UNIT)
+            assert (product.agent("node1"), login(product, SHARED)) == (owner, "node1")
+            assert plugin.run(product, "drill", name).returncode == 3, "the next one must end node2's back-off"
+        finally:
+            testbed.exec("node2", "rm", typo)
+        drill = plugin.run(product, "drill", name)
+        assert drill.returncode == 0, drill.stdout + drill.stderr
+        product.wait_rollout()
+        product.wait_condition(name, "Ready", reason="Healthy")

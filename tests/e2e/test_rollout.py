@@ -174,6 +174,30 @@ def test_rollout_waits_for_a_standby_that_is_worse_than_the_owner(product: Produ
     assert traffic.check().survived == CONNECTIONS
 
 
+def test_reboots_in_turn_lose_nothing_if_they_wait_for_the_label(product: Product, traffic: Connections) -> None:
+    """The steps and the query are those of kured with --blocking-pod-selector."""
+    testbed = product.testbed
+    testbed.kubectl("patch", "vyoscluster", NAME, "--type=merge", '--patch={"spec": {"onCordon": "Standby"}}')
+
+    def reboot(node: str) -> None:
+        query = {"labelSelector": pod_protection.NEEDED, "fieldSelector": f"spec.nodeName={node}"}
+        testbed.wait(lambda: not testbed.read("/api/v1/pods", **query)["items"], 120, f"a stand-in for {node}")
+        testbed.kubectl("drain", node, "--ignore-daemonsets")
+        try:
+            testbed.fault.shutdown(node)
+            testbed.fault.power_on(node)
+            gateway.prepare(node)
+            testbed.wait(lambda: testbed.ready(node), 60, f"{node} to be Ready")
+        finally:
+            testbed.kubectl("uncordon", node)
+
+    reboot("node2")
+    reboot("node1")
+    assert traffic.check().survived == CONNECTIONS
+    product.wait_condition(NAME, "Ready", reason="Healthy", timeout_s=90)
+    assert "MemberReturned" in {event["reason"] for event in product.events(NAME)}
+
+
 @pytest.mark.usefixtures("traffic")
 def test_administrator_deletes_and_uninstalls_without_the_operator(product: Product) -> None:
     testbed = product.testbed

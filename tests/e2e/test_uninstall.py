@@ -32,7 +32,8 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
         testbed.wait(lambda: not testbed.holders(SHARED) | testbed.holders(SECOND), 30, "the addresses to go")
         pods = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
         testbed.wait(lambda: not testbed.read(pods)["items"], 90, "the agents to go")
-        (left,) = product.status(name)["conditions"]
+        left = product.condition(name, "Ready")
+        assert product.condition(name, "FailoverReady") == {}
         assert (left["status"], left["reason"], product.status(name).get("owners")) == ("Unknown", "NotInstalled", None)
         holders.watch(SECOND)
         product.delete(dropped)  # fails if a finalizer blocks the deletion while no operator runs

@@ -136,7 +136,7 @@ test_member_heard_by_its_peers_is_alive_without_its_node[silent]:
 test_members_without_heartbeat_links_are_not_reported_as_dead:
 - node1 reports Missing for Heartbeat eth9. node2 reports Missing for Heartbeat eth9. Until then, no member claims group cluster.
 test_message_names_only_the_first_members:
-- 'node00, node01, node02, node03, node04, node05, node06, node07 and 12 more have not reported yet: if this lasts, see the Programmed condition.'
+- Waiting for node00, node01, node02, node03, node04, node05, node06, node07 and 12 more.
 test_missing_agent_that_reported_before_keeps_the_spec_accepted:
 - 'spec.groups[0].secondaries[1]: there is no agent pod on node3: check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. The other members run the cluster.'
 test_missing_member_is_reported_with_the_reason:

@@ -26,6 +26,7 @@ from .worlds import (
     edited,
     group,
     node_entry,
+    owned,
     plan_for,
     reported,
     working,
@@ -54,6 +55,13 @@ def health(body: Json) -> tuple[str, str]:
 HEALTHY = working()
 NO_NODE = edited(HEALTHY, cluster(group("cluster", "node1", "node2", "node3")))
 LOST = dataclasses.replace(HEALTHY, agents={"node1": None})
+FAILURE = ("Service", "", "Failed", "cluster", "ssh has failed", "", "RisksOutage", "ServiceFailed")
+FAILING = reported(
+    HEALTHY, node_entry("node1", problems=(FAILURE,), cluster=("Owner", "node1")), groups=(owned("node1"),)
+)
+EDITED_WHILE_LOST = reported(
+    edited(LOST, cluster()), node_entry("node1", 4, cluster=("Owner", "node1")), groups=(owned("node1"),)
+)
 
 
 @pytest.mark.parametrize(
@@ -61,12 +69,13 @@ LOST = dataclasses.replace(HEALTHY, agents={"node1": None})
     [
         pytest.param(cluster(), "Progressing", "The operator has not", id="new"),
         pytest.param(edited(HEALTHY, cluster()).cluster, "Progressing", "The operator has not", id="edited"),
-        pytest.param(written(world()), "Progressing", "Waiting for generation 3 on node1", id="members start"),
-        pytest.param(written(HEALTHY), "Healthy", "Every group has one owner", id="healthy"),
+        pytest.param(written(world()), "Progressing", "No member has reported", id="members start"),
+        pytest.param(written(HEALTHY), "Healthy", "Every group is served", id="healthy"),
         pytest.param(written(NO_NODE), "Progressing", "Waiting for generation 4", id="edit is being applied"),
-        pytest.param(written(LOST), "Degraded", "node2 has no agent pod", id="a member is down"),
+        pytest.param(written(LOST), "Healthy", "Every group is served", id="a member is down"),
+        pytest.param(written(FAILING), "Degraded", "Group cluster: ssh", id="a unit fails"),
         pytest.param(written(world(secret=None)), "Degraded", "spec.preSharedSecret", id="refused"),
-        pytest.param(written(edited(HEALTHY, cluster(paused=True))), "Suspended", "Generation 4 is not", id="paused"),
+        pytest.param(written(edited(HEALTHY, cluster(paused=True))), "Suspended", "Every group is served", id="paused"),
         pytest.param(written(world(cluster(paused=True, colour="red"))), "Degraded", "spec.colour", id="both"),
     ],
 )
@@ -108,7 +117,8 @@ STATES = {
         {**cluster(), "status": {"observedGeneration": 0}},  # the default of the CRD
         edited(HEALTHY, cluster()).cluster,
     ),
-    "a member does not run it yet, or a group has no owner": (
+    "Ready is not True yet": (
+        written(FAILING),
         written(world()),
         written(NO_NODE),
         written(
@@ -118,7 +128,8 @@ STATES = {
         ),
     ),
     "the spec is rejected": (written(world(secret=None)), written(edited(HEALTHY, cluster(colour="red")))),
-    "everything else, including a paused cluster": (
+    "Ready is True, even if a standby is down or the cluster is paused": (
+        written(EDITED_WHILE_LOST),
         written(HEALTHY),
         written(LOST),
         written(edited(HEALTHY, cluster(paused=True))),

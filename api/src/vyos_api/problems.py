@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from vyos_api import service_checks
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, FailoverReason, ProblemKind
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, FailoverReason, ProblemKind, VerifiedReason
 
 if TYPE_CHECKING:  # kube-sync imports this module, and would load pydantic only for it
     from vyos_api.models.status import NodeStatus
@@ -38,6 +39,51 @@ _OF_RELEASE_0_2: dict[tuple[str, str], tuple[str, FailoverEffect]] = {
 }
 """The reason and the effect, which agents of 0.2 do not state, by kind and state. "" is any other state."""
 
+_CAUSES: tuple[str, ...] = (
+    DegradedReason.NO_HEARTBEAT_LINK,
+    DegradedReason.INTERFACE_DOWN,
+    FailoverReason.UPLINK_DOWN,
+    FailoverReason.PORT_FAILED,
+    FailoverReason.NO_STANDBY,
+    DegradedReason.ADDRESS_OCCUPIED,
+    DegradedReason.ADDRESS_FAILED,
+    DegradedReason.SERVICE_FAILED,
+    FailoverReason.STANDBY_UNHEALTHY,
+    DegradedReason.HEARTBEATS_LOST,
+)
+"""The reasons that tend to bring other problems with them, from the cable upwards."""
+_SYMPTOMS: tuple[str, ...] = (
+    DegradedReason.MONITOR_UNREACHABLE,
+    DegradedReason.CHECK_FAILED,
+    FailoverReason.FORWARDING_FAILED,
+    FailoverReason.FORWARDING_UNKNOWN,
+    FailoverReason.NOT_VERIFIED,
+    FailoverReason.NOT_IN_SYNC,
+)
+"""The reasons that say only that something does not work."""
+_KINDS_THAT_STOP_SERVICE = frozenset(
+    {
+        ProblemKind.INTERFACE,
+        ProblemKind.ADDRESS,
+        ProblemKind.ROUTING,
+        ProblemKind.CHECK,
+        ProblemKind.SERVICE,
+    }
+)
+_STATES_THAT_STOP_SERVICE = frozenset(
+    {
+        FailoverReason.PORT_FAILED,
+        FailoverReason.NOT_FORWARDING,
+        FailoverReason.NO_NAT,
+        FailoverReason.UPLINK_DOWN,
+        FailoverReason.NO_UPLINK_ADDRESS,
+        FailoverReason.NEXT_HOP_UNREACHABLE,
+        FailoverReason.FORWARDING_FAILED,
+    }
+)
+_STATES_ABOUT_THE_OWNER = frozenset({FailoverReason.OWNER_UNHEALTHY, VerifiedReason.WRONG_MAC, VerifiedReason.TWO_MACS})
+"""These concern the clients of the owner, even if a standby reports them."""
+
 
 def complete(problem: Problem, reporter: str) -> Problem:
     """Return a problem with its member, reason, effect and message. An unknown effect becomes BLOCKS_TAKEOVER."""
@@ -60,6 +106,32 @@ def of_entry(entry: NodeStatus) -> list[Problem]:
     """Return the complete problems in a member's status entry, without their times."""
     stated = (Problem(**problem.model_dump(exclude={"since"})) for problem in entry.problems or ())
     return [complete(problem, entry.name) for problem in stated]
+
+
+def stops_service(problem: Problem, owner: str) -> bool:
+    """Return whether a complete problem means that a group's clients are not fully served by its owner now.
+
+    All other problems matter only for a failover, or leave it open which member is at fault, as lost heartbeats do.
+    """
+    if problem.state in _STATES_ABOUT_THE_OWNER:
+        return True
+    if problem.member != owner or not problem.endangers_failover:
+        return False
+    return problem.kind in _KINDS_THAT_STOP_SERVICE or problem.state in _STATES_THAT_STOP_SERVICE
+
+
+def causes_first(problems: Iterable[Problem]) -> list[Problem]:
+    """Sort complete problems so that the most likely cause is first, and those without an effect are last.
+
+    For example, a silent port also loses heartbeats, ARP replies, a monitor and the connection sync.
+    """
+    any_other = ""
+    order = (*_CAUSES, any_other, *_SYMPTOMS)
+
+    def position(problem: Problem) -> tuple[bool, int]:
+        return not problem.endangers_failover, order.index(problem.reason if problem.reason in order else any_other)
+
+    return sorted(problems, key=position)
 
 
 def _guess(problem: Problem) -> tuple[str, str]:

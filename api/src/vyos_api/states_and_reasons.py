@@ -24,6 +24,8 @@ class _Explained(enum.StrEnum):
 class ConditionType(enum.StrEnum):
     """The conditions of a VyosCluster."""
 
+    READY = "Ready"
+    """The newest generation is accepted, and each group's owner runs it, with its addresses and host services."""
     ACCEPTED = "Accepted"
     """The spec can be applied as written."""
     PROGRAMMED = "Programmed"
@@ -39,9 +41,16 @@ class ConditionType(enum.StrEnum):
     DEGRADED = "Degraded"
     """Something is wrong, although the addresses may be served."""
     RECONCILING = "Reconciling"
-    """Programmed or Available is not True yet (kstatus). This condition exists only while it is True."""
+    """Ready is not True yet (kstatus). This condition exists only while it is True."""
     STALLED = "Stalled"
     """The newest generation is rejected (kstatus). This condition exists only while it is True."""
+
+
+class ReadyReason(enum.StrEnum):
+    """The reasons that only Ready has. Otherwise, it repeats the most important reason of the other conditions."""
+
+    HEALTHY = "Healthy"
+    STARTING = "Starting"
 
 
 class AcceptedReason(enum.StrEnum):
@@ -251,6 +260,7 @@ class DegradedReason(enum.StrEnum):
     PEER_UNHEARD = "PeerUnheard"
     FOREIGN_EXTERNAL_IP = "ForeignExternalIP"
     OWNER_LABELS_DISABLED = "OwnerLabelsDisabled"
+    WRITE_DENIED = "WriteDenied"
     OTHER = "Other"
     SEVERAL = "Several"
 
@@ -271,7 +281,14 @@ class ServiceReason(enum.StrEnum):
 
 
 ConditionReason = (
-    AcceptedReason | ProgrammedReason | AvailableReason | VerifiedReason | FailoverReason | Arming | DegradedReason
+    ReadyReason
+    | AcceptedReason
+    | ProgrammedReason
+    | AvailableReason
+    | VerifiedReason
+    | FailoverReason
+    | Arming
+    | DegradedReason
 )
 """Every reason that a condition may have."""
 

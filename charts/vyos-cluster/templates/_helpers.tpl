@@ -1,6 +1,6 @@
-{{/* The name of the chart, for labels and object names. */}}
+{{/* The name of the chart, for labels and object names. In a subchart, it is the alias, which may have capitals. */}}
 {{- define "vyos-cluster.name" -}}
-{{- default .Chart.Name .Values.nameOverride | trunc 43 | trimSuffix "-" }}
+{{- default (.Chart.Name | lower | replace "_" "-") .Values.nameOverride | trunc 43 | trimSuffix "-" }}
 {{- end }}
 
 {{/* The prefix of all object names. At most 43 characters, so that the longest suffix fits into 63. */}}
@@ -135,5 +135,14 @@ A published chart has the file digests.yaml, which maps repository:tag of its ow
 {{- (lookup "v1" "Node" "" "").items | default list | len | eq 1 | ternary 1 2 -}}
 {{- else -}}
 {{- .Values.operator.replicas -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if the hooks of `helm uninstall` are wanted. In `helm template`, lookup finds no namespace. */}}
+{{- define "vyos-cluster.uninstallHooks" -}}
+{{- if kindIs "bool" .Values.uninstallHooks -}}
+{{- ternary "true" "" .Values.uninstallHooks -}}
+{{- else if lookup "v1" "Namespace" "" "default" -}}
+true
 {{- end -}}
 {{- end -}}

@@ -1,5 +1,5 @@
 {{- $ownerLabels := (.Values.operator.ownerLabels).enabled }}
-{{- if or $ownerLabels .Values.crds.keep (not .Values.crds.enabled) }}
+{{- if and (include "vyos-cluster.uninstallHooks" .) (or $ownerLabels .Values.crds.keep (not .Values.crds.enabled)) }}
 {{- /* `helm uninstall` runs this Job last. Without it, the VyosClusters would still say that they are available. */}}
 {{- $name := printf "%s-uninstall" (include "vyos-cluster.fullname" .) }}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
@@ -22,6 +22,10 @@ rules:
   - apiGroups: [cluster.vyos.io]
     resources: [vyosclusters/status]
     verbs: [patch]
+  - apiGroups: [apps]
+    resources: [deployments]
+    resourceNames: [{{ include "vyos-cluster.operatorName" . }}]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -70,9 +74,12 @@ spec:
           image: {{ include "vyos-cluster.image" (list . .Values.operator.image) }}
           imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
           command: [python3, -I, -m, vyos_operator.helm_hooks.uninstall]
-          {{- if $ownerLabels }}
-          env: [{name: OWNER_LABELS, value: "true"}]
-          {{- end }}
+          env:
+            - {name: OPERATOR_NAMESPACE, value: {{ .Release.Namespace | quote }}}
+            - {name: OPERATOR_DEPLOYMENT, value: {{ include "vyos-cluster.operatorName" . | quote }}}
+            {{- if $ownerLabels }}
+            - {name: OWNER_LABELS, value: "true"}
+            {{- end }}
           resources:
             {{- toYaml .Values.operator.resources | nindent 12 }}
           securityContext:

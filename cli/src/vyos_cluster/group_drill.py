@@ -24,7 +24,16 @@ from vyos_api.agent.control_protocol import (
     StatusAnswer,
     StatusRequest,
 )
-from vyos_api.states_and_reasons import OWNING, FailoverEffect, FailoverReason, Force, Reason, Serving, State
+from vyos_api.states_and_reasons import (
+    OWNING,
+    FailoverEffect,
+    FailoverReason,
+    Force,
+    ProblemKind,
+    Reason,
+    Serving,
+    State,
+)
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_daemon
@@ -138,9 +147,15 @@ class GroupDrill:
             if group.owner != self._owner:
                 raise CommandError(f"the group has left {self._owner} for another reason; repeat the drill")
             candidate = candidate_of(group, member)
-            if candidate.ready and candidate.in_sync is not False:
+            if (candidate.ready or self._backs_off(member, group)) and candidate.in_sync is not False:
                 return group.epoch or 0
         raise CommandError(f"{member} is not {'in sync' if candidate.ready else 'ready'}, so the group has not moved")
+
+    def _backs_off(self, member: str, group: GroupStatus) -> bool:
+        """Return whether a standby may be backing off after a host service failed. `force active` ends that."""
+        if candidate_of(group, member).state != State.STANDBY:
+            return False
+        return any(_is_service_failure(problem) for problem in self._problems(member) if problem.member == member)
 
     def _move_out(self, member: str, epoch: int) -> None:
         """Move the group to a member. A request cannot be withdrawn, so this waits even after an interruption."""
@@ -217,7 +232,7 @@ class GroupDrill:
             after = list(before)
         # A move also restarts the detection of other problems, so their absence means nothing.
         remaining = set(map(_identity, after))
-        standing = [p for p in before if p.effect != FailoverEffect.RANKS_LOWER or _identity(p) in remaining]
+        standing = [p for p in before if not _is_tested_by_move(p) or _identity(p) in remaining]
         if any(problem.endangers_failover for problem in standing):
             trial.result = DrillOutcome.FAILED
         if trial.move_ms is not None:  # a member that has just given the group back has no copy yet
@@ -278,6 +293,14 @@ class GroupDrill:
         return list({problem.message: problem for problem in ordered}.values())
 
 
+def _is_service_failure(problem: Problem) -> bool:
+    return problem.kind == ProblemKind.SERVICE and problem.state == Serving.FAILED
+
+
+def _is_tested_by_move(problem: Problem) -> bool:
+    return problem.effect == FailoverEffect.RANKS_LOWER or _is_service_failure(problem)
+
+
 def _identity(problem: Problem) -> tuple[str, str, str, str]:
     return problem.member, problem.kind, problem.name, problem.state
 
@@ -293,7 +316,8 @@ def _serves(group: GroupStatus) -> bool:
     """Return whether this member has all addresses of a group, and runs its host services."""
     addresses = sum("/" in resource for resource in group.resources)
     running = addresses == len(group.resources) or group.service_state == Serving.RUNNING
-    return running and len(group.addresses) >= addresses and group.uplinks != ()
+    started = set(group.undecided).isdisjoint(group.services)
+    return running and started and len(group.addresses) >= addresses and group.uplinks != ()
 
 
 def _polls(limit_s: float) -> Iterator[float]:

@@ -195,3 +195,31 @@ async def test_activation_is_reported_until_both_units_are_listed(
     await until(lambda: host.active(unit) == "inactive")
     await desk.configure(listing())
     await until(lambda: (host.active(trigger), host.active(unit)) == ("active", "active"))
+
+
+@pytest.mark.parametrize("cure", ["start", "removal"])
+async def test_failure_outlasts_a_restart_until_it_is_cured(run: Run, host: Host, cure: str, tmp_path: Path) -> None:
+    """With Type=simple, the unit is active for a moment although it cannot start."""
+    repaired = tmp_path / "repaired"
+    unit = host.service(f"typo-{cure}", f"ExecStart=/bin/sh -c 'sleep 0.3; test -e {repaired} && exec sleep 1000'")
+
+    def effects(report: dict[str, Any]) -> list[str]:
+        problems = (problem for cluster in report["clusters"] for problem in cluster["deviations"])
+        return [problem["effect"] for problem in problems if problem["kind"] == "Service"]
+
+    def has_failed(report: dict[str, Any]) -> bool:
+        for cluster in report["clusters"]:
+            assert set(cluster["groups"][0]["services"]) <= set(cluster["groups"][0]["undecided"])
+        return bool(effects(report))
+
+    async with run() as desk:
+        assert await desk.configure(listing(unit, role=OWNER)) == []
+        await desk.reports(has_failed)
+    async with run() as desk:
+        assert await desk.configure(listing(unit, role=OWNER | {"generation": 2}, maintenance=("r1",))) == []
+        await desk.reports(lambda report: effects(report) == ["ImpairsService"])
+        repaired.touch()
+        units = [unit] if cure == "start" else []
+        assert await desk.configure(listing(*units, role=OWNER | {"generation": 3})) == []
+        await desk.reports(lambda report: not effects(report))
+    assert not any(record.failure for record in state_store.StateStore(tmp_path).units().records.values())

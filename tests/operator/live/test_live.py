@@ -81,8 +81,8 @@ def test_agent_reports_update_conditions_owners_and_events(api: Api, running: Op
     events = text[text.index("Events:") :]
     assert {"Accepted", "FirstClaim", "PeerDead", "node1", "node2"} <= set(events.split())
     printed = api.server.kubectl("get", "vyc", "edge").splitlines()
-    assert printed[0].split() == ["NAME", "OWNERS", "AVAILABLE", "FAILOVER-READY", "MEMBERS", "AGE"]
-    assert [*printed[1].split()[:3], printed[1].split()[-2]] == ["edge", "cluster=node2", "True", "2/3"]
+    assert printed[0].split() == ["NAME", "OWNERS", "READY", "FAILOVER-READY", "MEMBERS", "REASON", "AGE"]
+    assert [*printed[1].split()[:3], printed[1].split()[4]] == ["edge", "cluster=node2", "True", "2/3"]
     took = next(e for e in api.events("edge") if e["reason"] == "PeerDead")
     assert (took["type"], took["reportingController"], took["reportingInstance"]) == (
         "Warning",

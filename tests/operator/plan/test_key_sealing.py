@@ -130,5 +130,5 @@ def test_unusable_public_key_is_reported_without_affecting_other_members(golden:
 
 
 def test_public_key_without_a_state_does_not_count_as_report() -> None:
-    done = plan_for(published(stored(carried_out(world()))))
+    done = plan_for(published(stored(carried_out(carried_out(world())))))
     assert done.status is None, "the members must still count as silent"

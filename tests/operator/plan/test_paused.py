@@ -50,6 +50,7 @@ def test_only_the_status_is_written_while_paused(observed: World) -> None:
     done = plan_for(observed)
     assert (done.apply, done.delete, done.prune, done.holds) == ((), (), (), None)
     assert conditions(done) == {
+        "Ready": ("True", "Paused"),
         "Accepted": ("True", "Accepted"),
         "Programmed": ("False", "Paused"),
         "Available": ("True", "Available"),

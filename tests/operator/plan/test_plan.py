@@ -109,7 +109,7 @@ def test_event_about_a_cluster_scoped_object_is_created_once() -> None:
 
 
 def test_plan_is_empty_after_it_was_carried_out() -> None:
-    after = carried_out(world())
+    after = carried_out(carried_out(world()))  # the second plan ends the grace period of the new members
     assert plan_for(after) == Plan(holds=plan_for(after).holds)
     refused = carried_out(world(secret=None))
     assert plan_for(refused) == Plan()
@@ -163,6 +163,7 @@ def test_invalid_edit_keeps_the_previous_configuration_and_its_conditions(golden
     before = carried_out(working())
     done = plan_for(edited(before, cluster(group("new", "node1", "node3"), colour="red")))
     assert conditions(done) == {
+        "Ready": ("False", "InvalidSpec"),
         "Accepted": ("False", "InvalidSpec"),
         "Programmed": ("False", "NotAccepted"),
         "Available": ("True", "Available"),
@@ -264,6 +265,7 @@ def test_transition_time_changes_only_with_the_condition_status() -> None:
     )
     times = {c["type"]: c["lastTransitionTime"] for c in (plan_for(later).status or {})["conditions"]}
     assert times == {
+        "Ready": "2026-11-24T13:00:00Z",
         "Accepted": "2026-11-24T12:00:00Z",
         "Programmed": "2026-11-24T13:00:00Z",
         "Available": "2026-11-24T13:00:00Z",

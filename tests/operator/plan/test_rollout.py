@@ -49,7 +49,13 @@ def unready(pod: ObservedAgent) -> ObservedAgent:
     return dataclasses.replace(pod, ready_since=None)
 
 
-def planned(*pods: ObservedAgent | None, body: Json | None = None, owner: str = "node1", **faults: Faults) -> Decision:
+def planned(
+    *pods: ObservedAgent | None,
+    body: Json | None = None,
+    owner: str = "node1",
+    beside: Decision | None = None,
+    **faults: Faults,
+) -> Decision:
     """Plan a cluster with these pods on node1, node2, and so on."""
     nodes = {f"node{number}": pod for number, pod in enumerate(pods, 1)}
     groups = [entry["name"] for entry in (body or cluster())["spec"]["groups"]]
@@ -59,7 +65,11 @@ def planned(*pods: ObservedAgent | None, body: Json | None = None, owner: str = 
         entries.append(node_entry(node, 3, None, faults.get(node, ()), **states))
         entries[-1]["groups"][0]["inSync"] = NO_COPY not in faults.get(node, ())
     named = {node: dataclasses.replace(pod, name=pod.name and node) for node, pod in nodes.items() if pod}
-    return decision.decide(plan.assess(reported(carried_out(world(body)), *entries, groups=(owned(owner),))), named)
+    return decision.decide(
+        plan.assess(reported(carried_out(world(body)), *entries, groups=(owned(owner),))),
+        named,
+        [beside] if beside else [],
+    )
 
 
 def outcome(result: Decision) -> str:
@@ -157,6 +167,34 @@ def test_checks_of_the_same_name_in_two_groups_are_not_a_shared_fault() -> None:
     body = cluster(group("cluster"), group("b", services=("192.168.0.124/24/eth0",)))
     of_b = (*UNPLUGGED[:3], "b", *UNPLUGGED[4:])
     assert outcome(planned(KEPT, NEW, body=body, node1=(of_b,), node2=(UNPLUGGED,))) == "node1 node2 waits"
+
+
+@pytest.mark.parametrize("fault", [OTHER_RULESET, NO_COPY, problem("Link", "eth1", "Unreachable", "ImpairsService")])
+def test_mismatch_of_two_clusters_with_different_owners_protects_one_router(fault: tuple[str, ...]) -> None:
+    first = planned(KEPT, KEPT, body=SYNCED, node2=(fault,))
+    second = planned(KEPT, KEPT, body=SYNCED, owner="node2", beside=first, node1=(fault,))
+    first = planned(KEPT, KEPT, body=SYNCED, beside=second, node2=(fault,))
+    assert outcome(first) == outcome(second) == "node1"
+
+
+def test_healthy_cluster_or_group_protects_the_router_that_another_one_needs() -> None:
+    faulty = planned(OLD, OLD, owner="node2", node1=(UNPLUGGED,))
+    assert outcome(planned(KEPT, KEPT, beside=faulty)) == "node2"
+    body = cluster(group("healthy", services=("192.168.0.124/24/eth0",)), group("cluster"))
+    assert outcome(planned(KEPT, KEPT, body=body, owner="node2", node1=(UNPLUGGED,))) == "node2 waits"
+
+
+def test_remembered_failure_of_a_unit_blocks_unless_it_fails_on_the_owner_too() -> None:
+    remembered = problem("Service", "", "Failed", "ImpairsService")
+    assert outcome(planned(KEPT, NEW, node2=(remembered,))) == "node1 waits"
+    failing = problem("Service", "", "Failed", "RisksOutage")
+    assert outcome(planned(KEPT, NEW, node1=(failing,), node2=(remembered,))) == "node2"
+
+
+def test_router_is_needed_until_its_peer_is_back_and_in_sync() -> None:
+    assert planned(NEW, None).needed == planned(NEW, unready(NEW)).needed == {"node1"}
+    assert planned(NEW, NEW, body=SYNCED, node2=(NO_COPY,)).needed == {"node1"}
+    assert planned(NEW, NEW, body=SYNCED).needed == set()
 
 
 def test_quorum_is_protected() -> None:

@@ -1,46 +1,44 @@
-"""A status that cannot be read is not treated as empty: the operator changes nothing that depends on it."""
+"""No status entry stops the planning of a cluster."""
 
-import copy
 import dataclasses
-from typing import Any
 
-import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
-from vyos_operator.controllers.cluster.observed import World
+from vyos_api.models.status import Status
+from vyos_operator.controllers import owner_labels
+from vyos_operator.controllers.cluster import plan
+from vyos_operator.controllers.rollout import decision
+from vyos_operator.controllers.rollout.pod_protection import ObservedAgent
 
-from ..worlds import cluster, edited, group, names, owned, plan_for, secret, working
+from ..status_entries import GROUP_ENTRIES, NODE_ENTRIES, YEAR_ZERO
+from ..worlds import NOW, Json, conditions, names, node_entry, owned, plan_for, reported, secret, working
 
-
-def unreadable(observed: World, **status: Any) -> World:
-    body = copy.deepcopy(dict(observed.cluster))
-    body["status"] = {**body.get("status", {}), **status}
-    return dataclasses.replace(observed, cluster=body)
-
-
-BROKEN: list[dict[str, Any]] = [{"nodes": "none"}, {"groups": [{"name": 5}]}, {"conditions": [{"type": "Accepted"}]}]
-
-
-@pytest.mark.parametrize("status", BROKEN, ids=["nodes", "groups", "conditions"])
-def test_unreadable_status_changes_no_object(status: dict[str, Any]) -> None:
-    done = plan_for(unreadable(working(), **status))
-    assert done.unreadable_status
-    assert (done.apply, done.delete, done.prune, done.events, done.status) == ((), (), (), (), None)
+OWNER = node_entry("node1", cluster=("Owner", "node1"))
+STANDBY = node_entry("node2", cluster=("Standby", "node1"))
+UNREADABLE = {"takenOver": {"services": "ssh", "since": YEAR_ZERO}}
 
 
-@pytest.mark.parametrize("status", BROKEN, ids=["nodes", "groups", "conditions"])
-def test_unreadable_status_starts_no_key_rotation(status: dict[str, Any]) -> None:
-    """With an empty status, a key change would wait for no member, and would complete at once."""
-    changed = dataclasses.replace(unreadable(working(), **status), secret=secret(secret="another"))
-    assert plan_for(changed).apply == ()
+def shown(*entries: Json) -> dict[str, tuple[str, str]]:
+    return conditions(plan_for(reported(working(), *entries, groups=(owned("node1") | {"since": YEAR_ZERO},))))
 
 
-def test_edit_reaches_the_members_despite_an_unreadable_status() -> None:
-    after = edited(working(), cluster(group(services=("192.168.0.200/24/eth0",))))
-    done = plan_for(unreadable(after, nodes="none"))
-    assert names(done.apply) == ["ConfigMap/edge.node1", "ConfigMap/edge.node2"]
-    assert (done.delete, done.events, done.status) == ((), (), None)
+def test_unreadable_entry_is_a_member_that_does_not_report() -> None:
+    assert shown(OWNER, STANDBY | UNREADABLE)["Ready"] == ("True", "NotReporting")
+    assert shown(OWNER | UNREADABLE, STANDBY)["Ready"] == ("Unknown", "NotReporting")
 
 
-def test_status_without_unknown_values_is_readable() -> None:
-    done = plan_for(unreadable(working(), groups=[owned("node1")]))
-    assert not done.unreadable_status
+def test_unreadable_entry_of_another_node_changes_nothing() -> None:
+    assert shown(OWNER, STANDBY, {"name": "node3", **UNREADABLE})["Ready"] == ("True", "Healthy")
+
+
+@given(entry=NODE_ENTRIES, record=GROUP_ENTRIES, has_keys=st.booleans())
+def test_any_entry_of_a_member_leaves_a_valid_status_and_new_keys(entry: Json, record: Json, has_keys: bool) -> None:
+    observed = reported(working(), OWNER, entry | {"name": "node2"}, groups=(record | {"name": "cluster"},))
+    keys = observed.key_secret if has_keys else None
+    assessment = plan.assess(dataclasses.replace(observed, secret=secret(secret="another"), key_secret=keys))
+    planned = plan.plan_for(assessment)
+    Status.model_validate(planned.status)
+    assert any(name.startswith("Secret/") for name in names(planned.apply))
+    decision.decide(assessment, {node: ObservedAgent(node, NOW) for node in ("node1", "node2")})
+    owner_labels.wanted(assessment)

@@ -44,4 +44,4 @@ def test_config_map_is_built_once_and_written_only_if_it_differs() -> None:
     assert rendering.config_maps["node1"] is built
     broken: dict[str, Any] = {**done.config_maps[0], "data": {}}
     repaired = plan_for(dataclasses.replace(done, config_maps=(broken, done.config_maps[1])))
-    assert repaired.apply == (manifests.config_map(config, done.agent_namespace),)
+    assert list(map(manifests.config_of, repaired.apply)) == [config]

@@ -21,6 +21,7 @@ from ..worlds import carried_out, cluster, group, node_entry, owned, plan_for, r
 ROOT = Path(__file__).resolve().parents[3]
 ROW = re.compile(r"\| `(\w+)` \| (\w+) \| \S.* \|")
 ENUMS: dict[str, type[enum.StrEnum]] = {
+    ConditionType.READY: states_and_reasons.ReadyReason,
     ConditionType.ACCEPTED: states_and_reasons.AcceptedReason,
     ConditionType.PROGRAMMED: states_and_reasons.ProgrammedReason,
     ConditionType.AVAILABLE: states_and_reasons.AvailableReason,
@@ -68,6 +69,12 @@ def check_documented(observed: World) -> dict[str, str]:
         assert progress["status"] == "True"
         assert (progress["reason"], progress["message"]) in {(c["reason"], c["message"]) for c in shown.values()}
     assert set(shown) | {ConditionType.FAST_TAKEOVER_ARMED} == set(ENUMS)
+    ready = shown.pop(ConditionType.READY)
+    assert any(ready["reason"] in reasons for reasons in rows.values())
+    if ready["status"] == "True":
+        assert shown["Accepted"]["status"] == shown["Available"]["status"] == "True"
+    if shown["FailoverReady"]["status"] == "True":
+        assert shown["Available"]["reason"] != "NoOwner"
     for kind, condition in shown.items():
         assert rows[kind].get(condition["reason"]) == condition["status"], condition
     return {kind: c["reason"] for kind, c in shown.items()}

@@ -160,7 +160,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [node_entry("node1", problems=(("Interface", "eth1", "Down"),), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True InterfaceDown",
-            "3/3",
+            "2/3",
             id="an interface is down",
         ),
         pytest.param(
@@ -174,7 +174,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             ],
             [owned("node1")],
             "True Available, True Several",
-            "3/3",
+            "2/3",
             id="several things",
         ),
         pytest.param(
@@ -191,7 +191,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             ],
             [owned("node1")],
             "True Available, True AddressFailed",
-            "3/3",
+            "2/3",
             id="an address without its interface",
         ),
         pytest.param(

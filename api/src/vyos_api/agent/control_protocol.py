@@ -122,7 +122,8 @@ class GroupReport(Message, frozen=True):
     uplinks: tuple[str, ...] | None = None
     """The addresses that this owner has from the provider. Empty on a standby; None if the group has no uplinks."""
     undecided: tuple[str, ...] = ()
-    """The monitors and health checks without a result here, except the checks of Kubernetes Services."""
+    """The monitors and health checks without a result here, except the checks of Kubernetes Services, and the host
+    services that have not yet run for long enough to count as started."""
 
 
 class KeyNumbers(Message, frozen=True):

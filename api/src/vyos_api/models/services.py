@@ -31,7 +31,16 @@ PATTERN = (
     f"|(?P<IPv4_ADDRESS>{_IPV4})/(?P<PREFIX>3[0-2]|[12]?[0-9])(/(?P<INTERFACE>{_INTERFACE})(/(?P<BROADCAST>{_IPV4}))?)?"
     f"|(?P<IPv6_ADDRESS>{_IPV6})/(12[0-8]|(1[01]|[1-9])?[0-9])(/{_INTERFACE})?)$"
 )
-"""The syntax of a service. Its parts are named, because the API server's error shows only the expression."""
+"""The syntax of a service."""
+EXPECTED = (
+    "a systemd unit such as ssh, or a valid IP address with a prefix length and an optional interface, such as "
+    "192.168.0.123/24/eth0"
+)
+"""What the API server says that an invalid service "should match".
+
+A `pattern` has no message of its own: the error quotes the expression. But of several alternatives that all fail, the
+API server quotes only the first. The schema therefore has this sentence as an alternative before PATTERN.
+"""
 
 
 class ServiceError(ValueError):

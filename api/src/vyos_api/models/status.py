@@ -7,9 +7,10 @@ which replaces it as a whole. The entry of a new owner therefore contains nothin
 from __future__ import annotations
 
 import datetime
-from typing import Annotated, ClassVar, Literal
+from collections.abc import Mapping
+from typing import Annotated, Any, ClassVar, Literal, TypeVar
 
-from pydantic import ConfigDict, Field
+from pydantic import ConfigDict, Field, ValidationError
 
 from vyos_api import limits
 from vyos_api.agent import node_config
@@ -48,7 +49,7 @@ class Condition(LenientModel):
     """A condition, in the format of metav1.Condition."""
 
     type: Annotated[str, Field(max_length=limits.CONDITION_TYPE)]
-    """Accepted, Programmed, Available, Verified, FailoverReady, FastTakeoverArmed, Degraded, Reconciling or Stalled."""
+    """The name of the condition, such as Ready or FailoverReady."""
     status: Literal["True", "False", "Unknown"]
     """Whether the condition holds."""
     observed_generation: Int64 = 0
@@ -117,7 +118,7 @@ class MemberGroup(LenientModel):
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
     undecided: Annotated[Many[_Text], Field(max_length=limits.UNDECIDED), Ordered] | None = None
-    """The monitors and health checks that have no result on the member yet."""
+    """The monitors and health checks that have no result on the member yet, and host services that are starting."""
 
 
 class ProblemStatus(LenientModel):
@@ -230,7 +231,7 @@ class NodeStatus(LenientModel):
         return next((g.in_sync for g in self.groups or () if g.name == group), None)
 
     def undecided(self, group: str) -> tuple[str, ...]:
-        """Return the monitors and health checks of a group that have no result on this member yet."""
+        """Return the monitors, health checks and host services of a group that have no result on this member yet."""
         return next((tuple(g.undecided or ()) for g in self.groups or () if g.name == group), ())
 
     def owner(self, group: str) -> str | None:
@@ -251,9 +252,51 @@ class Status(LenientModel):
     unknown_members: Annotated[Many[_NodeName], Field(max_length=limits.MEMBERS), Ordered] | None = None
     """The members whose agent does not run or cannot report. Ignore what they have written to nodes and groups."""
     conditions: Annotated[Many[Condition], Field(max_length=limits.CONDITIONS), ListMap("type")] = ()
-    """The conditions Accepted, Programmed, Available, Verified, FailoverReady and Degraded, and with fastTakeover
-    FastTakeoverArmed. Reconciling and Stalled exist only while they are True."""
+    """The conditions Ready, Accepted, Programmed, Available, Verified, FailoverReady and Degraded, and with
+    fastTakeover FastTakeoverArmed. Reconciling and Stalled exist only while they are True."""
     groups: Annotated[Many[GroupRecord], Field(max_length=limits.GROUPS), ListMap("name")] = ()
     """The owner of each group."""
     nodes: Annotated[Many[NodeStatus], Field(max_length=limits.MEMBERS), ListMap("name")] = ()
     """The report of each member."""
+
+
+_KEY_EXCHANGE = ("name", "publicKey", "sendKey", "acceptKeys")
+
+
+def read_status(raw: Mapping[str, Any]) -> tuple[Status, frozenset[str]]:
+    """Parse a status that the API server has admitted. Returns it, and the nodes whose entry cannot be read.
+
+    The API server admits some values that Python rejects, such as a time in the year 0, and every agent can write
+    them. That must not hide what the others report. An unreadable entry of a node is reduced to its key exchange, so
+    that a change of the secret can go on. That of a group loses its time. Anything else that is unreadable is omitted.
+    """
+    nodes = []
+    unreadable = set()
+    for entry in raw.get("nodes") or ():
+        node = _parse(NodeStatus, entry)
+        if node is None:
+            unreadable.add(entry["name"])
+            key_exchange = {field: entry.get(field) for field in _KEY_EXCHANGE}
+            node = _parse(NodeStatus, {**key_exchange, "groups": []})
+        nodes.append(node)
+    groups = [
+        _parse(GroupRecord, entry) or _parse(GroupRecord, {**entry, "since": None}) for entry in raw.get("groups") or ()
+    ]
+    conditions = [_parse(Condition, entry) for entry in raw.get("conditions") or ()]
+    lists = {
+        "nodes": tuple(filter(None, nodes)),
+        "groups": tuple(filter(None, groups)),
+        "conditions": tuple(filter(None, conditions)),
+    }
+    summary = _parse(Status, {field: value for field, value in raw.items() if field not in lists}) or Status()
+    return summary.model_copy(update=lists), frozenset(unreadable)
+
+
+_Model = TypeVar("_Model", bound=LenientModel)
+
+
+def _parse(model: type[_Model], raw: Mapping[str, Any]) -> _Model | None:
+    try:
+        return model.model_validate(raw)
+    except ValidationError:
+        return None

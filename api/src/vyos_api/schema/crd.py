@@ -23,18 +23,21 @@ from vyos_api.schema.durations import Duration
 NAME = f"{names.PLURAL}.{names.GROUP}"
 HEADER = "# Generated from api/src/vyos_api by `make generate`; do not edit.\n"
 
+_READY = '.status.conditions[?(@.type=="Ready")]'
 _AVAILABLE = '.status.conditions[?(@.type=="Available")].status'
 _FAILOVER_READY = '.status.conditions[?(@.type=="FailoverReady")]'
 COLUMNS = (
     ("Owners", "string", ".status.owners", 0, "group=owner"),
-    ("Available", "string", _AVAILABLE, 0, "every group has exactly one owner, seen by every living member"),
+    ("Ready", "string", f"{_READY}.status", 0, "each group's owner serves it with the newest spec"),
     ("Failover-Ready", "string", f"{_FAILOVER_READY}.status", 0, "each standby could take over"),
     ("Members", "string", ".status.members", 0, "ready/all"),
-    ("Reason", "string", f"{_FAILOVER_READY}.reason", 1, "the reason of FailoverReady"),
+    ("Reason", "string", f"{_READY}.reason", 0, "the most important reason of all conditions"),
+    ("Available", "string", _AVAILABLE, 1, "every group has exactly one owner, seen by every living member"),
     ("Keepalive", "string", ".spec.keepaliveInterval", 1, "keepaliveInterval"),
     ("Dead", "string", ".spec.deadInterval", 1, "deadInterval"),
     ("Interfaces", "string", ".spec.interfaces", 1, "interfaces that carry heartbeats"),
     ("Age", "date", ".metadata.creationTimestamp", 0, ""),
+    ("Message", "string", f"{_READY}.message", 1, "the cause and the fix"),
 )
 """Columns of `kubectl get`. Those with priority 1 are shown only with `-o wide`."""
 

@@ -273,7 +273,8 @@ MonitorAddress = Annotated[
 
 ServiceText = Annotated[
     str,
-    Field(min_length=1, max_length=limits.SERVICE_TEXT, json_schema_extra={"pattern": services.PATTERN}),
+    Field(min_length=1, max_length=limits.SERVICE_TEXT),
+    Field(json_schema_extra={"anyOf": [{"pattern": services.EXPECTED}, {"pattern": services.PATTERN}]}),
     Satisfies(*services.RULES),
 ]
 

@@ -20,7 +20,7 @@ from vyos_cluster.connect.target import Selection, Target, select_in_resources, 
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_if_unhealthy, exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
-from vyos_cluster.views import from_daemon, from_resource, status_report
+from vyos_cluster.views import from_daemon, from_resource, status_report, verdict
 from vyos_cluster.views.group_summary import GroupSummary
 
 SHOWN_IN_REPORT = frozenset({ProblemKind.PEER, ProblemKind.MONITOR, ProblemKind.CHECK})
@@ -41,12 +41,14 @@ class _Result(NamedTuple):
     groups: list[GroupSummary]
     data: dict[str, Any]
     """The data for JSON and YAML."""
+    above: str
+    """The verdict and the problems, with which `status` begins."""
     below: str
-    """The text below the report."""
+    """The problems, with which `show cluster status` ends."""
 
 
 app = typer.Typer(no_args_is_help=True)
-as_on_vyos = typer.Typer(no_args_is_help=True, help="`show cluster status`, as on VyOS, is the same as `status`.")
+as_on_vyos = typer.Typer(no_args_is_help=True, help="`show cluster status`, as on VyOS, is the same as `show status`.")
 app.add_typer(as_on_vyos, name="cluster")
 
 
@@ -55,8 +57,6 @@ def _about() -> None:
     """Show the current state, as this router or Kubernetes reports it."""
 
 
-@app.command()
-@as_on_vyos.command()
 @selects_target
 def status(
     target: Target = None,
@@ -66,21 +66,52 @@ def status(
     require_ready: RequireReady = False,
     output: Form = Output.TEXT,
 ) -> None:
-    """Show the report of VyOS's `show cluster status`: members, monitors and resources of every group.
+    """Show who serves each group and whether a standby could take over, then the problems and the details.
 
     Exit codes: 0 if every group has an owner, or clustering is not configured; 3 if a group has no owner; 1 if the
     daemon or Kubernetes cannot be queried, the cluster does not exist, or NODE is not a member of it; 2 for wrong
     usage; with --require-ready, 4 if a problem endangers a failover.
     """
+    _show(target, where, node, output, require_ready=require_ready, with_verdict=True)
+
+
+@app.command("status")
+@as_on_vyos.command("status")
+@selects_target
+def vyos_status(
+    target: Target = None,
+    *,
+    where: Path | Kubectl,
+    node: Node = None,
+    require_ready: RequireReady = False,
+    output: Form = Output.TEXT,
+) -> None:
+    """Show the report of VyOS's `show cluster status`: members, monitors and resources of every group.
+
+    Exit codes: 0 if every group has an owner; 1, 2, 3 and 4 as for `vyos-cluster status`.
+    """
+    _show(target, where, node, output, require_ready=require_ready, with_verdict=False)
+
+
+def _show(
+    target: str | None,
+    where: Path | Kubectl,
+    node: str | None,
+    output: Output,
+    *,
+    require_ready: bool,
+    with_verdict: bool,
+) -> None:
     node_of(where, node)
     errors: list[str] = []
     with exit_on_error("status"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
-            groups, data, below = _from_kubernetes(clusters, node, select_in_resources(target, clusters, errors))
+            groups, data, above, below = _from_kubernetes(clusters, node, select_in_resources(target, clusters, errors))
         else:
-            groups, data, below = _from_daemon(where, target)
-        text = status_report.text(groups) + below
+            groups, data, above, below = _from_daemon(where, target)
+        report = status_report.text(groups)
+    text = above + report if with_verdict else report + below
     show(output, text or NOT_CONFIGURED, data)
     exit_if_unhealthy("status", errors if target is None else [], (group.owner for group in groups))
     with exit_on_error("status"):
@@ -119,12 +150,14 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     }
     problem_lines = [from_daemon.line(c, d) for c, d in problems]
     selected = (cluster for cluster in reply.clusters if selection.has(cluster.cluster))
-    problem_lines += filter(None, map(from_daemon.authentication_problem, selected))
+    remarks = list(filter(None, map(from_daemon.authentication_problem, selected)))
+    problem_lines += remarks
+    remarks += (problem.message for _, problem in problems if problem.kind == ProblemKind.AGENT and not problem.group)
     rejection_lines = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in rejections]
     below = _block("Needs attention", problem_lines) + _block(
         "Rejected configurations (the previous one stays in use)", rejection_lines
     )
-    return _Result(groups, data, below)
+    return _Result(groups, data, verdict.of_daemon(groups, rejection_lines, remarks), below)
 
 
 def _stated_problems(reply: StatusAnswer, cluster: ClusterStatus) -> list[Problem]:
@@ -175,7 +208,7 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
     }
     # The conditions include the problems of all nodes.
     lines = [f"{c['cluster']}: {c['type']} is {c['status']}: {c['reason']}: {c['message']}" for c in conditions]
-    return _Result(groups, data, _block("Needs attention", lines))
+    return _Result(groups, data, verdict.of_resources(groups, clusters), _block("Needs attention", lines))
 
 
 def _fields(problem: Problem) -> dict[str, str]:

@@ -65,8 +65,8 @@ class AgentPod:
         if result.stdout.startswith("{"):
             return result.stdout
         if any(text in result.stderr for text in UNREACHABLE):
-            hint = "check whether it is on (kubectl get nodes), or use --socket there"
-            raise KubectlError(f"the API server cannot reach {self.node}: {hint}")
+            hint = "check the Node (kubectl get nodes) and its TCP port 10250, or use --socket there"
+            raise KubectlError(f"the API server cannot reach the kubelet of {self.node}: {hint}")
         raise KubectlError(result.stderr or f"{self} did not return JSON")
 
 

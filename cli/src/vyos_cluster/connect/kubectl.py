@@ -17,6 +17,7 @@ from typing import Any
 from vyos_api import limits, names
 from vyos_api.member_liveness import milliseconds
 from vyos_api.models import v1alpha1
+from vyos_api.models.status import read_status
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_api.states_and_reasons import AvailableReason
@@ -100,6 +101,13 @@ class Kubectl:
             raise KubectlError(f"{PROGRAM} get did not return a JSON object")
         return parsed
 
+    def current_context(self) -> str | None:
+        """Return the name of the kubeconfig's current context; None without one, or without kubectl."""
+        try:
+            return self.run("config", "current-context").strip() or None
+        except KubectlError:
+            return None
+
     def clusters(self) -> tuple[list[VyosCluster], list[str]]:
         """Return the usable VyosClusters, and an error for each cluster that is invalid or has no chart installed.
 
@@ -108,7 +116,7 @@ class Kubectl:
         clusters, errors = [], []
         for item in self.get(RESOURCE).get("items", []):
             try:
-                cluster = v1alpha1.parse(item)
+                cluster = _parse(item)
             except InvalidObject as error:
                 title = item.get("metadata", {}).get("name", "?")
                 text = f"VyosCluster {title} is invalid or from another release: {error}"
@@ -143,6 +151,14 @@ class Kubectl:
             # These times come from the API server's clock, whereas renewTime comes from a router's clock.
             if all(milliseconds(write.get("time")) < oldest_ms for write in meta.get("managedFields", ()))
         }
+
+
+def _parse(item: dict[str, Any]) -> VyosCluster:
+    """Parse a VyosCluster. A member whose status entry cannot be read is unknown. Raises InvalidObject."""
+    status, unreadable = read_status(item.get("status") or {})
+    unknown = tuple(unreadable.union(status.unknown_members or ()))
+    cluster = v1alpha1.parse({**item, "status": None})
+    return cluster.model_copy(update={"status": status.model_copy(update={"unknown_members": unknown})})
 
 
 def _with_unknown_members(cluster: VyosCluster, expired_leases: set[str]) -> VyosCluster:

@@ -2,7 +2,7 @@
 
 `kubectl vyos-cluster` queries Kubernetes unless --socket is given. `vyos-cluster` queries the daemon unless --api,
 --context or --kubeconfig is given. Options override VYOS_CLUSTER_SOCKET. On a machine that is no router, it queries a
-running lab, in which --node selects the router.
+running lab, in which --node selects the router. Without a lab, the commands that only read query Kubernetes.
 """
 
 from __future__ import annotations
@@ -25,6 +25,10 @@ PLUGIN = "kubectl-"
 """Prefix of the names of kubectl plugins."""
 DEFAULT_SOCKET = Path("/run/vyos-cluster/control.sock")
 """The control socket of the chart's agents, the static pod and the systemd unit."""
+DEFAULT_CONFIG = Path("/etc/vyos-cluster/cluster.yaml")
+"""The configuration of the systemd unit. A machine that has it is a router, even while its daemon is stopped."""
+_READ_ONLY = ("status", "explain", "watch", "history", "support-bundle")
+"""The commands that may guess the Kubernetes cluster. A wrong guess must not move a group."""
 _ON_STANDBY = ("active", "watch")
 """The commands that prefer a lab's standby: one takes a group over, and the other must outlive the owner."""
 
@@ -38,9 +42,12 @@ def selects_target(command: Callable[..., None]) -> Callable[..., None]:
         ctx = given["ctx"]
         where = _where(**{name: given.pop(name) for name in options})
         if where is None:
-            preferred = State.STANDBY if ctx.info_name in _ON_STANDBY else State.OWNER
             with exit_on_error(ctx.command_path.removeprefix(f"{ctx.find_root().command_path} ")):
-                where = _lab_socket(named(given.pop("node", None), "--node"), given.get("target"), preferred)
+                where = _lab_socket(ctx, named(given.get("node"), "--node"), given.get("target")) or _current_context(
+                    ctx
+                )
+            if isinstance(where, Path):
+                given.pop("node", None)  # it has selected the socket
         command(where=where, **given)
 
     parameters: list[inspect.Parameter] = []
@@ -98,16 +105,34 @@ def _where(
     return socket or DEFAULT_SOCKET
 
 
-def _lab_socket(node: str | None, target: str | None, preferred: State) -> Path:
-    """Return the control socket of a router in the running lab, and name that on stderr. Raises CommandError."""
+def _lab_socket(ctx: typer.Context, node: str | None, target: str | None) -> Path | None:
+    """Return the control socket of a router in the lab, if one runs, and name that on stderr. Raises CommandError."""
+    preferred = State.STANDBY if ctx.info_name in _ON_STANDBY else State.OWNER
     daemon = discovery.find(node, target, preferred)
     if daemon is None:
+        return None
+    typer.echo(f"(querying {daemon.node} of the lab)", err=True)
+    return daemon.socket
+
+
+def _current_context(ctx: typer.Context) -> Kubectl:
+    """Return kubectl with its current context, and name that on stderr. Raises CommandError."""
+    may_guess = ctx.info_name in _READ_ONLY and not _may_exist(DEFAULT_CONFIG)
+    context = Kubectl().current_context() if may_guess else None
+    if context is None:
         raise CommandError(
             f"no daemon runs at {DEFAULT_SOCKET}, or in a lab of this user: "
             "give --socket (or VYOS_CLUSTER_SOCKET) on a router, or --api, --context or --kubeconfig"
         )
-    typer.echo(f"(querying {daemon.node} of the lab)", err=True)
-    return daemon.socket
+    typer.echo(f"(no daemon runs here: querying Kubernetes, context {context})", err=True)
+    return Kubectl(context, namespace=ctx.params["namespace"])
+
+
+def _may_exist(path: Path) -> bool:
+    try:
+        return path.exists()
+    except PermissionError:
+        return True
 
 
 def node_of(where: Path | Kubectl, node: str | None) -> str | None:

@@ -76,6 +76,7 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         waits=group.waits,
         votes=member_votes.of_daemon(node, cluster),
         fast_takeover={node: cluster.fast_takeover.state} if cluster.fast_takeover else {},
+        tested_by_standbys=tuple(group.owner_forwarding) if group.owner == node else (),
         objects=group.objects,
         uplinks=group.uplinks if group.owner == node else None,
         rejected_objects=tuple(

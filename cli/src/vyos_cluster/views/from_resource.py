@@ -17,7 +17,7 @@ from vyos_api.models.status import Condition, GroupRecord, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import of_entry
-from vyos_api.states_and_reasons import OWNING, ConditionType, FailoverEffect, Liveness, ProblemKind
+from vyos_api.states_and_reasons import OWNING, ConditionType, FailoverEffect, Liveness, ProblemKind, VerifiedReason
 from vyos_cluster.views.from_daemon import UNIT
 from vyos_cluster.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, of_member
 
@@ -210,6 +210,7 @@ def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
         condition
         for condition in cluster.status.conditions
         if HEALTHY.get(condition.type, condition.status) != condition.status
+        and condition.reason != VerifiedReason.NOT_CHECKED  # only a consequence of what the others say
     ]
 
 

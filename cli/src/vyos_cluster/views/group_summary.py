@@ -71,6 +71,8 @@ class GroupSummary:
     """The quorum votes that each member has; empty without a quorum."""
     fast_takeover: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The state of fast takeover on each member that reports one."""
+    tested_by_standbys: tuple[str, ...] = ()
+    """The forwarding checks, in the view of the owner's daemon. It learns only of their failures."""
     objects: tuple[str, ...] = ()
     """The virtual MAC addresses, routes and rules."""
     rejected_objects: tuple[str, ...] = ()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from vyos_api.agent.control_protocol import ClusterStatus, Votes
+from vyos_api.states_and_reasons import WitnessState
 from vyos_cluster.output.diagnostics import printable
 
 
@@ -17,6 +18,6 @@ def lines(votes: Mapping[str, Votes]) -> list[str]:
     """Return a line of text about the votes of each member."""
     return [
         f"Votes of {name}: {count.present} ({count.needed} needed)"
-        + (f", witness {printable(count.witness)}" if count.witness else "")
+        + (f", witness {printable(count.witness)}" if count.witness and count.witness != WitnessState.UNUSED else "")
         for name, count in votes.items()
     ]

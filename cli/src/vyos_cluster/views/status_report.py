@@ -11,7 +11,6 @@ import enum
 from collections.abc import Sequence
 from typing import Any
 
-from vyos_api.agent.control_protocol import CheckStatus
 from vyos_api.states_and_reasons import OWNING, Arming, State
 from vyos_cluster.views import connection_sync, member_votes
 from vyos_cluster.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, check_title
@@ -21,6 +20,7 @@ MOVING = "Node status in transition"
 UNKNOWN = "Unknown"
 DOWN = "Down"
 ACTIVE = "Active"
+_NEEDS_NO_ACTION = (Arming.NOT_STANDBY, Arming.STARTING, Arming.LISTING_CONNTRACK)
 
 
 class Phase(enum.Enum):
@@ -53,11 +53,15 @@ def _block(group: GroupSummary, *, named: bool) -> str:
         role = group.role(member.name).title()
         lines += [f"  {role} {_named(group, member.name)}: {_member(group, phase, member)}", ""]
     lines += [f"  Monitor {address}: {_monitor(phase, reached)}" for address, reached in group.monitors.items()]
-    lines += [f"  Check {check_title(name)}: {_check(phase, check)}" for name, check in group.checks.items()]
+    lines += [f"  Check {check_title(name)}: {_check(group, phase, name)}" for name in group.checks]
     lines += [f"  Uplink: {', '.join(group.uplinks) or 'no address'}"] if group.uplinks is not None else []
     lines += [f"  Connections: {line}"] if (line := connection_sync.line(group)) else []
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
-    lines += [f"  Fast takeover of {member}: {Arming.named(state)}" for member, state in group.fast_takeover.items()]
+    lines += [
+        f"  Fast takeover of {member}: {Arming.named(state)}"
+        for member, state in group.fast_takeover.items()
+        if state not in _NEEDS_NO_ACTION
+    ]
     lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}"]
     lines += [
         f"    {'wants' if group.lacks(kernel_object) else 'with'} {kernel_object}" for kernel_object in group.objects
@@ -88,7 +92,7 @@ def _row(group: GroupSummary) -> dict[str, Any]:
             for address, reached in group.monitors.items()
         ],
         "checks": [
-            {"name": name, "passes": c.passes, "problem": c.problem, "status": _check(phase, c)}
+            {"name": name, "passes": c.passes, "problem": c.problem, "status": _check(group, phase, name)}
             for name, c in group.checks.items()
         ],
         **({"routing": list(group.objects)} if group.objects else {}),
@@ -159,11 +163,12 @@ def _monitor(phase: Phase, reached: bool | None) -> str:
     return "Reachable" if reached else "Unreachable"
 
 
-def _check(phase: Phase, check: CheckStatus) -> str:
+def _check(group: GroupSummary, phase: Phase, name: str) -> str:
+    check = group.checks[name]
     if phase is Phase.WAITING:
         return WAITING
     if check.passes is None:
-        return UNKNOWN
+        return "No standby reports a failure" if name in group.tested_by_standbys else UNKNOWN
     return "Passes" if check.passes else f"Fails ({check.problem})" if check.problem else "Fails"
 
 

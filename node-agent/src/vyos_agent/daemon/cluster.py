@@ -262,8 +262,13 @@ class Cluster:
             problems += self.desired.deferred
             config = self.desired.config
             built = self._reporter.build(config, self.desired.core, self.node.report(), problems)
+            units = self._services.units
+            groups = tuple(
+                msgspec.structs.replace(group, undecided=group.undecided + units.starting(group.name))
+                for group in built.groups
+            )
             self._report = msgspec.structs.replace(
-                built, catching_up=self._connections.catching_up, taken_over_ms=dict(self._services.units.taken_over_ms)
+                built, groups=groups, catching_up=self._connections.catching_up, taken_over_ms=dict(units.taken_over_ms)
             )
         return self._report
 

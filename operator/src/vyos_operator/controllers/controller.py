@@ -5,7 +5,7 @@ from __future__ import annotations
 import abc
 import contextlib
 import datetime
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Overloaded
 from vyos_operator.kube.workqueue import WorkQueue
@@ -27,6 +27,10 @@ class Controller(abc.ABC):
 
         The queue retries the item after an exception.
         """
+
+    def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
+        """Return the clusters whose status must say that `reconcile` keeps failing."""
+        return ()
 
     def begin_leading(self) -> None:
         """Start afresh, because the previous leader, which may be this process, may not have completed its work."""

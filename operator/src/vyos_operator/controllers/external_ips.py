@@ -80,6 +80,10 @@ class ExternalIpController(Controller):
         if parameters is not None and (update := plan(parameters, self._shared_ips())):
             await api.apply(update)
 
+    def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
+        """Return all running clusters, because they share the parameters."""
+        return {row.cluster for row in self._config_maps.rows.values() if row.cluster}
+
     def _shared_ips(self) -> set[str]:
         return {ip for row in self._config_maps.rows.values() for ip in row.shared_ips}
 

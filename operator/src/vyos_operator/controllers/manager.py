@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.controller import Controller
+from vyos_operator.controllers.denied_writes import DeniedWrites
 from vyos_operator.controllers.external_ips import ExternalIpController
 from vyos_operator.controllers.owner_labels import OwnerLabelController
 from vyos_operator.controllers.rollout.controller import RolloutController
@@ -29,6 +30,7 @@ class Manager:
         self.owner_labels = OwnerLabelController(settings, cache, new_queue(), self.clusters)
         self.external_ips = ExternalIpController(settings, cache, new_queue(), self.clusters)
         self._all: list[Controller] = [self.clusters, self.services, self.rollout, self.owner_labels, self.external_ips]
+        self._denied_writes = {controller: DeniedWrites(controller, self.clusters) for controller in self._all}
 
     def enqueue_all(self) -> None:
         """Enqueue everything, in case a change was overlooked."""
@@ -39,15 +41,16 @@ class Manager:
         """Reconcile until cancelled. `timed` wraps each reconciliation."""
 
         def reconcile(controller: Controller, name: str) -> Awaitable[None]:
-            return timed(_reconcile(controller, name, api))
+            return timed(self._reconcile(controller, name, api))
 
         async with asyncio.TaskGroup() as group:
             for controller in self._all:
                 controller.begin_leading()
                 group.create_task(controller.queue.run(functools.partial(reconcile, controller)))
 
-
-async def _reconcile(controller: Controller, name: str, api: KubeClient) -> None:
-    requeue_s = await controller.reconcile(name, api, datetime.datetime.now(datetime.UTC))
-    if requeue_s is not None:
-        controller.queue.enqueue(name, delay_s=requeue_s)
+    async def _reconcile(self, controller: Controller, name: str, api: KubeClient) -> None:
+        now = datetime.datetime.now(datetime.UTC)
+        with self._denied_writes[controller].attempt(now):
+            requeue_s = await controller.reconcile(name, api, now)
+        if requeue_s is not None:
+            controller.queue.enqueue(name, delay_s=requeue_s)

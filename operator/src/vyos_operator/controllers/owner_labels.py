@@ -42,7 +42,7 @@ class OwnerLabelController(Controller):
     def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
         super().__init__(queue)
         self._may_write, self._clusters = settings.owner_labels, clusters
-        self._decisions: dict[str, Labels | None] = {}
+        self._decisions: dict[str, Labels] = {}
         """The result of `wanted` for each cluster that this leader has assessed."""
         self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, self._cluster_changed)
         self._nodes = cache.table(ResourceWatch(resources.NODES), of_node, self._node_changed)
@@ -67,6 +67,10 @@ class OwnerLabelController(Controller):
         """Patch the labels of the Nodes."""
         await write(self.plan(), api)
 
+    def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
+        """Return the clusters whose labels are out of date."""
+        return {_cluster(key) for labels in self.plan().values() for key in labels}
+
     def _review(self, assessment: Assessment) -> Iterable[Problem]:
         labels = wanted(assessment)
         if self._decisions.get(assessment.name) != labels:
@@ -89,14 +93,12 @@ def of_node(node: Body) -> Labels:
     return {key: value for key, value in labels.items() if key.startswith(names.OWNER_LABEL_PREFIX)}
 
 
-def wanted(assessment: Assessment) -> Labels | None:
-    """Return the Node for each of a cluster's labels; None if its labels must stay as they are.
+def wanted(assessment: Assessment) -> Labels:
+    """Return the Node for each of a cluster's labels.
 
     An owner that cannot report keeps its label, as it probably still works.
     """
     running, health, status = assessment.running, assessment.health, assessment.status
-    if status is None:
-        return None
     if running is None or health is None or not assessment.labeled:
         return {}
     recorded = {group.name: group.owner for group in status.groups}
@@ -110,7 +112,8 @@ def wanted(assessment: Assessment) -> Labels | None:
 def changes(decisions: Mapping[str, Labels | None], present: Mapping[str, Labels]) -> Patches:
     """Return the next patches. A label is added only once no other Node has it, so a move takes two rounds.
 
-    `decisions` has the result of `wanted` for each cluster that exists. `present` has the owner labels of each Node.
+    `decisions` has the result of `wanted` for each cluster that exists, or None if it is not assessed yet.
+    `present` has the owner labels of each Node.
     """
     owners = {key: node for decision in decisions.values() for key, node in (decision or {}).items()}
     undecided = {cluster for cluster, decision in decisions.items() if decision is None}

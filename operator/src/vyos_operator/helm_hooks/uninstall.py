@@ -12,6 +12,7 @@ from vyos_api import names
 from vyos_api.states_and_reasons import AvailableReason, ConditionType
 from vyos_operator.controllers import owner_labels
 from vyos_operator.controllers.cluster.status import conditions
+from vyos_operator.helm_hooks.checks import DEPLOYMENTS
 from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.kube_client import KubeClient, NotFound
 
@@ -22,19 +23,20 @@ MESSAGE = (
 
 
 async def run() -> None:
-    """Clear each status except for Available and the epochs, and remove owner labels."""
+    """Clear each status except for the epochs, and remove owner labels. Do nothing while the operator exists."""
     api, kind = KubeClient(client.ApiClient(await kube_client.configuration())), resources.CLUSTERS
     condition = {
-        "type": ConditionType.AVAILABLE,
         "status": "Unknown",
         "reason": AvailableReason.NOT_INSTALLED,
         "message": MESSAGE,
         "lastTransitionTime": conditions.timestamp(datetime.datetime.now(datetime.UTC)),
     }
-    body = {
-        "status": {"conditions": [condition], "owners": None, "members": None, "unknownMembers": None, "nodes": None}
-    }
+    unknown = [{"type": name, **condition} for name in (ConditionType.AVAILABLE, ConditionType.READY)]
+    body = {"status": {"conditions": unknown, "owners": None, "members": None, "unknownMembers": None, "nodes": None}}
     try:
+        if await _is_installed(api):  # this Job was applied like any other object, and not run as a hook
+            print("the operator is still installed, so there is nothing to do")
+            return
         if os.environ.get("OWNER_LABELS") == "true":
             nodes = await api.request("GET", resources.NODES.path(), accept=kube_client.METADATA_ONLY, what="Nodes")
             present = {node["metadata"]["name"]: owner_labels.of_node(node) for node in nodes.get("items") or ()}
@@ -47,6 +49,14 @@ async def run() -> None:
             raise
     finally:
         await api.close()
+
+
+async def _is_installed(api: KubeClient) -> bool:
+    try:
+        operator = await api.read(DEPLOYMENTS, os.environ["OPERATOR_NAMESPACE"], os.environ["OPERATOR_DEPLOYMENT"])
+    except NotFound:
+        return False
+    return "deletionTimestamp" not in operator["metadata"]
 
 
 if __name__ == "__main__":

@@ -27,7 +27,8 @@ from vyos_operator.kube.workqueue import Outage, Retry
 
 logger = logging.getLogger(__name__)
 
-APPLY = "application/apply-patch+yaml"
+APPLY = "application/apply-patch+yaml; charset=utf-8"
+"""With the charset, the library sends the body as it is, and does not encode it as JSON (see `_as_yaml`)."""
 MERGE = "application/merge-patch+json"
 STRATEGIC_MERGE = "application/strategic-merge-patch+json"
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
@@ -225,8 +226,8 @@ class KubeClient:
             raise NotLeading(f"{what}: this operator is no longer the leader")
         headers = {"Accept": accept, "Content-Type": content_type}
         serialized = await self._api.param_serialize(
-            method, path, query_params=list((query or {}).items()), header_params=headers, body=body,
-            auth_settings=["BearerToken"],
+            method, path, query_params=list((query or {}).items()), header_params=headers,
+            body=_as_yaml(body) if content_type == APPLY else body, auth_settings=["BearerToken"],
         )  # fmt: skip
         timeout = aiohttp.ClientTimeout(total=REQUEST_S)
         try:
@@ -248,6 +249,15 @@ class KubeClient:
         if authority is not None:
             with contextlib.suppress(OSError):  # the next failed request reads it again
                 self._api.rest_client.ssl_context.load_verify_locations(authority)
+
+
+def _as_yaml(body: Body | None) -> str:
+    """Encode a body as JSON that is also valid YAML, whatever texts an agent or a user has put into it.
+
+    YAML needs control characters escaped, but rejects the surrogate pairs with which JSON escapes an emoji.
+    """
+    text = json.dumps(body, ensure_ascii=False)
+    return re.sub(r"[\x7f-\uffff]", lambda character: f"\\u{ord(character[0]):04x}", text)
 
 
 def _log_event(regarding: Body, reason: str, note: str) -> None:

@@ -10,7 +10,7 @@ from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api import host_units
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind, Serving
 
 
 class ServiceComponent(Component):
@@ -31,6 +31,21 @@ class ServiceComponent(Component):
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.core.me
+        failures = self.units.failures
+        for report in self._member.node.report().groups:
+            # The core reports a failure only while it lasts. On a standby, nothing tests the unit again.
+            if report.name in failures and report.services not in (Serving.FAILED, Serving.ABSENT):
+                yield Problem(
+                    kind=ProblemKind.SERVICE,
+                    name="",
+                    state=Serving.FAILED,
+                    group=report.name,
+                    reason=DegradedReason.SERVICE_FAILED,
+                    effect=FailoverEffect.IMPAIRS_SERVICE,
+                    message=f"a host service failed when {me} last ran it ({failures[report.name]}): repair it there, "
+                    "then test it with vyos-cluster drill or force active",
+                    cause=failures[report.name],
+                )
         for group, units in self.units.forbidden.items():
             for unit, why in units.items():
                 yield Problem(

@@ -138,6 +138,27 @@ class ClusterServices:
             if record.restore and record.since_ms is not None and self._configures(unit)
         }
 
+    @property
+    def failures(self) -> Mapping[str, str]:
+        """How the units have failed in their last run on this node, by group. This outlasts a restart of the daemon."""
+        records = self._services.restorer.ledger.records
+        failures = {}
+        for name, units in self._units.items():
+            if texts := [records[unit].failure for unit in units if unit in records and records[unit].failure]:
+                failures[name] = "; ".join(texts)
+        return failures
+
+    def starting(self, name: str) -> tuple[str, ...]:
+        """Return the units that a group must run here, and that do not count as started yet."""
+        group = self._groups.get(name)
+        settled = group.started.union(group.forbidden) if group else ()
+        return tuple(unit for unit in self._running.get(name, ()) if unit not in settled)
+
+    def record_run(self, unit: str, failure: str) -> None:
+        """See `GroupPorts`."""
+        self._services.restorer.ledger.record_run(unit, failure)
+        self.on_change()
+
     def _configures(self, unit: str) -> bool:
         return any(unit in units for units in self._units.values())
 
@@ -215,7 +236,7 @@ class HostServices:
         on_crash: Callable[[Exception], None],
         on_change: Callable[[], None] = lambda: None,
     ) -> ClusterServices:
-        """Add a cluster. `on_change` is called when `forbidden`, `triggered` or `taken_over_ms` changes."""
+        """Add a cluster. `on_change` is called when a property of the result changes, or a unit has started."""
         cluster = ClusterServices(self, name, on_result, on_crash, on_change)
         self._clusters.append(cluster)
         return cluster

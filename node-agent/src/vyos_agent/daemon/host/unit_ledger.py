@@ -15,12 +15,14 @@ from vyos_api.agent.node_config import NodeConfig
 
 
 class UnitRecord(msgspec.Struct, frozen=True):
-    """What a unit was when this node first managed it."""
+    """What a unit was when this node first managed it, and how its last run here went."""
 
     restore: bool
     """Whether it was enabled and running."""
     since_ms: int | None = None
     """The wall-clock time; None if the record is only assumed."""
+    failure: str = ""
+    """How the unit failed; empty if it has not, or has started successfully since."""
 
 
 class SavedUnits(msgspec.Struct, frozen=True):
@@ -83,6 +85,12 @@ class UnitLedger:
     def record(self, unit: str, record: UnitRecord) -> None:
         """Add a unit's record, unless it has one."""
         self._update(SavedUnits(self._saved.listed, {unit: record, **self.records}))
+
+    def record_run(self, unit: str, failure: str) -> None:
+        """Set `UnitRecord.failure`, if the unit still has a record."""
+        if unit in self.records:
+            record = msgspec.structs.replace(self.records[unit], failure=failure)
+            self._update(SavedUnits(self._saved.listed, {**self.records, unit: record}))
 
     def forget(self, unit: str) -> None:
         """Remove a unit's record."""

@@ -55,6 +55,8 @@ class UnitTimeouts:
     kill_s: float = 5.0
     ended_s: float = 1.0
     """A unit that stops and runs again within this time was only restarted, which is no failure."""
+    started_s: float = 2.0
+    """How long a unit must run to count as started. With Type=simple, it is active even before it fails."""
     pause_s: float = 1.0
     """The pause after a pass that started or stopped a unit, so that a flapping unit cannot cause a busy loop."""
     again_s: float = 30.0
@@ -84,6 +86,9 @@ class GroupPorts(Protocol):
 
     async def spares(self, unit: str) -> bool:
         """Return whether the cluster no longer lists a unit, and must leave it running."""
+
+    def record_run(self, unit: str, failure: str) -> None:
+        """Remember how a unit has failed or, with "", that it has started."""
 
     def on_change(self) -> None:
         """Report that `UnitGroup.forbidden` or `UnitGroup.triggered` has changed."""
@@ -127,8 +132,10 @@ class UnitGroup:
         self.idle = asyncio.Event()
         """Set while no unit is wanted or running."""
         self._reported: tuple[Serving, str] | None = None
-        self._ran: set[str] = set()
-        """Units that ran since they became wanted."""
+        self._ran: dict[str, float] = {}
+        """Units that ran since they became wanted, and when they were first seen running."""
+        self.started: set[str] = set()
+        """Those of them that were still running `UnitTimeouts.started_s` later."""
         self._finished_oneshots: set[str] = set()
         """The wanted oneshot services that have finished successfully."""
         self._acted = False
@@ -148,7 +155,8 @@ class UnitGroup:
             self._reported = None
             self.idle.clear()
             self._backoff.worked()
-            self._ran.intersection_update(wanted)
+            self._ran = {unit: since_s for unit, since_s in self._ran.items() if unit in wanted}
+            self.started.intersection_update(wanted)
             self._finished_oneshots.intersection_update(wanted)
         self._wanted, self._units, self._life_ms = wanted, known, life_ms
         self._changed.set()
@@ -204,7 +212,9 @@ class UnitGroup:
             await self._wait(self._changed, self.times.pause_s)
         if self._signals == seen:
             self._signaled.clear()
-            await self._wait(self._signaled, CHECK_S)
+            starting = (self._ran.keys() & self._wanted).difference(self.started, self.forbidden)
+            waits_s = [self._ran[unit] + self.times.started_s - self._clock() for unit in starting]
+            await self._wait(self._signaled, min(waits_s, default=CHECK_S))
 
     async def _failed(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
@@ -212,6 +222,7 @@ class UnitGroup:
             self._log.warning("%s", text)
         self._report(state, text)
         self._ran.clear()
+        self.started.clear()
         self._finished_oneshots.clear()
         wait_s = self._backoff.failed() / 1000
         await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
@@ -272,6 +283,9 @@ class UnitGroup:
         await self.lease.arm(wanted, self._life_ms, int(self._clock() * 1000))
         for unit in wanted:
             await self._start(unit)
+            if unit not in self.started and self._clock() >= self._ran[unit] + self.times.started_s:
+                self.started.add(unit)
+                self._cluster.record_run(unit, "")
         return Serving.RUNNING, ""
 
     async def _affected(self, unit: str) -> AffectedUnits:
@@ -364,7 +378,11 @@ class UnitGroup:
         if state.at_rest and unit in self._ran:
             state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
             if state.at_rest:
-                raise UnitError(Serving.FAILED, await self._how_it_ended(unit, state))
+                failure = await self._how_it_ended(unit, state)
+                # `systemctl stop` says nothing about the next start.
+                if state.active == "failed" or unit not in self.started:
+                    self._cluster.record_run(unit, failure)
+                raise UnitError(Serving.FAILED, failure)
         # If the group was just released, the unit may still be stopping. systemd then starts it after the stop.
         if state.at_rest or (unit not in self._ran and (state.job or state.active == "deactivating")):
             self._report(Serving.STARTING)
@@ -375,10 +393,12 @@ class UnitGroup:
         state = await self._settle(unit, lambda state: state.active not in BUSY and not state.job, self.times.start_s)
         if state.active not in UP and not await self._runs_once(unit, state):
             self._acted = True
-            raise UnitError(Serving.FAILED, await self._how_it_started(unit, state))
+            failure = await self._how_it_started(unit, state)
+            self._cluster.record_run(unit, failure)
+            raise UnitError(Serving.FAILED, failure)
         if unit not in self._ran:
             self._log.info("%s runs", unit)
-        self._ran.add(unit)
+            self._ran[unit] = self._clock()
 
     async def _runs_once(self, unit: str, state: UnitState) -> bool:
         """Return whether this is a oneshot service that has ended successfully."""

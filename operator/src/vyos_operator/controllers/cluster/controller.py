@@ -18,7 +18,6 @@ from http import HTTPStatus
 
 from vyos_api import names
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.runtime.log_format import ClusterLogger
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import Plan, World
 from vyos_operator.controllers.cluster.plan import Assessment, assess, plan_for
@@ -56,6 +55,7 @@ class ClusterController(Controller):
         for name, history in self.watches.histories.items():
             self.watches.reserve_addresses(name, frozenset())
             history.contradicted_since_s = None
+            history.down = frozenset()
         self.watches.agent_leases.extend()
         super().begin_leading()
 
@@ -95,9 +95,8 @@ class ClusterController(Controller):
         return plan.requeue_s
 
     def _record(self, name: str, plan: Plan) -> None:
-        if plan.unreadable_status:
-            ClusterLogger(logger, name).warning("the status cannot be read, so keys, status and Events stay unchanged")
         history = self.watches.histories[name]
+        history.down = plan.down
         history.contradicted_since_s = (history.contradicted_since_s or time.monotonic()) if plan.contradicted else None
         if plan.holds is not None:
             self.watches.reserve_addresses(name, plan.holds)

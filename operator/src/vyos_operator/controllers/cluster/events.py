@@ -6,7 +6,7 @@ Each plan has all recent Events. An Event's name is derived from what happened, 
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.keys import secret_strength
@@ -49,6 +49,7 @@ ACTIONS: dict[str, str] = {
 """The `action` field of the Event for each reason of an owner change."""
 WEAK_SECRET = "WeakSecret"  # noqa: S105 (a reason, no password)
 SERVICE_TAKEN_OVER = "ServiceTakenOver"
+MEMBER_RETURNED = "MemberReturned"
 SAME_OWNER_REASONS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
 """Reasons for a new epoch without a new owner, for which there is no Event."""
 
@@ -71,6 +72,14 @@ def of_cluster(
         *(_ownership_events(world, running, status) if running else ()),
         *(_problem_events(world, running, status) if running else ()),
     )
+
+
+def of_returns(world: World, members: Iterable[str]) -> Iterator[Body]:
+    """Yield an Event for each of these members, which were down."""
+    for member in sorted(members):
+        identity = ("returned", member, conditions.timestamp(world.now))
+        note = f"{member} has returned: it reports, and its heartbeats arrive."
+        yield manifests.event(world, *identity, reason=MEMBER_RETURNED, note=note, warning=False)
 
 
 def _verdict_events(world: World, verdict: ValidationResult, status: Status) -> tuple[Body, ...]:
@@ -100,7 +109,8 @@ def _pause_events(world: World, fields: Body, status: Status) -> Iterator[Body]:
     before = {(condition.reason, condition.observed_generation) for condition in status.conditions}
     for condition in fields["conditions"]:
         reason, note = condition["reason"], condition["message"]
-        if reason == ProgrammedReason.PAUSED and (reason, condition["observedGeneration"]) not in before:
+        is_paused = condition["type"] == ConditionType.PROGRAMMED and reason == ProgrammedReason.PAUSED
+        if is_paused and (reason, condition["observedGeneration"]) not in before:
             identity = ("paused", str(condition["observedGeneration"]))
             yield manifests.event(world, *identity, reason=reason, note=note, warning=False)
 

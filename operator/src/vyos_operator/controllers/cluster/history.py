@@ -31,6 +31,8 @@ class ClusterHistory:
         self.witness = WitnessChanges()
         self.contradicted_since_s: float | None = None
         """The monotonic time since which the members' reports contradict the Available condition."""
+        self.down: frozenset[str] = frozenset()
+        """See `World.were_down`."""
         self._body = body
         self._owners: dict[str, _Ownership] = {}
 

@@ -19,6 +19,8 @@ REPORTER = f"{names.GROUP}/operator"
 """The reportingController of all Events."""
 LABELED_GROUPS = f"{names.GROUP}/labeled-groups"
 """Annotation of a ConfigMap: the groups with labelOwner, separated by commas."""
+ON_CORDON = f"{names.GROUP}/on-cordon"
+"""Annotation of a ConfigMap: the value of spec.onCordon."""
 EVENT_NAMESPACE = "default"
 """The only namespace in which `kubectl describe` finds Events about cluster-scoped objects."""
 EVENT_NOTE_BYTES = 1024
@@ -57,12 +59,12 @@ def uid_of(body: Body) -> str:
     return str(body["metadata"].get("uid", ""))
 
 
-def with_labeled_groups(config_map: Body, labeled: Collection[str]) -> Body:
-    """Return a member's ConfigMap with an annotation that lists the groups with labelOwner."""
-    if not labeled:
-        return config_map
+def with_spec_facts(config_map: Body, labeled: Collection[str], on_cordon: str) -> Body:
+    """Annotate a member's ConfigMap with the fields that only the operator needs, after a rejected edit."""
     meta = config_map["metadata"]
-    annotations = {**meta["annotations"], LABELED_GROUPS: ",".join(labeled)}
+    annotations = {**meta["annotations"], ON_CORDON: on_cordon}
+    if labeled:
+        annotations[LABELED_GROUPS] = ",".join(labeled)
     return {**config_map, "metadata": {**meta, "annotations": annotations}}
 
 

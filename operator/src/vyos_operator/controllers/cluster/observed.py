@@ -81,6 +81,8 @@ class World:
     witness_changes: tuple[WitnessChange, ...] = ()
     previous_owners: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The previous owner of each group whose owner has changed."""
+    were_down: frozenset[str] = frozenset()
+    """The members that an earlier plan has found to be down, and whose return has had no Event yet."""
     used_addresses: UsedAddresses = dataclasses.field(default_factory=UsedAddresses)
     """Addresses of Nodes, pods and the API server."""
     local_services: LocalServices = dataclasses.field(default_factory=dict)
@@ -109,8 +111,8 @@ class Plan:
     events: tuple[Body, ...] = ()
     status: Body | None = None
     """The operator's complete part of the status; None if it is up to date."""
-    unreadable_status: bool = False
-    """Whether the status is unreadable. If so, the keys, the status and the Events stay unchanged."""
+    down: frozenset[str] = frozenset()
+    """The next plan's `World.were_down`."""
     holds: frozenset[AddressOnNode] | None = None
     """Addresses that agents may hold after these changes; None if the configuration stays unchanged."""
     contradicted: bool = False

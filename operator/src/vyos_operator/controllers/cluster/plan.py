@@ -5,13 +5,11 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from pydantic import ValidationError
-
 from vyos_api import names
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.member_liveness import milliseconds
-from vyos_api.models.status import Status
+from vyos_api.models.status import Status, read_status
 from vyos_api.states_and_reasons import (
     AcceptedReason,
     AvailableReason,
@@ -19,6 +17,7 @@ from vyos_api.states_and_reasons import (
     FailoverEffect,
     FailoverReason,
     Liveness,
+    State,
 )
 from vyos_operator.controllers.cluster import events, key_rotation, manifests
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
@@ -45,8 +44,7 @@ class Assessment:
 
     world: World
     verdict: ValidationResult
-    status: Status | None
-    """None if the status is unreadable."""
+    status: Status
     labeled: Collection[str] = ()
     """The groups with labelOwner, in the last spec that was applied."""
     running: NodeConfig | None = None
@@ -63,14 +61,16 @@ def assess(world: World) -> Assessment:
     """Validate a cluster's spec, and compare its members' reports."""
     if "deletionTimestamp" in world.cluster["metadata"]:
         return Assessment(world, ValidationResult(rejection=None), Status())
-    status = _status(world.cluster.get("status") or {})
-    verdict = validation.validate(world, status or Status())
+    status, unreadable = read_status(world.cluster.get("status") or {})
+    verdict = validation.validate(world, status)
     spec = verdict.rendering.spec if verdict.rendering is not None else None
     labeled = sorted(g.name for g in spec.groups if g.label_owner) if spec else last_known.labeled_groups(world)
     running = verdict.configs[0] if verdict.configs else _running(world)
-    if status is None or running is None:
+    if running is None:
         return Assessment(world, verdict, status, labeled)
-    return Assessment(world, verdict, status, labeled, running=running, health=_health(world, running, status))
+    return Assessment(
+        world, verdict, status, labeled, running=running, health=_health(world, running, status, unreadable)
+    )
 
 
 def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: Sequence[str] = ()) -> Plan:
@@ -83,10 +83,7 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     if "deletionTimestamp" in meta:
         return Plan()
     holds = verdict.rendering.requested if verdict.rendering is not None else None
-    sealing = Sealing(world, status or Status())
-    if status is None:
-        # Apply only configurations: an empty status would mean that no member has a key, and that every owner is new
-        return Plan(apply=_to_apply(_children(assessment, None, sealing)), holds=holds, unreadable_status=True)
+    sealing = Sealing(world, status)
     rotation = _rotation(world, verdict, status, assessment.health)
     children = _children(assessment, rotation, sealing)
     fields = conditions.fields(
@@ -105,13 +102,20 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     child_missing = bool(status.observed_generation) and any(existing is None for _, existing in children)
     contradicted = _is_contradicted(status, fields)
     wait_s = max(0.0, CONTRADICTION_S - world.contradicted_s) if contradicted else 0.0
-    is_changing = _just_moved(world, status) or _just_left(world, status)
+    state = assessment.health
+    is_changing = _just_moved(world, status) or _just_left(world, status) or (state is not None and state.starting)
+    returned = _returned(world, state, status)
+    down = world.were_down.union(state.dead).intersection(state.members) if state is not None else frozenset()
     return Plan(
         verify_uid=meta.get("uid") if child_missing else None,
         apply=(*_to_apply(children), *_missing_leases(world, status)),
         delete=_to_delete(world, verdict),
         prune=_to_prune(status, verdict),
-        events=events.of_cluster(world, verdict, fields, assessment.running, status),
+        events=(
+            *events.of_cluster(world, verdict, fields, assessment.running, status),
+            *events.of_returns(world, returned),
+        ),
+        down=down - returned,
         status=None if wait_s or conditions.same(fields, world.cluster.get("status") or {}) else fields,
         holds=holds,
         contradicted=contradicted,
@@ -168,7 +172,7 @@ def _just_left(world: World, status: Status) -> set[str]:
     return {problem.name for problem in reported if problem.state == Liveness.LEFT and _is_recent(world, problem.since)}
 
 
-def _health(world: World, running: NodeConfig, status: Status) -> Health:
+def _health(world: World, running: NodeConfig, status: Status, unreadable: Collection[str]) -> Health:
     absent, left = agent_pods.absences(running.members, world), _just_left(world, status)
     # Take the field paths from the spec, because `running` may list the members in a different order.
     groups = [group.members for group in (world.rendered().spec or running).groups]
@@ -177,7 +181,39 @@ def _health(world: World, running: NodeConfig, status: Status) -> Health:
             absent[member] = agent_pods.RESTARTING
         elif absence in (agent_pods.NO_NODE, agent_pods.NO_POD):
             absent[member] = dataclasses.replace(absence, why=f"{absence.why} ({spec_fields.member(groups, member)})")
-    return health.assess(running, status, absent, moved=_just_moved(world, status), expired=_expired(world, status))
+    for member in running.members:
+        if member in unreadable:
+            absent.setdefault(member, agent_pods.UNREADABLE_ENTRY)
+    return health.assess(
+        running,
+        status,
+        absent,
+        moved=_just_moved(world, status),
+        expired=_expired(world, status).union(unreadable),
+        new=list(_just_configured(world, running)),
+    )
+
+
+def _just_configured(world: World, running: NodeConfig) -> Iterator[str]:
+    """Yield the members whose ConfigMap is about to be created, or was created within REPORTED_S."""
+    created = {body["metadata"]["name"]: body["metadata"].get("creationTimestamp") for body in world.config_maps}
+    for member in running.members:
+        name = names.config_map(running.cluster, member)
+        if name not in created or _is_recent(world, created[name]):
+            yield member
+
+
+def _returned(world: World, state: Health | None, status: Status) -> frozenset[str]:
+    """Return the members that were down, and are heard again.
+
+    A dead member's entry also seems alive while no peer can report it: if none runs, or the peer still listens.
+    """
+    if state is None or len(state.living) < 2:
+        return frozenset()
+    states = (group.state for entry in status.nodes if entry.name in state.living for group in entry.groups or ())
+    if State.LISTENING in states:
+        return frozenset()
+    return world.were_down.intersection(state.living).difference(state.stale, state.unheard)
 
 
 def _rotation(world: World, verdict: ValidationResult, status: Status, state: Health | None) -> Rotation | None:
@@ -197,7 +233,7 @@ def _children(
     """Return pairs of desired and existing object, in the order in which the objects must be written.
 
     The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it. If the spec
-    is not applied, the existing ConfigMaps are kept, except for `maintenance`, and for the keys of a restarted agent.
+    is not applied, the existing ConfigMaps are kept, except for `last_known.updated` and a restarted agent's keys.
     """
     world, verdict, labeled = assessment.world, assessment.verdict, assessment.labeled
     wanted: list[tuple[Body, Body | None]] = []
@@ -208,16 +244,21 @@ def _children(
         wanted.append((manifests.key_secret(name, rotation.keys, world.agent_namespace), world.key_secret))
     existing_maps = {body["metadata"]["name"]: body for body in world.config_maps}
     if verdict.rendering is not None:
+        assert verdict.rendering.spec is not None, "only a valid spec is applied"
+        on_cordon: str = verdict.rendering.spec.on_cordon
         built = verdict.rendering.config_maps
         for config in verdict.configs:
             body = built[config.node] = built.get(config.node) or manifests.config_map(config, world.agent_namespace)
             existing = existing_maps.get(body["metadata"]["name"])
-            wanted.append((sealing.add(manifests.with_labeled_groups(body, labeled), existing), existing))
+            wanted.append((sealing.add(manifests.with_spec_facts(body, labeled, on_cordon), existing), existing))
         wanted = [(manifests.inherit(body, world.cluster), existing) for body, existing in wanted]
     else:
-        edited = (manifests.config_map(config, world.agent_namespace) for config in last_known.with_maintenance(world))
+        on_cordon = last_known.on_cordon(world)
+        edited = (manifests.config_map(config, world.agent_namespace) for config in last_known.updated(world))
         kept = existing_maps | {
-            body["metadata"]["name"]: manifests.inherit(manifests.with_labeled_groups(body, labeled), world.cluster)
+            body["metadata"]["name"]: manifests.inherit(
+                manifests.with_spec_facts(body, labeled, on_cordon), world.cluster
+            )
             for body in edited
         }
         wanted += [
@@ -259,14 +300,6 @@ def _to_prune(status: Status, verdict: ValidationResult) -> tuple[str, ...]:
         *(names.node_manager(entry.name) for entry in status.nodes if entry.name not in configured),
         *(names.group_manager(group.name) for group in status.groups if group.name not in groups),
     )
-
-
-def _status(raw: Body) -> Status | None:
-    """Parse the status; None if it is invalid, for example because a newer release wrote it."""
-    try:
-        return Status.model_validate(raw)
-    except ValidationError:
-        return None
 
 
 def _running(world: World) -> NodeConfig | None:

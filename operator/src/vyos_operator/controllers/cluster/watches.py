@@ -112,6 +112,7 @@ class ClusterWatches:
             witness=self._leases.get(names.witness_lease(name)),
             witness_changes=tuple(history.witness.latest.values()),
             previous_owners=history.previous_owners,
+            were_down=history.down,
             used_addresses=facts.used_addresses,
             rendering=history.rendering,
         )
@@ -251,6 +252,7 @@ class ClusterWatches:
 
     def _enqueue_with_member(self, node: str) -> None:
         self.enqueue(name for name, history in self.histories.items() if node in history.rendering.members)
+        self.enqueue_configured_on(node)  # a rejected spec may omit it
 
     def _enqueue_reported_by(self, node: str) -> None:
         self.enqueue(name for name, history in self.histories.items() if node in history.reporters)

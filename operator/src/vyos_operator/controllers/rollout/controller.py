@@ -1,14 +1,14 @@
 """Keeps a rollout from replacing the last working member (docs/decisions/0019).
 
 Watches: the agents' pods and ControllerRevisions, the labels of Nodes, and the assessment of each cluster. Plans:
-`decision.decide` for each cluster, and `pod_protection.plan` for all. Writes: a condition of the agents' pods.
+`decision.decide` for each cluster, and `pod_protection.plan` for all. Writes: a condition and a label of the pods.
 """
 
 from __future__ import annotations
 
 import datetime
 import functools
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_operator.controllers.cluster import manifests
@@ -16,7 +16,8 @@ from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.controller import Controller
 from vyos_operator.controllers.rollout import decision, pod_protection
-from vyos_operator.controllers.rollout.pod_protection import ObservedAgent, Protection
+from vyos_operator.controllers.rollout.decision import Decision
+from vyos_operator.controllers.rollout.pod_protection import ObservedAgent
 from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.cache import Cache, Key
 from vyos_operator.kube.kube_client import KubeClient
@@ -36,8 +37,8 @@ class RolloutController(Controller):
         self._is_enabled, self._clusters = settings.protect_last_member, clusters
         self._agents: dict[str, ObservedAgent] = {}
         """The agent on each Node."""
-        self._decisions: dict[str, Mapping[str, Protection]] = {}
-        """The protected pods of each cluster that this leader has assessed."""
+        self._decisions: dict[str, Decision] = {}
+        """The decision for each cluster that this leader has assessed."""
 
         of_agents = functools.partial(ResourceWatch, namespace=settings.agent_namespace)
         self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, self._cluster_changed)
@@ -60,30 +61,54 @@ class RolloutController(Controller):
         super().begin_leading()
 
     async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> float | None:
-        """Add and remove the pods' condition."""
+        """Add and remove the pods' condition and label."""
         decisions = [self._decisions.get(cluster) for _, cluster in self._uids.rows]
         pods = {pod_name: pod for (_, pod_name), pod in self._pods.rows.items()}
-        plan = pod_protection.plan(decisions, pods, self._agents.values(), now)
-        for patch in plan.patches:
+        protected = [None if decided is None else decided.pods for decided in decisions]
+        plan = pod_protection.plan(protected, pods, self._agents.values(), now)
+        needed = [None if decided is None else decided.needed for decided in decisions]
+        for patch in (*plan.patches, *pod_protection.label_patches(needed, pods.values())):
             await api.patch(resources.PODS, patch, sub="status", content_type=kube_client.STRATEGIC_MERGE)
         return plan.requeue_s
 
+    def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
+        """Return all clusters, because the patches end at the first error."""
+        return self._decisions.keys()
+
     def _review(self, assessment: Assessment) -> Iterable[Problem]:
-        decided = decision.decide(assessment, self._agents if self._is_enabled else {})
-        if self._decisions.get(assessment.name) != decided.pods:
-            self._decisions[assessment.name] = decided.pods
+        before = self._decisions.pop(assessment.name, None)
+        others = [other for other in self._decisions.values() if other.needed or other.mismatches]
+        decided = decision.decide(assessment, self._agents if self._is_enabled else {}, others)
+        self._decisions[assessment.name] = decided
+        if before is None or (before.pods, before.needed) != (decided.pods, decided.needed):
             self.enqueue_all()
+        self._notify_others(before or Decision(), decided)
         if decided.requeue_s is not None:
             self._clusters.queue.enqueue(assessment.name, delay_s=decided.requeue_s)
         return decided.waiting
 
+    def _notify_others(self, before: Decision, after: Decision) -> None:
+        """Enqueue the clusters whose decision may depend on this change of another one."""
+        needed = before.needed ^ after.needed
+        mismatches = before.mismatches ^ after.mismatches
+        if not (needed or mismatches):
+            return
+        # What a third cluster says too is no news. Otherwise, one dead router would make each cluster enqueue all.
+        for other in self._decisions.values():
+            if other is not after:
+                needed -= other.needed
+                mismatches -= other.mismatches
+        for member in needed.union(mismatch.member for mismatch in mismatches):
+            self._clusters.watches.enqueue_configured_on(member)
+
     def _cluster_changed(self, key: Key, *_: str | None) -> None:
-        self._decisions.pop(key[1], None)
+        self._notify_others(self._decisions.pop(key[1], Decision()), Decision())
         if self._is_enabled:
             self.enqueue_all()
 
     def _pod_changed(self, key: Key, before: Body | None, after: Body | None) -> None:
         self._update({pod["node"] for pod in (before, after) if pod is not None and pod["node"]})
+        self.enqueue_all()
 
     def _revision_changed(self, key: Key, *_: Body | None) -> None:
         self._update(list(self._agents))

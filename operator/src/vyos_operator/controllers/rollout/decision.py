@@ -9,13 +9,14 @@ from __future__ import annotations
 import dataclasses
 import datetime
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group
 from vyos_api.lease_timing import has_witness, votes_needed
-from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, FailoverReason, Quorum
+from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, FailoverReason, ProblemKind, Quorum
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.cluster.status import failover, problems, wording
 from vyos_operator.controllers.cluster.status.health import READY
@@ -24,7 +25,20 @@ from vyos_operator.controllers.rollout.pod_protection import ObservedAgent, Prot
 REDETECTION_S = 30
 """How long a new agent may need to detect a fault that its predecessor reported."""
 _MOVES_THE_GROUP = (FailoverEffect.BLOCKS_TAKEOVER, FailoverEffect.RANKS_LOWER)
+_BETWEEN_MEMBERS = (ProblemKind.GATEWAY, ProblemKind.LINK, ProblemKind.CONNECTIONS)
 _OF_CONNECTIONS = (FailoverEffect.LOSES_CONNECTIONS, FailoverEffect.LOSES_SOME_CONNECTIONS)
+
+
+class Mismatch(NamedTuple):
+    """A problem between a standby and its owner, such as another ruleset, or a firewall that blocks connection sync.
+
+    It counts against the standby. If two groups have different owners, both routers have it, so neither is worse.
+    """
+
+    member: str
+    among: frozenset[str]
+    """The members of the group."""
+    identity: tuple[str, str, str]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -37,6 +51,9 @@ class Decision:
     """That a rollout waits, and why; empty if none waits."""
     requeue_s: float | None = None
     """When the decision may change without an event."""
+    needed: frozenset[str] = frozenset()
+    """The protected members for which no other member could stand in."""
+    mismatches: frozenset[Mismatch] = frozenset()
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -52,22 +69,39 @@ class _Budget:
     """The members to protect if too few work."""
     protection: Protection = Protection.WORKING
 
+    @property
+    def working(self) -> list[str]:
+        return [member for member in self.members if member not in self.not_working]
 
-def decide(assessment: Assessment, agents: Mapping[str, ObservedAgent]) -> Decision:
-    """Return which pods to protect. `agents` has the agent on each Node, unless its pod is terminating."""
-    if assessment.status is None:
-        members = (agents.get(member) for member in assessment.world.rendered().members)
-        return Decision({pod.name: pod.protection for pod in members if pod and pod.name and pod.protection})
+    @property
+    def needed(self) -> Sequence[str]:
+        """The members to protect if there is no choice; otherwise empty."""
+        if len(self.working) < self.count:
+            return self.fallback
+        return self.working if len(self.working) == self.count else ()
+
+
+def decide(assessment: Assessment, agents: Mapping[str, ObservedAgent], others: Collection[Decision] = ()) -> Decision:
+    """Return which pods to protect. `agents` has the agent on each Node, unless its pod is terminating.
+
+    `others` are the decisions of the other clusters. Clusters share pods, so two of them that each protect another
+    router of a pair would stop a rollout forever.
+    """
     if assessment.running is None or agents.keys().isdisjoint(assessment.running.members):
         return Decision()
-    rollout = _Rollout(assessment, agents)
+    rollout = _Rollout(assessment, agents, {mismatch for other in others for mismatch in other.mismatches})
     pods = rollout.pods
     protected: dict[str, Protection] = {}
     waiting: list[Problem] = []
-    for budget in rollout.budgets():
-        working = [member for member in budget.members if member not in budget.not_working]
+    budgets = list(rollout.budgets())
+    needed = frozenset(member for budget in budgets for member in budget.needed)
+    protected_anyway = needed.union(*(other.needed for other in others))
+    for budget in budgets:
+        working = budget.working
         # All groups and clusters use the same order. Otherwise two groups could protect both routers of a pair.
-        working.sort(key=lambda member: (pods[member].outdated, member not in protected, member))
+        working.sort(
+            key=lambda member: (pods[member].outdated, member not in protected_anyway, member not in protected, member)
+        )
         kept = working[: budget.count] if len(working) >= budget.count else budget.fallback
         for member in kept:
             protected[member] = budget.protection.stricter(protected.get(member))
@@ -80,17 +114,20 @@ def decide(assessment: Assessment, agents: Mapping[str, ObservedAgent]) -> Decis
         pods={name: protection for member, protection in protected.items() if (name := pods[member].name)},
         waiting=tuple(msgspec.structs.replace(problem, reason=DegradedReason.ROLLOUT_WAITING) for problem in waiting),
         requeue_s=min(filter(None, map(rollout.redetection_s, starts)), default=None),
+        needed=needed,
+        mismatches=rollout.mismatches,
     )
 
 
 class _Rollout:
     """The pods and the reports of one running cluster."""
 
-    def __init__(self, assessment: Assessment, agents: Mapping[str, ObservedAgent]) -> None:
+    def __init__(
+        self, assessment: Assessment, agents: Mapping[str, ObservedAgent], of_other_clusters: Collection[Mismatch]
+    ) -> None:
         running, health, status = assessment.running, assessment.health, assessment.status
         assert running is not None
         assert health is not None
-        assert status is not None
         self._running, self._health, self._now = running, health, assessment.world.now
         self.pods = {member: agents[member] for member in running.members if member in agents}
         self.moves = {g.name: datetime.datetime.fromisoformat(g.since) for g in status.groups if g.since}
@@ -102,6 +139,14 @@ class _Rollout:
             group.name: list(failover.of_group(group, [self._entries[member] for member in self._counted(group)]))
             for group in running.groups
         }
+        self.mismatches = frozenset(
+            Mismatch(problem.member, frozenset(group.members), self._identity(problem))
+            for group in running.groups
+            for problem in self._problems[group.name]
+            if problem.kind in _BETWEEN_MEMBERS
+            and problem.effect not in (*_MOVES_THE_GROUP, FailoverEffect.RISKS_OUTAGE)
+        )
+        self._all_mismatches = self.mismatches.union(of_other_clusters)
 
     def budgets(self) -> Iterator[_Budget]:
         """Yield a disruption budget for each group, and for the quorum unless it needs every member."""
@@ -187,12 +232,12 @@ class _Rollout:
 
     def _is_shared(self, problem: Problem, group: Group) -> bool:
         """Return whether all members of a group have a problem."""
-        reported = self._problems[group.name]
-        # Each standby has a difference from its owner. If two groups have different owners, both routers have it.
-        if problem.name in self._running.members:
-            reported = [other for of_group in self._problems.values() for other in of_group]
-        members = {other.member for other in reported if self._identity(other) == self._identity(problem)}
-        return members.issuperset(self._counted(group))
+        identity = self._identity(problem)
+        members = {other.member for other in self._problems[group.name] if self._identity(other) == identity}
+        return all(
+            member in members or Mismatch(member, frozenset(group.members), identity) in self._all_mismatches
+            for member in self._counted(group)
+        )
 
     def _identity(self, problem: Problem) -> tuple[str, str, str]:
         """Return what is equal if two members have the same problem. Each names a difference after the other one."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import enum
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from vyos_api import names
 from vyos_api.agent.node_config import Requirement
@@ -15,6 +15,9 @@ from vyos_operator.controllers.cluster.status.conditions import timestamp
 from vyos_operator.kube.resources import Body
 
 CONDITION = f"{names.GROUP}/Protected"
+NEEDED = f"{names.GROUP}/last-working-member"
+"""The label of the pod on a router that must not go down now. Tools such as kured can wait while a pod has it, and the
+chart's admission policy warns about a cordon of its Node."""
 REVISION = "controller-revision-hash"
 """The label that a pod shares with the ControllerRevision of its template."""
 WAKE_S = 1
@@ -114,6 +117,21 @@ def plan(
         if not changed and abs(now.timestamp() - woken_ms / 1000) >= requeue_s:
             changed = [name]
     return ProtectionPlan(tuple(_patch(pods[name], wanted.get(name), now) for name in changed), requeue_s)
+
+
+def label_patches(needed: Collection[frozenset[str] | None], pods: Iterable[Body]) -> Iterator[Body]:
+    """Yield the patches of pods/status that add and remove the label NEEDED.
+
+    `needed` has the Nodes that each cluster needs; None if they are not known yet. No label is removed until all are.
+    """
+    nodes = frozenset().union(*filter(None, needed))
+    for pod in pods:
+        meta = pod["metadata"]
+        is_needed = pod["node"] in nodes
+        is_labeled = NEEDED in (meta.get("labels") or {})
+        if is_needed != is_labeled and (is_needed or None not in needed) and "deletionTimestamp" not in meta:
+            labels = {NEEDED: "true" if is_needed else None}
+            yield {"metadata": {"namespace": meta["namespace"], "name": meta["name"], "labels": labels}}
 
 
 def _protection(pod: Body) -> Protection | None:

@@ -10,7 +10,7 @@ import contextlib
 import dataclasses
 import datetime
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from vyos_operator.controllers.cluster import manifests
@@ -96,6 +96,10 @@ class ServiceController(Controller):
         await api.send_events(plan.events)
         if errors:
             raise errors[0]
+
+    def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
+        """Return the clusters of the Services whose status is out of date."""
+        return {assignment.service.cluster for assignment in self.plan(now).writes}
 
     def _of_cluster(self, cluster: str) -> Iterable[Assignment]:
         return load_balancer.assign(*self._inputs(self._services.of(cluster)))

@@ -11,8 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
+from vyos_api import limits
 from vyos_api.agent.node_config import NodeConfig
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import World
@@ -68,19 +70,35 @@ def labeled_groups(world: World) -> list[str]:
     return sorted({name for text in recorded if text for name in text.split(",")})
 
 
-def with_maintenance(world: World) -> Iterator[NodeConfig]:
-    """Apply only the `maintenance` field of a rejected spec, and yield the configurations that this changes.
+def on_cordon(world: World) -> str:
+    """Return onCordon of the last spec that was applied. 0.3 did not record it, so the newest spec may stand in."""
+    recorded = ((body["metadata"].get("annotations") or {}).get(manifests.ON_CORDON) for body in world.config_maps)
+    newest = (world.cluster.get("spec") or {}).get("onCordon", "")
+    return str(next(filter(None, recorded), newest))
 
-    An administrator must be able to take a router out of service, whatever else is wrong.
+
+def updated(world: World) -> Iterator[NodeConfig]:
+    """Yield the configurations that must change although the spec is rejected.
+
+    An administrator must be able to take a router out of service, whatever else is wrong. So the last accepted
+    configuration follows `maintenance` and cordons. It also follows the Nodes' addresses, for unicast heartbeats.
     """
     spec = world.cluster.get("spec") or {}
     if spec.get("paused"):
         return
     wanted = {group["name"]: group.get("maintenance") or () for group in spec.get("groups") or ()}
-    for config in configs(world):
+    accepted = list(configs(world))
+    nodes = [config.node for config in accepted]
+    standbys = cordoned(world, nodes) if on_cordon(world) == "Standby" else frozenset()
+    targets, shared_ips = addresses(world, nodes)
+    for config in accepted:
         groups = tuple(
             replace(g, maintenance=tuple(member for member in wanted.get(g.name, g.maintenance) if member in g.members))
             for g in config.groups
         )
-        if groups != config.groups:
-            yield replace(config, groups=groups)
+        current = replace(config, groups=groups, standby=config.node in standbys)
+        if config.unicast:
+            known = {node: ips[: limits.NODE_ADDRESSES] for node, ips in targets.items() if ips}
+            current = replace(current, nodes={**config.nodes, **known}, shared_node_addresses=shared_ips or UNSET)
+        if current != config:
+            yield current

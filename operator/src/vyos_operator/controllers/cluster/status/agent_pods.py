@@ -33,6 +33,9 @@ EXPIRED_LEASE = Absence(
     "see the log of its kube-sync container, which needs the rules of kube-proxy unless agents.apiServer is set",
     dead=False,
 )
+UNREADABLE_ENTRY = Absence(
+    "has an entry in status.nodes that cannot be read", "check its clock and the version of its agent", dead=False
+)
 NO_POD = Absence(
     "has no agent pod",
     "check the nodeSelector, tolerations and Events of the agents' DaemonSet (kubectl describe), or name another Node",

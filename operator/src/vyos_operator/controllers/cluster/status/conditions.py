@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import itertools
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from vyos_api import limits
@@ -17,6 +17,7 @@ from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.models.status import Condition, Status
 from vyos_api.models.v1alpha1 import Spec
+from vyos_api.problems import causes_first
 from vyos_api.states_and_reasons import (
     OWNING,
     AcceptedReason,
@@ -28,11 +29,12 @@ from vyos_api.states_and_reasons import (
     FailoverReason,
     ProblemKind,
     ProgrammedReason,
+    ReadyReason,
     VerifiedReason,
 )
 from vyos_operator.controllers.cluster.key_rotation import Rotation
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
-from vyos_operator.controllers.cluster.status import failover, fast_takeover, problems, wording
+from vyos_operator.controllers.cluster.status import failover, fast_takeover, problems, readiness, wording
 from vyos_operator.controllers.cluster.status.health import Health
 
 UNKNOWN_OWNER, NO_OWNER = "<unknown>", "<none>"
@@ -40,6 +42,12 @@ NOTHING_RUNS = "No member runs this cluster yet: see the Programmed condition."
 OVERRIDE = "If this lasts, fix the cause, run helm rollback, or set the chart value agents.protectLastMember=false."
 SEE_PROGRAMMED = "if this lasts, see the Programmed condition."
 IF_IT_LASTS = "If this lasts, run `vyos-cluster explain` to see what the members are waiting for."
+_OF_PROBLEMS: Mapping[str, ConditionReason] = {
+    **{reason.value: reason for reason in ProgrammedReason},
+    **{reason.value: reason for reason in FailoverReason},
+    **{reason.value: reason for reason in DegradedReason},
+}
+"""The reasons that a problem can give to Ready. An agent may state any text."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -91,8 +99,10 @@ def fields(
     ]
     if running is not None and health is not None and running.fast_takeover_ms:
         results.append(Result(ConditionType.FAST_TAKEOVER_ARMED, *fast_takeover.arming(running, health, status)))
-    results += progress(*results[:3])
     before = {condition.type: condition for condition in status.conditions}
+    others = {result.type: result for result in results}
+    summary = ready(others, running, health, status, spec)
+    results += [summary, *progress(summary, verdict)]
     status_fields: dict[str, Any] = {
         "observedGeneration": generation,
         "conditions": [_condition(result, before.get(result.type), generation, now) for result in results],
@@ -313,23 +323,102 @@ def degraded(health: Health | None, spec: Spec | None, observed: Sequence[Proble
         others = wording.sentences(sentence for sentence in sentences if sentence not in waiting)
         message = f"{wording.sentences(waiting)} {OVERRIDE} {others}".rstrip()
         return Result(kind, "True", DegradedReason.ROLLOUT_WAITING, message)
+    if not by_reason and health.starting:
+        return Result(kind, "Unknown", DegradedReason.NOT_RUNNING, f"Waiting for {wording.names(health.starting)}.")
     if not by_reason:
         return Result(kind, "False", DegradedReason.HEALTHY, "No member reports a problem.")
     first = next(iter(by_reason)) if health.split or len(by_reason) == 1 else DegradedReason.SEVERAL
     return Result(kind, "True", first, wording.sentences(sentences))
 
 
-def progress(accepted: Result, programmed: Result, available: Result) -> list[Result]:
-    """Return the condition Reconciling or Stalled if it is True. kstatus defines them for tools such as Flux and Helm.
+def ready(
+    others: Mapping[ConditionType, Result],
+    running: NodeConfig | None,
+    health: Health | None,
+    status: Status,
+    spec: Spec | None,
+) -> Result:
+    """Return the condition Ready: whether the spec is accepted, and each group's owner serves with it.
 
-    A paused cluster has neither condition, because waiting for a user to change the spec is not an error.
+    `kubectl get` shows its reason. While it is True, that is therefore the most important warning of the `others`.
     """
-    if accepted.status == "False":
-        return [dataclasses.replace(accepted, type=ConditionType.STALLED, status="True")]
-    if programmed.reason == ProgrammedReason.PAUSED:
+    kind = ConditionType.READY
+    if others[ConditionType.ACCEPTED].status == "False":
+        return dataclasses.replace(others[ConditionType.ACCEPTED], type=kind)
+    if running is None or health is None:
+        return dataclasses.replace(others[ConditionType.PROGRAMMED], type=kind)
+    if obstacle := _why_not_ready(others, running, health, status, spec):
+        return dataclasses.replace(obstacle, type=kind)
+    served = "Every group is served."
+    if warning := next(_warnings(others, health, spec), None):
+        return Result(kind, "True", warning.reason, f"{served} {warning.message}")
+    return Result(kind, "True", ReadyReason.HEALTHY, served)
+
+
+def _why_not_ready(
+    others: Mapping[ConditionType, Result], running: NodeConfig, health: Health, status: Status, spec: Spec | None
+) -> Result | None:
+    acceptance = others[ConditionType.ACCEPTED]
+    programming = others[ConditionType.PROGRAMMED]
+    availability = others[ConditionType.AVAILABLE]
+    faults = readiness.faults(running, health, status)
+    if faults and availability.reason in (AvailableReason.AVAILABLE, AvailableReason.NO_OWNER):
+        return _of_problems(faults, spec)
+    if availability.status != "True":
+        # A new cluster has no owner while it waits for a member that cannot start, so name that cause.
+        if not status.groups and programming.reason == ProgrammedReason.WRITE_DENIED:
+            return programming
+        if not status.groups and acceptance.reason in (AcceptedReason.NODE_NOT_FOUND, AcceptedReason.NO_AGENT):
+            return dataclasses.replace(acceptance, status="False")
+        return availability
+    if readiness.has_outdated_owner(running, status):
+        return programming
+    # In a move, the new owner reports its claim before its addresses and services. That must not make Ready flap.
+    was_ready = any(
+        (condition.type, condition.status, condition.observed_generation)
+        == (ConditionType.READY, "True", running.generation)
+        for condition in status.conditions
+    )
+    if waits := list(readiness.starting(running, status, excused=health.moved if was_ready else ())):
+        return Result(ConditionType.READY, "False", ReadyReason.STARTING, wording.sentences(waits))
+    return None
+
+
+def _warnings(others: Mapping[ConditionType, Result], health: Health, spec: Spec | None) -> Iterator[Result]:
+    """Yield what needs attention in a cluster that serves its clients, the most important first."""
+    programming = others[ConditionType.PROGRAMMED]
+    redundancy = others[ConditionType.FAILOVER_READY]
+    if others[ConditionType.ACCEPTED].reason != AcceptedReason.ACCEPTED:
+        yield others[ConditionType.ACCEPTED]
+    if programming.reason in (ProgrammedReason.PAUSED, ProgrammedReason.WRITE_DENIED):
+        yield programming
+    dangers = [problem for problem in health.problems if problem.endangers_failover]
+    if dangers and redundancy.reason in (FailoverReason.OWNER_UNHEALTHY, FailoverReason.STANDBY_UNHEALTHY):
+        # These two reasons say which member has a problem, but not what it is.
+        yield _of_problems(causes_first(dangers), spec)
+    if redundancy.status == "False" or redundancy.reason == FailoverReason.NOT_REPORTING:
+        yield redundancy
+    if others[ConditionType.DEGRADED].status == "True":
+        yield others[ConditionType.DEGRADED]
+    for kind in (ConditionType.PROGRAMMED, ConditionType.FAILOVER_READY, ConditionType.FAST_TAKEOVER_ARMED):
+        if kind in others and others[kind].status != "True":
+            yield others[kind]
+
+
+def _of_problems(listed: Sequence[Problem], spec: Spec | None) -> Result:
+    reason = _OF_PROBLEMS.get(listed[0].reason, DegradedReason.OTHER)
+    return Result(ConditionType.READY, "False", reason, _explain(listed, spec))
+
+
+def progress(summary: Result, verdict: ValidationResult) -> list[Result]:
+    """Return the condition Reconciling or Stalled, unless Ready (`summary`) is True or the cluster is paused.
+
+    kstatus defines them for tools such as Flux and Helm.
+    """
+    if summary.status == "True" or verdict.paused:
         return []
-    waiting = [result for result in (programmed, available) if result.status != "True"]
-    return [dataclasses.replace(result, type=ConditionType.RECONCILING, status="True") for result in waiting[:1]]
+    kind = ConditionType.STALLED if verdict.rejection else ConditionType.RECONCILING
+    return [dataclasses.replace(summary, type=kind, status="True")]
 
 
 def timestamp(now: datetime.datetime) -> str:
@@ -366,7 +455,7 @@ def _of_members(health: Health) -> list[Problem]:
     """Return a split brain, the members that are down or may be unable to report, and their outdated entries."""
     sentences = [health.why_down(member) for member in health.dead if member not in health.ignored]
     sentences += health.ignored.values()
-    silent = [member for member in health.never_reported if member not in health.ignored]
+    silent = [member for member in health.never_reported if member not in (*health.ignored, *health.starting)]
     if silent:
         verb = "has" if len(silent) == 1 else "have"
         sentences.append(f"{wording.names(silent)} {verb} not reported yet: {SEE_PROGRAMMED}")

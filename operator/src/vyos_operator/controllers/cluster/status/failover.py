@@ -35,7 +35,8 @@ def dangers(running: NodeConfig, health: Health, status: Status, observed: Seque
                     unhealthy = FailoverReason.OWNER_UNHEALTHY
                 reason = problem.reason if problem.reason in _ORDER else unhealthy
                 listed.append(msgspec.structs.replace(problem, reason=reason))
-        listed += _of_standbys(group, members, owners)
+        if set(health.starting).isdisjoint(group.members):
+            listed += _of_standbys(group, members, owners)
     return sorted(listed, key=lambda problem: _ORDER.get(problem.reason, len(_ORDER)))
 
 
@@ -59,7 +60,7 @@ def unknowns(running: NodeConfig, health: Health, status: Status) -> Iterator[st
         states = {entry.state(group.name) for entry in members}
         undecided = [f"{name} on {entry.name}" for entry in members for name in entry.undecided(group.name)]
         outdated = [entry.name for entry in members if (entry.config_generation or 0) < running.generation]
-        if states.isdisjoint(OWNING):
+        if states.isdisjoint(OWNING) or group.name in health.ownerless:
             yield f"Group {group.name} has no owner: see the Available condition."
         elif states.isdisjoint({State.STANDBY, State.YIELDING}):
             yield f"The standbys of group {group.name} are still starting."

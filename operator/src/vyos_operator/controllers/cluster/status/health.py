@@ -16,7 +16,7 @@ from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.member_liveness import deaths, is_away, living, misses
 from vyos_api.models.status import GroupRecord, NodeStatus, Status
-from vyos_api.states_and_reasons import OWNING, DegradedReason, Liveness, ProblemKind, State
+from vyos_api.states_and_reasons import OWNING, AddressProblem, DegradedReason, Liveness, ProblemKind, State
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status import agent_pods, wording
 
@@ -55,6 +55,10 @@ class Health:
     """Members that have announced their departure, as an agent does before it restarts."""
     never_reported: tuple[str, ...]
     """Members that have never reported."""
+    starting: tuple[str, ...]
+    """Those of them that run an agent, and have only just received their first configuration."""
+    moved: Collection[str]
+    """Groups that have just changed their owner."""
     unheard: frozenset[str]
     """Members whose heartbeats a live member does not receive. Reports of `stale` members are ignored here."""
     ready: frozenset[str]
@@ -95,6 +99,7 @@ def assess(
     absent: Mapping[str, Absence],
     moved: Collection[str] = (),
     expired: Collection[str] = (),
+    new: Collection[str] = (),
 ) -> Health:
     """Assess the members and groups of `config`; status entries of others are ignored.
 
@@ -102,7 +107,9 @@ def assess(
 
     `moved` are groups that have just moved, so that the entries of the members may be older than the owner's claim.
 
-    `expired` are members whose agent has stopped renewing its Lease.
+    `expired` are members whose agent has stopped renewing its Lease, or whose entry cannot be read.
+
+    `new` are members that have only just received their first configuration.
     """
     entries = {entry.name: entry for entry in status.nodes if entry.name in config.members and entry.groups is not None}
     absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}
@@ -146,6 +153,8 @@ def assess(
         stale={member: absence.sentence(member) for member, absence in absent.items() if member in alive},
         dead={member: tuple(sorted(r for r in alive if misses(entries[r], member))) for member in sorted(dead)},
         never_reported=tuple(member for member in config.members if member not in entries),
+        starting=tuple(member for member in new if member not in entries and member not in absent),
+        moved=moved,
         unheard=frozenset(d.name for m in alive - absent.keys() for d in entries[m].problems or () if is_away(d)),
         ready=frozenset(member for member in alive if _ready(entries[member])),
         split=split,
@@ -188,5 +197,12 @@ def _ownerless(
     return None
 
 
+def _lacks_interface(problem: Problem) -> bool:
+    is_of_interface = problem.kind in (ProblemKind.HEARTBEAT, ProblemKind.INTERFACE)
+    return problem.endangers_failover and (is_of_interface or problem.state == AddressProblem.NO_INTERFACE)
+
+
 def _ready(entry: NodeStatus) -> bool:
+    if any(map(_lacks_interface, problems.of_entry(entry))):
+        return False
     return bool(entry.groups) and all(group.state in READY for group in entry.groups or ())

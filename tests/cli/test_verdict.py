@@ -1,0 +1,82 @@
+"""The beginning of `status`."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Any
+
+from cli import clusters
+from cli.conftest import Golden
+from cli.members import group, row, seen
+from vyos_cluster.views import from_daemon, from_resource, status_report, verdict
+
+
+def problem(kind: str, state: str, effect: str, reason: str = "") -> dict[str, str]:
+    return {
+        "kind": kind,
+        "name": "",
+        "state": state,
+        "effect": effect,
+        "reason": reason,
+        "message": f"the {kind} problem",
+    }
+
+
+SILENT_PORT = [
+    problem("Link", "Silent", "RisksOutage", "HeartbeatsLost"),
+    problem("Connections", "NotInSync", "LosesConnections"),
+    problem("Answer", "NoAnswer", "RisksOutage", "NotVerified"),
+    problem("Monitor", "Unreachable", "RanksLower", "MonitorUnreachable"),
+    problem("Gateway", "PortFailed", "RanksLower"),
+]
+FAILED_UNIT = problem("Service", "Failed", "RisksOutage", "ServiceFailed")
+
+
+def on_r1(owner: str | None, mine: str, theirs: str | None, *problems: dict[str, str], **more: Any) -> str:
+    shown = group(owner, row("r1", mine), row("r2", theirs), **more)
+    status = seen("r1", shown, problems=problems, r2="Alive" if theirs else "Dead")
+    return verdict.of_daemon(from_daemon.groups(status), [], [])
+
+
+def in_kubernetes(*conditions: tuple[str, str, str, str], problems: tuple[dict[str, str], ...] = ()) -> str:
+    cluster = clusters.cluster(
+        [clusters.spec("r1", "r2")],
+        nodes=[clusters.entry("r1", "Owner", "r1"), clusters.entry("r2", "Standby", "r1", *problems)],
+        groups=[clusters.record("r1")],
+        conditions=[clusters.condition(*fields) for fields in conditions],
+    )
+    return verdict.of_resources([view.group() for view in from_resource.views([cluster], None)], [cluster])
+
+
+def test_golden_verdicts(golden: Golden) -> None:
+    texts = {
+        "healthy owner": on_r1("r1", "Owner", "Standby"),
+        "healthy standby": on_r1("r2", "Standby", "Owner"),
+        "dead standby": on_r1("r1", "Owner", None),
+        "maintenance": on_r1("r1", "Owner", "Standby", maintenance=["r2"]),
+        "starting": on_r1(None, "Listening", None),
+        "split brain": on_r1("r1", "Owner", "Owner"),
+        "silent port": on_r1("r2", "Standby", "Owner", *SILENT_PORT),
+        "unit fails on the owner": on_r1("r1", "Owner", None, FAILED_UNIT),
+        "healthy in Kubernetes": in_kubernetes(),
+        "rejected edit": in_kubernetes(
+            ("Accepted", "False", "AddressConflict", "The objection."),
+            ("Programmed", "False", "NotAccepted", "See it."),
+        ),
+        "known only to the operator": in_kubernetes(("FailoverReady", "False", "NodeHasAddress", "The warning.")),
+        "listed once": in_kubernetes(
+            ("Degraded", "True", "RolloutWaiting", "It waits. Group cluster: the Service problem."),
+            problems=(FAILED_UNIT,),
+        ),
+    }
+    golden("".join(f"# {name}\n{text}" for name, text in texts.items()))
+
+
+def test_healthy_owner_shows_no_internal_state() -> None:
+    checks = {"checks": {"internet": {"passes": True}}, "ownerForwarding": {"internet": None}}
+    (summary,) = from_daemon.groups(
+        seen("r1", group("r1", row("r1", "Owner"), row("r2", "Standby")) | checks, r2="Alive")
+    )
+    text = status_report.text([dataclasses.replace(summary, fast_takeover={"r1": "NotStandby"})])
+    assert "Unknown" not in text
+    assert "NotStandby" not in text
