@@ -186,6 +186,17 @@ quiet settled
 quiet placed
 """
 """b knows of no edit, and must still announce when a gives the addresses up ([SKEW-12])."""
+OWNER_SKIPS_A_REVERTED_MOVE = """\
+scenario 230534859/3/any
++4527 check-fails a g5 46
++1139 move-port 695 b 2522
++4476 old-status b a g6 5
+quiet none
++3148 move-address g1 g5
++962 move-address g5 g1
+quiet placed
+"""
+"""a sees no change, and b holds a's address until it gets the second edit. The LAN must then learn a's MAC again."""
 SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
 """The first result of a check takes longer than the dead interval ([CHECK-3])."""
 
@@ -205,6 +216,7 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
         pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
         pytest.param(SUCCESSOR_SKIPS_A_RENAME, id="target skips a rename"),
+        pytest.param(OWNER_SKIPS_A_REVERTED_MOVE, id="owner skips a reverted move", marks=pytest.mark.e2e_long),
         pytest.param(SLOW_REQUIRED_CHECK, id="slow required check"),
     ],
 )

@@ -307,8 +307,8 @@ def never_heard_old_owner(world: World, host: Host, group: str) -> bool:
 def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
     """Return whether one host lacks a move of the address to another group, and the other one could not wait for it.
 
-    They were out of contact since, or their claims have crossed. Frames name no addresses, so that host cannot learn of
-    the move from them (docs/protocol.md, section 24).
+    They were out of contact since, their claims have crossed, or the other one has skipped an edit and got only its
+    reversal. Frames name no addresses, so that host cannot learn of the move from them (docs/protocol.md, section 24).
     """
     old, new = sorted((x, y), key=lambda host: host.config.generation)
     groups = old.group_of(address), new.group_of(address)
@@ -316,6 +316,8 @@ def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
     apart = max(old.up_ms, new.up_ms, world.network.lost_ms(x.name, y.name)) > moved_ms
     first_ms, last_ms = sorted(world.history.claimed_ms.get((h.group_of(address) or "", h.name), 0) for h in (x, y))
     apart |= first_ms >= moved_ms and last_ms - first_ms <= bounds.of(world).exchange_ms
+    skipped = set(world.history.generations[old.name]).difference(world.history.generations[new.name])
+    apart |= old.config.generation in skipped and world.added_ms.get((groups[0], address), NEVER) < moved_ms < NEVER
     states = [world.history.states.get(host.group_of(address) or "", {}).get(host.name) for host in (old, new)]
     return None not in groups and groups[0] != groups[1] and apart and State.STANDBY not in states
 

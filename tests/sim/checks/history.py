@@ -88,6 +88,8 @@ class History:
         """When the host last held the address for the owner of another group, by (address, host)."""
         self.unnamed_ms: dict[tuple[Address, str], int] = {}
         """When a host that held the address received a configuration without it, by (address, host)."""
+        self.generations: dict[str, list[int]] = collections.defaultdict(list)
+        """The generations that each host has been reconfigured with."""
         self.configured_ms: dict[str, int] = {}
         """When each host last received a configuration."""
         self.started_ms: dict[str, int] = {}
@@ -217,6 +219,7 @@ class History:
         """
         assert host.node is not None
         self.configured_ms[host.name] = self._world.now
+        self.generations[host.name].append(host.node.config.generation)
         named = {address for group in host.node.config.groups for address in group.addresses}
         for address in self._world.held[host.name] - named:
             self.unnamed_ms[address, host.name] = self._world.now
