@@ -35,6 +35,7 @@ nav:
   - Get started:
       - start.md
       - floating-ip.md
+      - recipes.md
       - install.md
       - platforms.md
       - Migrate:
@@ -44,6 +45,7 @@ nav:
   - Build a gateway:
       - two-machines.md
       - two-machines-systemd.md
+      - debian-package.md
       - gateway.md
       - lan-services.md
       - uplinks.md

@@ -43,9 +43,11 @@ VM_PACKAGES = PACKAGES | {
     "e2fsprogs": "disks of the virtual machines",
     "qemu-system-x86": "virtual machines",
 }
+RECIPE_SERVERS = ("haproxy", "patroni", "postgresql", "redis-sentinel", "redis-server", "unbound")
 # package: its service, which must not start because only the programs are needed
-SERVICES = {"bird2": "bird.service"} | {
-    name: f"{name}.service" for name in ("conntrackd", "fail2ban", "iperf3", "keepalived", "prometheus", "radvd")
+SERVICES = {"bird2": "bird.service", "etcd-server": "etcd.service"} | {
+    name: f"{name}.service"
+    for name in ("conntrackd", "fail2ban", "iperf3", "keepalived", "prometheus", "radvd", *RECIPE_SERVERS)
 }
 UNITS = Path("/etc/systemd/system")
 # package: the program by which it is recognized on other distributions, if their names differ

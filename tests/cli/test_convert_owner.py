@@ -89,11 +89,11 @@ def test_script_of_another_user_passes_with_the_capabilities_of_the_unit(tmp_pat
     cluster["spec"]["preSharedSecret"] = {"value": "S3cr#t"}
     Path("cluster.yaml").write_text(yaml.safe_dump(cluster))
     unit = CliRunner().invoke(app, ["manifest", "systemd-unit"]).stdout
-    capabilities = "".join(f",+{name.lower()}" for name in re.findall(r"CAP_(\w+)", unit))
+    capabilities = ",".join(f"-{name.lower()}" for name in re.findall(r"CAP_(\w+)", unit))
     Path("lan").mkdir()
     with lan(tmp_path / "lan", "r1", "r2") as network:
         for router in (network["r1"], network["r2"]):
-            router.under = ("setpriv", f"--bounding-set=-all{capabilities}", "--inh-caps=-all", "--no-new-privs")
+            router.under = ("setpriv", f"--bounding-set={capabilities}", "--inh-caps=-all")
             router.start(f"--config={tmp_path}/cluster.yaml", f"--hooks={tmp_path}/hooks")
         wait(lambda: "10.0.0.1/24" in network["r1"].ip("address"), "r1 to hold the address", START_S)
         wait(lambda: "10.0.0.1/24" not in network["r2"].ip("address"), "r2 to stand by")

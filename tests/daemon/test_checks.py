@@ -266,6 +266,22 @@ async def test_check_without_access_to_the_host_names_the_chart_value(
         await desk.checks.systemd().close()
 
 
+async def test_doubled_rise_ends_when_the_group_has_no_owner() -> None:
+    results = ["", "down", "", "down", ""]
+
+    async def probe() -> str | None:
+        return results.pop(0)
+
+    spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000, fall=1, rise=1, on_failure="Release")
+    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
+    scheduled.start(spec, probe, 0)
+    assert [await scheduled.recheck() for _ in range(5)] == [True, False, True, False, True]
+    with_owner = scheduled.passes
+    scheduled.set_ownerless(is_ownerless=True)
+    scheduled.stop()
+    assert (with_owner, scheduled.passes) == (False, True)
+
+
 async def test_check_follows_a_server_that_stops_and_restarts(desk: Desk) -> None:
     async with server(ok) as port:
         desk.set(check(TcpProbe(LOCAL, port)))

@@ -199,6 +199,8 @@ class GroupDrill:
                 return
             passed |= all(results.values()) and elapsed_s >= settle_s and (not direct or _serves(group))
             if passed and elapsed_s >= HOLD_S:
+                if hooks := [problem for problem in self._problems(member) if problem.kind == ProblemKind.HOOK]:
+                    raise CommandError(hooks[0].message)
                 return
         awaited = "its addresses and host services" if all(trial.checks.values()) else "the results of its checks"
         if self._initial.uplinks is not None:

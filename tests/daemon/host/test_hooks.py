@@ -7,6 +7,7 @@ import errno
 import itertools
 import json
 import os
+import re
 import subprocess
 import threading
 from collections.abc import AsyncIterator, Iterator
@@ -24,6 +25,7 @@ from vyos_agent import syscalls
 from vyos_agent.core.effects import Acquired, Decided, Offer, Prepare
 from vyos_agent.daemon.components.component import DuplicateAddress
 from vyos_agent.daemon.components.hooks import HookComponent
+from vyos_agent.daemon.host import acquire_repeats
 from vyos_agent.daemon.host import hooks as module
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
@@ -97,6 +99,9 @@ async def test_hook_gets_documented_arguments_and_environment(
     environment.pop("LC_CTYPE", None)  # set by Python itself (PEP 538)
     assert environment == {
         "PATH": module.PATH,
+        "HOME": "/root",
+        "USER": "root",
+        "LOGNAME": "root",
         "VYOS_CLUSTER_EVENT": "acquire",
         "VYOS_CLUSTER_CLUSTER": "edge",
         "VYOS_CLUSTER_GROUP": "cluster",
@@ -155,7 +160,7 @@ async def test_hook_is_killed_with_its_child_processes(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(module, "HOOK_S", 0.3)
-    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\ntrap '' TERM\nsleep 4711 &\nwait\nsleep 4711\n")
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\ntrap '' TERM\nsleep 4711 &\nsetsid sleep 4711 &\nwait\nsleep 4711\n")
     await hooks.call(call())
     assert "0.3 s" in caplog.text
     await until(lambda: not sleepers())
@@ -186,14 +191,30 @@ async def test_hook_whose_end_cannot_be_noticed_is_killed(desk: Desk, monkeypatc
 
 async def test_hook_output_and_exit_code_are_logged(desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
-    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\necho to the log\nhead -c 100000 /dev/zero | tr '\\0' x\nexit 3\n")
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nhead -c 100000 /dev/zero | tr '\\0' x\necho to the log\nexit 3\n")
     await hooks.call(call())
     assert "to the log" in caplog.text
     assert "exit code 3" in caplog.text
     assert len(caplog.text) < 20_000
-    desk.write(HookEvent.RELEASE, "no program at all")
+    desk.write(HookEvent.RELEASE, "#!/no/such/interpreter")
     await hooks.call(call(HookEvent.RELEASE))
-    assert os.strerror(errno.ENOEXEC) in caplog.text
+    assert os.strerror(errno.ENOENT) in caplog.text
+
+
+async def test_output_of_a_check_is_logged_only_when_it_starts_to_fail(
+    desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO")
+    for run, exit_code in enumerate((0, 1, 1, 0, 1)):
+        script = desk.write(HookEvent.ACQUIRE, f"#!/bin/sh\necho password{run} >&2\nexit {exit_code}\n")
+        assert "password" not in str(await hooks.check(script.name, 30, call()))
+    assert re.findall(r"password\d", caplog.text) == ["password1", "password4"]
+
+
+@pytest.mark.root("a second user")
+async def test_script_needs_no_shebang_and_may_write_to_stderr_as_another_user(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.ACQUIRE, "setpriv --reuid=65534 sh -c 'echo fine > /dev/stderr'\n")
+    assert await hooks.call(call()) == ""
 
 
 async def test_hook_is_started_outside_the_event_loop(
@@ -265,13 +286,16 @@ class Cluster:
 
     def __init__(self, hooks: Hooks) -> None:
         self.desired = values.desired()
-        self.node = SimpleNamespace(state=lambda group: State.STANDBY)
+        self.node = SimpleNamespace(state=lambda group: State.STANDBY, peers=tuple, rivals=lambda group: frozenset())
         self.moves = HookComponent(self, hooks)  # type: ignore[arg-type]
         self.moves.configure()
         self.preparation_changed()
 
     def preparation_changed(self) -> None:
         self.live = "cluster" not in self.moves.unprepared()
+
+    def problems_changed(self) -> None:
+        pass
 
     def decided(self, *args: object, **changes: object) -> None:
         self.moves.observe(decided(*args, **changes))  # type: ignore[arg-type]
@@ -318,7 +342,9 @@ async def test_addresses_do_not_wait_longer_for_a_queued_hook(
     cluster.decided(State.STANDBY, State.OWNER)
     await until(lambda: cluster.live)
     assert desk.events() == [], "the hook of the claim must still wait"
+    monkeypatch.setattr(module, "BEFORE_S", 30.0)
     end.touch()
+    await until(lambda: desk.events() == ["before-acquire"])
 
 
 @pytest.mark.parametrize("claimed", [True, False], ids=["claimed", "cancelled"])
@@ -346,6 +372,19 @@ async def test_addresses_do_not_wait_without_a_before_acquire_hook(desk: Desk, h
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
     assert cluster.live
+
+
+async def test_release_kills_a_slow_acquire(desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(acquire_repeats, "PROMPT_S", 0)
+    monkeypatch.setattr(module, "HOOK_S", 600)
+    desk.write(HookEvent.ACQUIRE, RECORD + "import time; time.sleep(100)\n")
+    desk.write(HookEvent.RELEASE)
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    cluster.moves.perform(Acquired("cluster"), 0)
+    await until(lambda: desk.events() == ["acquire"])
+    cluster.decided(State.OWNER, State.YIELDING)
+    await until(lambda: desk.events() == ["acquire", "release"])
 
 
 async def test_adopted_addresses_do_not_wait_for_a_hook(desk: Desk, hooks: Hooks) -> None:

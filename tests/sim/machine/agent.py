@@ -103,6 +103,7 @@ class Agent:
             "ruleset": lambda run: Ruleset(host.kernel),
             "profile_reader": lambda *arguments: surroundings.ProfileReader(host),
             "multicast_socket": lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port),
+            "close_sockets": _close_no_sockets,
             "poll": Poll,
             "fence_socket": lambda: FenceSocket(host.kernel),
             "lock": lambda name: io.BytesIO(),
@@ -121,6 +122,11 @@ class Agent:
     def _make_runner(self, *arguments: typing.Any) -> Runner:
         self._runner = Runner(*arguments)
         return self._runner
+
+
+async def _close_no_sockets(ips: object) -> int:
+    """The simulated kernel has no TCP."""
+    return 0
 
 
 class _Worker(AddressWorker):

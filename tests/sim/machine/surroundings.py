@@ -29,6 +29,7 @@ ASK_MS = 300
 """How long the LAN is asked whether another host has an address."""
 STRANGER_MAC = b"strang"
 NFT_MS = (5, 40)
+CHECK_RUN_MS = 50
 COPY_MS = 300
 """How long the first copy of the connections takes."""
 
@@ -134,6 +135,8 @@ class Checks:
         self._host = host
         self._answer: Callable[[Results, Mapping[str, Mapping[str, str]]], None] | None = None
         self._names: dict[str, list[str]] = {}
+        self.about_to_fail: tuple[str, ...] = ()
+        """The groups with a check whose runs fail, but not yet `fall` times."""
 
     def open(self, cluster: str, answer: Callable[[Results, Mapping[str, Mapping[str, str]]], None]) -> typing.Any:
         self._answer = answer
@@ -165,6 +168,13 @@ class _OpenChecks:
 
     def own(self, group: str, *, owns: bool) -> None:
         """The simulated checks run on every member."""
+
+    def set_ownerless(self, groups: object) -> None:
+        """The simulated checks have no `rise`."""
+
+    def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
+        if group not in self._checks.about_to_fail:
+            asyncio.get_running_loop().call_later(CHECK_RUN_MS / 1000, on_passed)
 
     def close(self) -> None:
         pass

@@ -55,7 +55,10 @@ def test_common_failure_noticed_at_different_times_moves_no_group() -> None:
     """A server on which all members depend fails. The runs of its check do not coincide: docs/protocol.md [CHECK-4]."""
     world = cluster("ab", checks=[check(interval_ms=D)])
     since = world.now
+    standby = world.hosts["b"].agent
+    assert standby is not None
     for passes in (False, True):
+        standby.checks.about_to_fail = () if passes else ("g",)
         world.hosts["a"].check("g", "web", passes=passes)
         world.run(D - 50)
         world.hosts["b"].check("g", "web", passes=passes)
@@ -64,6 +67,25 @@ def test_common_failure_noticed_at_different_times_moves_no_group() -> None:
     world.hosts["a"].check("g", "web", passes=False)
     world.run(2 * D)
     assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-10")
+def test_move_does_not_wait_for_the_interval_of_a_rare_check() -> None:
+    world = cluster("ab", checks=[check(interval_ms=20 * D)])
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-10")
+def test_first_to_recover_from_a_common_failure_does_not_get_the_group() -> None:
+    world = cluster("ab", checks=[check(interval_ms=20 * D)])
+    since = world.now
+    for passes in (False, True):
+        for name in "ba":
+            world.hosts[name].check("g", "web", passes=passes)
+            world.run(2 * D)
+    assert moves(world, since) == [], transcript(world)
 
 
 def test_health_check_takes_precedence_over_monitors() -> None:

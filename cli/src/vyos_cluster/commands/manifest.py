@@ -12,9 +12,9 @@ import typer
 from vyos_api import __version__, names
 from vyos_api.manifests import yaml_writer
 from vyos_cluster.connect.kubectl import AGENTS
-from vyos_cluster.connect.options import DEFAULT_SOCKET
+from vyos_cluster.connect.options import DEFAULT_CONFIG, DEFAULT_SOCKET
 
-RUN, STATE, CONFIG = str(DEFAULT_SOCKET.parent), "/var/lib/vyos-cluster", "/etc/vyos-cluster"
+RUN, STATE, CONFIG = str(DEFAULT_SOCKET.parent), "/var/lib/vyos-cluster", str(DEFAULT_CONFIG.parent)
 """The chart's defaults, so that the daemon of a static pod continues with the state of an agent."""
 KUBE_SYNC_GID = 65532
 CAPABILITIES = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SYS_NICE")
@@ -42,25 +42,11 @@ RuntimeDirectory=vyos-cluster
 StateDirectory=vyos-cluster
 StateDirectoryMode=0700
 OOMScoreAdjust=-900
-CapabilityBoundingSet={capabilities} CAP_IPC_LOCK
-# For hooks and checks that change to another user, and to kill them at their timeout.
-CapabilityBoundingSet=CAP_SETUID CAP_SETGID CAP_KILL
-NoNewPrivileges=yes
-ProtectSystem=strict
-ProtectHome=yes
-PrivateTmp=yes
-PrivateDevices=yes
-ProtectClock=yes
-ProtectControlGroups=yes
-ProtectKernelLogs=yes
-ProtectKernelModules=yes
-ProtectKernelTunables=yes
-RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
-RestrictNamespaces=yes
-RestrictSUIDSGID=yes
+# Hooks and checks inherit these limits, and must work as in root's shell. So there is no mount namespace, which could
+# not be set up with a full disk either (docs/security.md).
+CapabilityBoundingSet=~CAP_SYS_BOOT CAP_SYS_PACCT CAP_MAC_ADMIN CAP_MAC_OVERRIDE CAP_WAKE_ALARM CAP_BLOCK_SUSPEND
 LockPersonality=yes
-SystemCallArchitectures=native
-SystemCallFilter=@system-service
+SystemCallFilter=~@cpu-emulation @obsolete @reboot
 SystemCallErrorNumber=EPERM
 
 [Install]
@@ -162,4 +148,4 @@ def systemd_unit(
     options = (f"--config={CONFIG}/cluster.yaml", f"--hooks={CONFIG}/hooks", f"--control={DEFAULT_SOCKET}")
     program = program or Path(sys.executable).with_name("vyos-cluster-heartbeat")
     command = shlex.join((str(program), "--node=%l", *options, f"--state={STATE}", *(more or ())))
-    typer.echo(UNIT.format(command=command, capabilities=" ".join(f"CAP_{name}" for name in CAPABILITIES)), nl=False)
+    typer.echo(UNIT.format(command=command), nl=False)

@@ -13,7 +13,10 @@ from vyos_cluster.vrrp.model import Script, ScriptEvent, free_name
 
 _FAULT = "|".join((Reason.LINK_LOST, Reason.CHECK_FAILED, Reason.ADD_FAILED, Reason.SERVICE_FAILED))
 _STOP = "|".join((Reason.LEAVING, Reason.REMOVED))
-_ONCE = '# VRRP runs a script once for each change of state.\n[ "$VYOS_CLUSTER_AGAIN" = 1 ] && exit 0\n'
+_ONCE = """\
+# VRRP runs a script once for each change of state. Here, it also runs again if it has failed.
+[ "$VYOS_CLUSTER_AGAIN" = 1 ] && [ "$VYOS_CLUSTER_RETRY" != 1 ] && exit 0
+"""
 
 
 @dataclasses.dataclass(slots=True)

@@ -15,6 +15,8 @@ from vyos_cluster.vrrp.model import ConversionReport, Router
 from vyos_cluster.vyos_config import host_access
 from vyos_cluster.vyos_config.importer import Names, place_of
 
+_WITHOUT_KUBERNETES = "without Kubernetes, add that Secret to the file (docs/floating-ip.md)"
+
 
 def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
     """Return the VyosCluster. Raises InvalidInput with all errors, including those that the report already has."""
@@ -47,7 +49,7 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
     report.notes += host_access.notes(valid_spec, routers[0].at, has_hooks=files.needed)
     create = f"kubectl --namespace {names.namespace} create secret generic {names.secret_name}"
     text = f'{create} --from-literal={names.key}="$(openssl rand -base64 24)"'
-    report.add_note(routers[0].at, f"by hand: create a pre-shared secret: {text}", Rank.REQUIRED)
+    report.add_note(routers[0].at, f"by hand: create a pre-shared secret: {text}; {_WITHOUT_KUBERNETES}", Rank.REQUIRED)
     if files.directory and files.needed:
         text = "into /etc/vyos-cluster/hooks on each router, with root as their owner; the scripts must stay in place"
         report.add_note(routers[0].at, f"by hand: copy the files of {files.directory} {text}", Rank.REQUIRED)

@@ -7,10 +7,6 @@ from vyos_api.models.v1alpha1 import Spec
 from vyos_cluster.output.diagnostics import Note, Place, Rank
 
 _SYSTEMD = f"by hand: {ENABLE_HINT}; without it, checks with exec or unit fail, and no host service or hook runs"
-_SANDBOX = (
-    "without Kubernetes, scripts run in the sandbox of vyos-cluster.service; by hand: open it if they write files, or "
-    "use sudo, /home, /root, /tmp or the files of other users (docs/host-services.md)"
-)
 
 
 def needs_systemd(spec: Spec) -> bool:
@@ -22,7 +18,4 @@ def needs_systemd(spec: Spec) -> bool:
 
 def notes(spec: Spec, at: Place, *, has_hooks: bool = False) -> list[Note]:
     """Return the notes. `has_hooks` says whether the cluster needs files in the directory of the hooks."""
-    texts = [_SYSTEMD] if has_hooks or needs_systemd(spec) else []
-    if has_hooks:
-        texts.append(_SANDBOX)
-    return [Note(at, text, rank=Rank.REQUIRED) for text in texts]
+    return [Note(at, _SYSTEMD, rank=Rank.REQUIRED)] if has_hooks or needs_systemd(spec) else []

@@ -1,6 +1,6 @@
 """The effects that a node requests from the daemon, which carries them out in order.
 
-`Hold`, `Serve` and `Prepare` describe the complete wanted state, so it is harmless to repeat them.
+`Hold`, `Serve`, `Prepare` and `Recheck` describe the complete wanted state, so it is harmless to repeat them.
 """
 
 from __future__ import annotations
@@ -73,6 +73,13 @@ class Prepare:
     """
 
     offers: Mapping[str, Offer]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Recheck:
+    """Run the periodic checks of each group whose number is new, and report `Rechecked` if they pass ([CHECK-10])."""
+
+    numbers: Mapping[str, int]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -169,6 +176,7 @@ Effect = (
     | RenewFence
     | Serve
     | Prepare
+    | Recheck
     | Acquired
     | Announce
     | AnnounceAgain

@@ -146,6 +146,14 @@ class Checked:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class Rechecked:
+    """Each check of a group that had not failed here has passed a run that began after `Recheck` with this number."""
+
+    group: str
+    number: int
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Unprepared:
     """The groups for which this node needs time before it can hold their addresses, for example to run a hook.
 
@@ -296,6 +304,7 @@ Notification = (
     | ConflictEnded
     | Monitored
     | Checked
+    | Rechecked
     | Unprepared
     | ObjectsRejected
     | InSync

@@ -8,14 +8,14 @@ from collections.abc import Container, Iterator, Mapping, ValuesView
 import msgspec
 
 from vyos_agent.core import frame_builder, wire
-from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Serve
+from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Recheck, Serve
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
-from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, view
+from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, Standing, view
 from vyos_agent.core.events import GatewayHealth, Hint
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, Damage, LinkName, MemberId, wire_id
-from vyos_agent.core.ownership import guards
+from vyos_agent.core.ownership import guards, recheck
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
@@ -57,6 +57,7 @@ class Groups:
         self._snapshots: dict[str, GroupSnapshot] = {}
         self._epochs = dict(epochs)
         self._serve, self._prepare = Serve({}), Prepare({})
+        self._recheck = Recheck({})
         self._served: set[str] = set()
         self._old_groups: dict[str, Group] = {}
         """The group to which each address belonged before an edit, kept until all members have the edit. A group that
@@ -70,6 +71,10 @@ class Groups:
     def get(self, name: str) -> GroupMachine | None:
         """Return a group by its name."""
         return self._machines.get(name)
+
+    def standings(self, name: str) -> Mapping[MemberId, Standing]:
+        """Return what the living peers stated about a group at the last decision."""
+        return self._snapshots[name].view.standings if name in self._snapshots else {}
 
     def configure(self, config: Config, held: Container[Address], now: int, *, running: bool, numbered: bool) -> None:
         """Apply a new configuration, and release the groups that it no longer has.
@@ -181,6 +186,7 @@ class Groups:
                 healthy=self._health.checks.healthy(machine.group),
                 prepared=name not in self._health.unprepared,
                 check_lag_ms=self._health.checks.lag_ms(machine.group),
+                rechecked=self._health.checks.rechecked.get(name, 0),
                 down=self._health.down(machine.group),
                 damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
                 uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
@@ -233,10 +239,14 @@ class Groups:
         damage = min(of_ports.total + handicap.damage, Damage.USELESS)
         return msgspec.structs.replace(mine, handicap=handicap._replace(damage=damage), minor_damage=of_ports.minor)
 
-    def _of_peers(self, name: str) -> set[tuple[MemberId, bool, bytes]]:
-        """Return (peer, in sync, profile) from the last snapshot, for each peer that is in sync or has a profile."""
-        standings = self._snapshots[name].view.standings.items() if name in self._snapshots else ()
-        return {(m, s.entry.in_sync, s.entry.profile) for m, s in standings if s.entry.in_sync or s.entry.profile}
+    def _of_peers(self, name: str) -> object:
+        """Return the peers' statements about a group whose change is a change of the report."""
+        entries = {member: standing.entry for member, standing in self.standings(name).items()}
+        return {
+            member: (entry.in_sync, entry.profile, entry.state is State.OWNER)
+            for member, entry in entries.items()
+            if entry.in_sync or entry.profile or entry.state is State.OWNER
+        }
 
     def summarize(self) -> None:
         """Recompute `summary`. Call it whenever a group changes outside of `decide`."""
@@ -291,12 +301,15 @@ class Groups:
             self._epochs = dict(removed[-REMOVED_EPOCHS_MAX:]) | epochs
             yield Persist(dict(self._epochs))
 
-    def changed_requests(self) -> Iterator[Serve | Prepare]:
-        """Yield the wanted host services and the moves to prepare for, if they have changed since the last call."""
-        previous = self._serve, self._prepare
+    def changed_requests(self) -> Iterator[Serve | Prepare | Recheck]:
+        """Yield the wanted host services, the moves to prepare for, and the checks to run, if these have changed."""
+        previous = self._serve, self._prepare, self._recheck
+        self._recheck = Recheck(
+            {name: number for name, snap in self._snapshots.items() if (number := recheck.requested(snap))}
+        )
         self._serve = Serve(self.serving())
         self._prepare = Prepare({name: m.offer for name, m in self._machines.items() if m.offer is not None})
-        yield from (request for request in (self._serve, self._prepare) if request not in previous)
+        yield from (request for request in (self._serve, self._prepare, self._recheck) if request not in previous)
 
     def serving(self) -> dict[str, tuple[str, ...]]:
         """Return the host services that must run, by group.

@@ -9,7 +9,7 @@ frames are processed.
 from __future__ import annotations
 
 import collections
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import assert_never
 
 from vyos_agent.core import events, frame_builder, guardian_plan, wire
@@ -196,6 +196,28 @@ class Node:
         peer = self._peers.table.get(MemberId(wire_id(member)))
         return None if peer is None or peer.last_ms == FOREVER_AGO else peer.last_ms
 
+    def followers(self, group: str) -> frozenset[str]:
+        """Return the peers that stand by in a group, and name this member as its owner."""
+        entries = self._peer_entries(group).items()
+        return frozenset(
+            name for name, entry in entries if entry.state is State.STANDBY and entry.claim_owner == self._me
+        )
+
+    def rivals(self, group: str) -> frozenset[str]:
+        """Return the peers that own a group, and are not handing it over."""
+        return frozenset(name for name, entry in self._peer_entries(group).items() if entry.state is State.OWNER)
+
+    def _peer_entries(self, group: str) -> dict[str, wire.GroupEntry]:
+        return {
+            self._names[member]: standing.entry
+            for member, standing in self._groups.standings(group).items()
+            if member in self._names and not standing.peer.leaving
+        }
+
+    def excuses_silence(self, interface: str, replying_next_hops: Collection[bytes]) -> bool:
+        """See `Port.excuses_silence`."""
+        return self._ports.excuses_silence(interface, replying_next_hops)
+
     def sources(self) -> dict[str, dict[str | None, str]]:
         """Return where the authentic frames of each peer last came from, by interface. The key None is for unicast.
 
@@ -322,6 +344,8 @@ class Node:
                 self._health.monitors = dict(reachable)
             case events.Checked(results):
                 self._health.checks.report(results)
+            case events.Rechecked(group, number):
+                self._health.checks.rechecked[group] = number
             case events.Unprepared(groups):
                 self._health.unprepared = groups
             case events.ObjectsRejected(groups):

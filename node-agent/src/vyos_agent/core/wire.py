@@ -76,10 +76,11 @@ _CONSENT_SHIFT = 2
 _ALIVE = 1
 _CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _WITHHOLDS_ALL, _CLAIM_WITHHOLDS_ALL = 1, 2, 4, 8, 16, 32, 64
 _IN_SYNC = 128
-_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS, _PORT, _DIGEST = range(1, 10)
+_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS, _PORT, _DIGEST, _RECHECK = range(1, 11)
 """The types of options. Each value begins with the identity of a group, or with _OF_NODE."""
 _OF_NODE = GroupId(0)
 _DIGEST_BYTES = 4
+_RECHECK_BYTES = 4
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
 """`GroupEntry.forwards`, and `GroupEntry.handicap` without its damage. That follows, except in frames of 0.2. Then
@@ -193,6 +194,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     profile: bytes = b""
     keeping: bool = False
     """Whether a standby still holds addresses of a group that was removed and added again ([SKEW-12])."""
+    recheck: int = 0
+    """An owner's request to run the checks now, or a standby's reply that they pass ([CHECK-10]). Sent as an option."""
 
     @property
     def is_overridden(self) -> bool:
@@ -515,6 +518,8 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return msgspec.structs.replace(entry, favored=True)
     if kind == _KEEPING:
         return msgspec.structs.replace(entry, keeping=True)
+    if kind == _RECHECK and len(value) >= _RECHECK_BYTES:
+        return msgspec.structs.replace(entry, recheck=int.from_bytes(value[:_RECHECK_BYTES], "big"))
     if kind == _WITHHELD:
         return msgspec.structs.replace(entry, withheld=int.from_bytes(value, "big"))
     return entry
@@ -528,6 +533,8 @@ def _pack_options(g: GroupEntry) -> list[bytes]:
         options.append((_FAVORED, b""))
     if g.keeping:
         options.append((_KEEPING, b""))
+    if g.recheck:
+        options.append((_RECHECK, g.recheck.to_bytes(_RECHECK_BYTES, "big")))
     if g.verdict is not None:
         options.append((_VERDICT, _VERDICT_VALUE.pack(*g.verdict)))
     if g.forwards or any(g.handicap):

@@ -43,6 +43,7 @@ from vyos_agent.daemon.components.ports import PortComponent
 from vyos_agent.daemon.components.restart import RestartComponent
 from vyos_agent.daemon.components.routing import RoutingComponent
 from vyos_agent.daemon.components.services import ServiceComponent
+from vyos_agent.daemon.components.stale_sockets import StaleSocketComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.gateway.uplinks import Uplinks
@@ -150,12 +151,13 @@ class Cluster:
             FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
             AddressComponent(self, shared.worker, shared.addresses, self._release),
             RoutingComponent(self, shared.links, shared.addresses, shared.worker.check_objects),
-            LanComponent(self, shared.prober, shared.announcer, shared.state),
+            LanComponent(self, shared.prober, shared.announcer, shared.state, self._gateways.replying_next_hops),
             PortComponent(self, shared.neighborhood),
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
             self._gateways,
             ConfigurationComponent(self),
             RestartComponent(self, shared.links, shared.state, shared.system.boot_id()),
+            StaleSocketComponent(self, shared.system.close_sockets),
             HookComponent(self, shared.hooks),
             self._services,
             self._connections,

@@ -118,6 +118,7 @@ class Daemon:
         addresses = NodeAddresses(self._links, system.kernel, system.interface_name)
         sync = system.sync_process(addresses)
         announcer = system.announcer(self._links.get)
+        prober = system.prober(self._links.get, addresses.on)
         self._shared = SharedResources(
             system=system,
             plans=plans or ReleasePlans(),
@@ -132,8 +133,8 @@ class Daemon:
             checks=system.checks(programs, services.connection, self._links.get),
             services=services,
             unicast=Unicast(),
-            prober=system.prober(self._links.get, addresses.on),
-            neighborhood=system.neighborhood(self._links, addresses, announcer),
+            prober=prober,
+            neighborhood=system.neighborhood(self._links, addresses, announcer, prober),
             hooks=programs,
             executor=executor,
             witness=self.witness,
@@ -222,8 +223,8 @@ class Daemon:
         self._shared.monitors.close()
         await self._shared.checks.close()
         self._shared.unicast.close()
-        self._shared.prober.close()
         self._shared.neighborhood.close()
+        self._shared.prober.close()
         self._shared.profile_reader.close()
         await self._shared.sync.close()
         await self._shared.hooks.close()

@@ -10,12 +10,14 @@ from collections.abc import Callable
 
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.components import fence
+from vyos_agent.daemon.components.stale_sockets import CloseSockets
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.health.ping_thread import PingThread
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.sync_process import SyncProcess
+from vyos_agent.daemon.kernel import tcp_sockets
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
@@ -42,6 +44,7 @@ class System:
     address_worker: type[AddressWorker] = AddressWorker
     ruleset: type[Ruleset] = Ruleset
     profile_reader: type[ProfileReader] = ProfileReader
+    close_sockets: CloseSockets = tcp_sockets.close_stale
     # Sockets:
     multicast_socket: multicast.OpenSocket = multicast.open_socket
     poll: Callable[[], select.poll] = select.poll

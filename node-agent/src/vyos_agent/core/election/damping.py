@@ -40,6 +40,13 @@ class Damping:
         self._change(passed, at_ms)
         return True
 
+    def relent(self, at_ms: int) -> bool:
+        """Pass now if only the doubling of `rise` prevents that. Returns whether the verdict has changed."""
+        if self.passes is not False or self._streak < self.rise:
+            return False
+        self._change(True, at_ms)
+        return True
+
     def interrupt(self) -> None:
         """Process a run without a result. The verdict stays."""
         self._streak = 0

@@ -15,6 +15,8 @@ class CheckResults:
 
     def __init__(self) -> None:
         self._results: Results = {}
+        self.rechecked: dict[str, int] = {}
+        """The number in the last `Rechecked` of each group."""
         self.refused: frozenset[str] = frozenset()
         """The groups with a route, rule or macvlan that the kernel has rejected, which fails a check ([CHECK-8])."""
 

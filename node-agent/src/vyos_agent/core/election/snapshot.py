@@ -106,6 +106,8 @@ class GroupSnapshot:
     """This node needs no more time before it can hold the addresses ([HAND-19])."""
     check_lag_ms: int | None
     """How much later the other members may notice the same check failures; None if only link checks have failed."""
+    rechecked: int
+    """The number of the last request of an owner after which this node's checks have passed ([CHECK-10])."""
     down: frozenset[str | None]
     """The interfaces of the group's addresses that have no carrier."""
     damaged: frozenset[str | None]

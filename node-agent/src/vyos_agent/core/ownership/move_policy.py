@@ -16,6 +16,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import UNICAST, Cause, Damage, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.backoff import FailureBackoff
+from vyos_agent.core.ownership.recheck import RecheckRequest
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
@@ -56,6 +57,7 @@ class MovePolicy:
         """A host service failed on this owner."""
         self.damper = FailureBackoff()
         """The backoff after a move that failed halfway. Only a user's request and hard reasons ignore it."""
+        self.recheck = RecheckRequest()
         self._tried: set[MemberId] = set()
         self._refused = FailureBackoff()
         """The backoff before this owner retries the targets that declined the group after a service failure."""
@@ -71,6 +73,7 @@ class MovePolicy:
         """Forget everything, because this member began or ceased to own the group."""
         self.forced = None
         self.failed_here = False
+        self.recheck = RecheckRequest()
         self._alone_ms = None
         self._kept = False
         self._tried.clear()
@@ -121,6 +124,7 @@ class MovePolicy:
         if is_overridden:
             self._restart_watches()
             return None
+        self.recheck.update(snap)
         healers = handover.healers(group, snap)
         self._monitors.update((c.member for c in healers if _is_worth_a_move(c, snap.mine)), snap.now)
         intact = [c for c in ready if not c.handicap.damage]
@@ -195,7 +199,8 @@ class MovePolicy:
         """Return a move to the best member that has been strictly better for long enough."""
         for candidate in ready:
             in_sync = candidate.in_sync or group.connection_sync is None
-            advantage = _advantage(candidate, group, snap)
+            has_rechecked = self.recheck.is_confirmed(candidate.member, self._monitors.since_ms(candidate.member), snap)
+            advantage = _advantage(candidate, group, snap, has_rechecked=has_rechecked)
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
             waits = [(advantage.reason, self._monitors, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
             if in_sync:  # [SYNC-4]
@@ -240,7 +245,7 @@ class _Advantage(NamedTuple):
     """Whether the move is worth the connections that the other member lacks."""
 
 
-def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot) -> _Advantage:
+def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_rechecked: bool) -> _Advantage:
     """Return the reason for a move to a healthier member, by the criterion in which it is ahead of this owner."""
     mine, peer = snap.mine, snap.view.standings[candidate.member].peer
     frames_ms = MONITORS_KEEPALIVES * max(snap.node.config.keepalive_ms, peer.keepalive_ms)
@@ -249,7 +254,7 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot) -> _Adva
         case Criterion.DAMAGE | Criterion.MINOR_DAMAGE if snap.damaged or snap.down:
             return _Advantage(Reason.PORT_FAILED, soon_ms)
         case Criterion.CHECKS if snap.check_lag_ms is not None:
-            return _Advantage(Reason.CHECK_FAILED, frames_ms + snap.check_lag_ms)
+            return _Advantage(Reason.CHECK_FAILED, 0 if has_rechecked else frames_ms + snap.check_lag_ms)
         case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:
             return _Advantage(Reason.CHECK_FAILED, soon_ms)
         case Criterion.MONITORS:

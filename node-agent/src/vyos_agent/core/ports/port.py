@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from vyos_agent.core.addresses import routes
 from vyos_agent.core.effects import AskNeighbors
@@ -93,6 +93,15 @@ class Port:
         """Whether to report that the owner does not reply. On an isolated port, neighbors may show that it works."""
         is_confirmed = bool(self.next_hops) or (self.survey is not None and self.survey.has_had_reply)
         return self.contact.fails and not (self.isolated and is_confirmed)
+
+    def excuses_silence(self, replying_next_hops: Collection[bytes]) -> bool:
+        """Whether the members have never reached each other here, although this member is on the right link.
+
+        A provider's switch may isolate its ports. The proof is a reply of the next hop or, on a LAN, of a neighbor
+        that the owner has named. `replying_next_hops` are packed.
+        """
+        has_next_hop = any(next_hop in replying_next_hops for next_hop in self.next_hops)
+        return self.isolated and (has_next_hop or (self.survey is not None and self.survey.has_had_reply))
 
     def is_untested(self, now: int) -> bool:
         """Whether the first reply of the owner, or a verdict, may still come."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.election.local_health import LocalHealth, PortHealth
@@ -76,6 +76,10 @@ class Ports:
         ports.sort(key=lambda port: (not port.has_heartbeats, not port.next_hops, port.ids))
         self._ports = {port.name: port for port in ports}
         self.review_soon()
+
+    def excuses_silence(self, interface: str, replying_next_hops: Collection[bytes]) -> bool:
+        """See `Port.excuses_silence`."""
+        return interface in self._ports and self._ports[interface].excuses_silence(replying_next_hops)
 
     def review_soon(self) -> None:
         """Let the next `update` review all ports."""

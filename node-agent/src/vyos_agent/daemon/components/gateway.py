@@ -56,6 +56,10 @@ class GatewayComponent(Component):
     def problems(self) -> list[Problem]:
         return self._problems
 
+    def replying_next_hops(self) -> set[bytes]:
+        """Return the packed next hops that reply to this member."""
+        return {next_hop for gateway in self._local_gateways.values() for next_hop in gateway.replying_next_hops()}
+
     def large_sets(self) -> tuple[str, ...]:
         """Return the sets of the ruleset whose elements are not compared."""
         return tuple(sorted({name for gateway in self._local_gateways.values() for name in gateway.large_sets}))

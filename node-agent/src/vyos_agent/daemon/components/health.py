@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import functools
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 
-from vyos_agent.core.effects import Decided
-from vyos_agent.core.events import Checked, Monitored, Results
+from vyos_agent.core.effects import Decided, Effect, Recheck
+from vyos_agent.core.events import Checked, Monitored, Rechecked, Results
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
+from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api import service_checks
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.agent.node_config import Check, LinkProbe
+from vyos_api.agent.node_config import Check, ExecProbe, LinkProbe
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, ProblemKind
 
@@ -40,6 +42,8 @@ class HealthComponent(Component):
         self._carriers: dict[tuple[str, str], str] = {}
         """The error of each link check, by group and check name; "" if it passes."""
         self._owned: set[str] = set()
+        self._ownerless: frozenset[str] = frozenset()
+        self._rechecks: Mapping[str, int] = {}
 
     def configure(self) -> list[Checked]:
         config, targets = self._member.desired.config, self._member.desired.core.monitors
@@ -51,7 +55,24 @@ class HealthComponent(Component):
         self._read_carriers()
         return [self._all_results()] if any(group.checks for group in config.groups) else []
 
+    def perform(self, effect: Effect, at_ms: int) -> None:
+        if isinstance(effect, Recheck) and self._checks is not None:
+            for group, number in effect.numbers.items():
+                if self._rechecks.get(group) != number:
+                    self._checks.recheck(group, functools.partial(self._member.turn, Rechecked(group, number)))
+            self._rechecks = effect.numbers
+
     def observe(self, notice: Notice) -> None:
+        if notice is Change.REPORT and self._checks is not None:
+            ownerless = frozenset(
+                group.name
+                for group in self._member.node.report().groups
+                # During an ordinary takeover, a flapping member must not overtake a healthy one.
+                if group.owner is None and not any(member.candidate for member in group.candidates)
+            )
+            if ownerless != self._ownerless:
+                self._ownerless = ownerless
+                self._checks.set_ownerless(ownerless)
         if notice is Change.INTERFACES and self._read_carriers():
             self._member.turn(self._all_results())
         if isinstance(notice, Decided) and (owns := notice.after in OWNING) != (notice.before in OWNING):
@@ -65,7 +86,10 @@ class HealthComponent(Component):
             error = self._problems.get(group, {}).get(check.name) or self._carriers.get((group, check.name))
             if not error:
                 continue
-            message = f"health check {check.name} fails on {me} ({error}): correct this there, or change the check"
+            hint = "correct this there, or change the check"
+            if isinstance(check.probe, ExecProbe):
+                hint = f"read its output there with {hooks.READ_OUTPUT}"
+            message = f"health check {check.name} fails on {me} ({error}): {hint}"
             yield Problem(
                 kind=ProblemKind.CHECK,
                 name=check.name,

@@ -3,14 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
-from vyos_agent.daemon.components.component import Component, DuplicateAddress, LocalMember, Notice
+from vyos_agent.daemon.components.component import Change, Component, DuplicateAddress, LocalMember, Notice
 from vyos_agent.daemon.host import hooks
-from vyos_agent.daemon.host.hooks import HookCall, Hooks
+from vyos_agent.daemon.host.acquire_repeats import AcquireRepeats
+from vyos_agent.daemon.host.hooks import HookCall, HookResult, Hooks
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, HookEvent, Reason, State
+from vyos_api.states_and_reasons import (
+    AWAY,
+    OWNING,
+    DegradedReason,
+    FailoverEffect,
+    HookEvent,
+    ProblemKind,
+    Reason,
+    State,
+)
 
 
 class HookComponent(Component):
@@ -22,11 +33,11 @@ class HookComponent(Component):
         self._offers: Mapping[str, Offer] = {}
         self._claims: dict[str, Decided] = {}
         """How this member got each group that it owns."""
-        self._acquired: set[str] = set()
+        self._acquired: dict[str, AcquireRepeats] = {}
         """The owned groups whose acquire hook has run."""
         self._started: set[str] = set()
         """The groups in which this member has had a role since it started."""
-        self._preparations: dict[str, asyncio.Future[None]] = {}
+        self._preparations: dict[str, asyncio.Future[HookResult]] = {}
         """A future for each offered or owned group. It is done when the addresses stop waiting for before-acquire."""
         self._addresses: dict[str, tuple[Address, ...]] = {}
         """The addresses of each group, including removed groups whose release hook has yet to run."""
@@ -42,8 +53,7 @@ class HookComponent(Component):
     def perform(self, effect: Effect, at_ms: int) -> None:
         match effect:
             case Acquired(group) if group in self._claims:
-                self._call(HookEvent.ACQUIRE, group, self._claims[group], AGAIN=str(int(group in self._acquired)))
-                self._acquired.add(group)
+                self._acquire(group)
             case Prepare(offers):
                 before, self._offers = self._offers, offers
                 for group, offer in before.items():
@@ -61,12 +71,15 @@ class HookComponent(Component):
                     self._prepare(group, notice)
             case Decided(group, before, after) if before in OWNING and after not in OWNING:
                 self._claims.pop(group, None)
-                self._acquired.discard(group)
+                if group in self._acquired:
+                    self._acquired.pop(group).release()
                 self._release(group, notice)
             case Decided(group, State.LISTENING, State.STANDBY) if group not in self._started:
                 self._started.add(group)
                 if self._member.node.state(group) not in OWNING:  # a first owner only passes through Standby
                     self._call(HookEvent.STANDBY, group, notice)
+            case Change.REPORT if self._acquired:
+                self._find_suspects()
             case DuplicateAddress(address, mac):
                 config = self._member.desired.config
                 variables = {"NODE": config.node, "ADDRESS": address.text, "MAC": mac.hex(":")}
@@ -80,13 +93,58 @@ class HookComponent(Component):
         begun = {*self._preparations, *self._claims}
         return running + [group.name for group in groups if group.name not in begun]
 
+    def problems(self) -> Iterator[Problem]:
+        for group, repeats in self._acquired.items():
+            if repeats.failure:
+                yield Problem(
+                    kind=ProblemKind.HOOK,
+                    name=HookEvent.ACQUIRE,
+                    state="Failed",
+                    group=group,
+                    reason=DegradedReason.HOOK_FAILED,
+                    effect=FailoverEffect.RISKS_OUTAGE,
+                    message=f"the hook acquire fails on {self._member.desired.config.node} ({repeats.failure}), and is "
+                    f"repeated: read its output there with {hooks.READ_OUTPUT}",
+                    cause=repeats.failure,
+                )
+
     async def close(self, *, keep: bool) -> None:
+        for repeats in self._acquired.values():
+            repeats.close()
         self._programs.listeners.remove(self._member.preparation_changed)
+
+    def _acquire(self, group: str) -> None:
+        claim = self._claims[group]
+        result = self._call(HookEvent.ACQUIRE, group, claim, **self._repetition(group))
+        if group not in self._acquired:
+            self._acquired[group] = AcquireRepeats(
+                run=lambda: self._programs.run(
+                    self._hook_call(HookEvent.ACQUIRE, group, claim, **self._repetition(group))
+                ),
+                followers=lambda: self._member.node.followers(group),
+                may_run=lambda: self._member.node.state(group) is State.OWNER,
+                on_change=self._member.problems_changed,
+            )
+        self._acquired[group].follow(result)
+        self._find_suspects()
+
+    def _repetition(self, group: str) -> dict[str, str]:
+        """Return the variables that tell the acquire hook about its earlier runs."""
+        if group not in self._acquired:
+            return {"AGAIN": "0"}
+        return {"AGAIN": "1", "RETRY": "1" if self._acquired[group].failure else "0"}
+
+    def _find_suspects(self) -> None:
+        unheard = {peer.name for peer in self._member.node.peers() if peer.state in AWAY}
+        for group in self._member.desired.core.groups:
+            if group.name in self._acquired:
+                rivals = self._member.node.rivals(group.name)
+                self._acquired[group.name].suspect(unheard.intersection(group.members) | rivals)
 
     def _prepare(self, group: str, move: Offer | Decided) -> None:
         if group in self._preparations or not self._programs.delays_addresses:
             return
-        done = self._call(HookEvent.BEFORE_ACQUIRE, group, move)
+        done = asyncio.shield(self._call(HookEvent.BEFORE_ACQUIRE, group, move))
         # The limit also holds if the hook is still queued, or slow to be killed.
         asyncio.get_running_loop().call_later(hooks.BEFORE_S, done.cancel)
         done.add_done_callback(lambda _: self._member.preparation_changed())
@@ -98,7 +156,10 @@ class HookComponent(Component):
         if prepared or self._programs.delays_addresses:
             self._member.preparation_changed()
 
-    def _call(self, event: HookEvent, group: str, move: Offer | Decided, **more: str) -> asyncio.Future[None]:
+    def _call(self, event: HookEvent, group: str, move: Offer | Decided, **more: str) -> asyncio.Future[HookResult]:
+        return self._programs.call(self._hook_call(event, group, move, **more))
+
+    def _hook_call(self, event: HookEvent, group: str, move: Offer | Decided, **more: str) -> HookCall:
         desired = self._member.desired
         variables = {
             "NODE": desired.config.node,
@@ -107,4 +168,4 @@ class HookComponent(Component):
             "PEER": move.peer or "",
             "ADDRESSES": " ".join(address.text for address in self._addresses.get(group, ())),
         }
-        return self._programs.call(HookCall(event, desired.config.cluster, group, variables | more))
+        return HookCall(event, desired.config.cluster, group, variables | more)

@@ -6,7 +6,7 @@ import asyncio
 import dataclasses
 import functools
 import logging
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, Decided, Effect
 from vyos_agent.core.events import AddressUsed, ConflictEnded, Held, LanAnswered
@@ -53,7 +53,14 @@ the shortest time between two equal reports to the core, because the frames may 
 class LanComponent(Component):
     """ARP and neighbor discovery for one cluster."""
 
-    def __init__(self, member: LocalMember, prober: Prober, announcer: Announcer, state: StateStore) -> None:
+    def __init__(
+        self,
+        member: LocalMember,
+        prober: Prober,
+        announcer: Announcer,
+        state: StateStore,
+        replying_next_hops: Callable[[], Collection[bytes]],
+    ) -> None:
         self._state = state
         self._member = member
         self._announcer = announcer
@@ -75,6 +82,7 @@ class LanComponent(Component):
             on_mac_conflict=self._teach_now,
             on_conflict_ended=lambda address: member.turn(ConflictEnded(address)),
             on_used=self._on_used,
+            excuses_silence=lambda interface: member.node.excuses_silence(interface, replying_next_hops()),
         )
 
     def configure(self) -> tuple[()]:

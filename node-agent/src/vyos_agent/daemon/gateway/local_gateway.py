@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping
 
@@ -15,7 +16,7 @@ from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.forwarding_check import ForwardingChecks
 from vyos_agent.daemon.gateway.next_hop import FRESH_S
-from vyos_agent.daemon.gateway.profile import LocalProfile, Profile
+from vyos_agent.daemon.gateway.profile import LocalProfile, NextHop, Profile
 from vyos_agent.daemon.gateway.profile_reader import GatewayRole, ProfileReader
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
@@ -143,6 +144,15 @@ class LocalGateway:
     def large_sets(self) -> list[str]:
         """The sets of the ruleset whose elements are not compared."""
         return [] if self._mine is None else self._mine.firewall.large_sets
+
+    def replying_next_hops(self) -> Iterator[bytes]:
+        """Yield the packed next hops that reply to this member."""
+        if self._mine is None:
+            return
+        for number, state in self._mine.profile.next_hops.items():
+            if state in (NextHop.REPLIES, NextHop.IGNORES_PROBES):
+                address, *_ = self._mine.next_hops[number].split()  # ADDRESS on INTERFACE
+                yield ipaddress.ip_address(address).packed
 
     def problems(self) -> Iterator[Problem]:
         """Yield the problems that have outlasted GRACE_MS, and the forwarding checks that fail or cannot run."""

@@ -84,6 +84,8 @@ class ClusterChecks:
         self._on_result: Callable[[Results, Problems], None] | None = on_result
         self._scheduled: dict[Key, ScheduledCheck] = {}
         """The scheduled checks. Only the thread of the checks uses them."""
+        self._ownerless: frozenset[str] = frozenset()
+        self._rechecks: dict[str, asyncio.Task[None]] = {}
 
     # -- called in the heartbeat thread
 
@@ -98,6 +100,14 @@ class ClusterChecks:
         """Record whether this member owns a group."""
         self._checks.post(self._own, group, owns)
 
+    def set_ownerless(self, groups: frozenset[str]) -> None:
+        """Record which groups have no owner."""
+        self._checks.post(self._set_ownerless, groups)
+
+    def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
+        """Run a standby's checks of a group now, except those that have failed. Call `on_passed` if all pass."""
+        self._checks.post(self._start_recheck, group, on_passed)
+
     def close(self) -> None:
         """End all checks, and report nothing afterwards."""
         self._on_result = None
@@ -110,6 +120,8 @@ class ClusterChecks:
     # -- called in the thread of the checks
 
     def _set(self, wanted: Mapping[Key, Check], node: str, owned: frozenset[str]) -> None:
+        while self._rechecks:  # they may wait for a run that is cancelled below
+            self._rechecks.popitem()[1].cancel()
         for key in [key for key in self._scheduled if key not in wanted]:
             self._scheduled.pop(key).stop()
         for position, (key, spec) in enumerate(wanted.items()):
@@ -119,6 +131,7 @@ class ClusterChecks:
             if check is None:
                 check = self._scheduled[key] = ScheduledCheck(f"{self._cluster}/{key[0]}", spec, self._report)
                 check.own(owns=key[0] in owned)
+                check.set_ownerless(is_ownerless=key[0] in self._ownerless)
             first_s = min(SPREAD_S, spec.interval_ms / 1000) * position / len(wanted)
             check.start(spec, self._probe(key[0], spec, node), first_s)
         self._report()
@@ -127,6 +140,23 @@ class ClusterChecks:
         for (name, _), check in self._scheduled.items():
             if name == group:
                 check.own(owns=owns)
+
+    def _set_ownerless(self, groups: frozenset[str]) -> None:
+        self._ownerless = groups
+        for (group, _), check in self._scheduled.items():
+            check.set_ownerless(is_ownerless=group in groups)
+
+    def _start_recheck(self, group: str, on_passed: Callable[[], None]) -> None:
+        if group in self._rechecks:
+            self._rechecks[group].cancel()
+        self._rechecks[group] = asyncio.get_running_loop().create_task(self._recheck(group, on_passed))
+
+    async def _recheck(self, group: str, on_passed: Callable[[], None]) -> None:
+        of_group = (check for (name, _), check in self._scheduled.items() if name == group)
+        of_standby = (check for check in of_group if check.spec.when != "Owner" and not check.spec.of_service)
+        if all(await asyncio.gather(*(check.recheck() for check in of_standby if check.passes is not False))):
+            with contextlib.suppress(RuntimeError):  # the daemon has ended
+                self._checks.heartbeats.call_soon_threadsafe(on_passed)
 
     def _probe(self, group: str, spec: Check, node: str) -> Probe:
         limit_s = spec.timeout_ms / 1000

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
@@ -34,6 +35,10 @@ class ScheduledCheck:
         self._on_change = on_change
         self._verdict = Damping(spec.fall, spec.rise)
         self._owned = asyncio.Event()
+        self._is_ownerless = False
+        self._is_due = asyncio.Event()
+        self._next_run: asyncio.Future[bool] | None = None
+        """The result of the next run, if `recheck` waits for it."""
         self._backoff = FailureBackoff()
         self._broken = False
         self._task: asyncio.Task[None] | None = None
@@ -62,6 +67,22 @@ class ScheduledCheck:
         """Record whether this member owns the group."""
         (self._owned.set if owns else self._owned.clear)()
 
+    def set_ownerless(self, *, is_ownerless: bool) -> None:
+        """Record whether the group has no owner. A flapping owner is better than none, so `rise` is not doubled."""
+        self._is_ownerless = is_ownerless
+        if self._relent():
+            self._set_problem("")
+
+    async def recheck(self) -> bool:
+        """Run the check now, or after the run in progress, and return whether that run has passed."""
+        if self._next_run is None:
+            self._next_run = asyncio.get_running_loop().create_future()
+        self._is_due.set()
+        return await asyncio.shield(self._next_run)
+
+    def _relent(self) -> bool:
+        return self._is_ownerless and self.spec.on_failure == "Release" and self._verdict.relent(now())
+
     async def _repeat(self, probe: Probe, first_s: float) -> None:
         loop = asyncio.get_running_loop()
         await asyncio.sleep(first_s)
@@ -69,8 +90,15 @@ class ScheduledCheck:
             if self.spec.when == "Owner" and not self._owned.is_set():
                 await self._wait_for_ownership()
             began = loop.time()
-            await self._run(probe)
-            await asyncio.sleep(max(0.0, began + self.spec.interval_ms / 1000 - loop.time()))
+            self._is_due.clear()
+            awaited = self._next_run
+            self._next_run = None
+            has_passed = await self._run(probe)
+            if awaited is not None:
+                awaited.set_result(has_passed)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(began + self.spec.interval_ms / 1000):
+                    await self._is_due.wait()
 
     async def _wait_for_ownership(self) -> None:
         """Wait until this member owns the group. A check that does not run counts as passed.
@@ -91,17 +119,19 @@ class ScheduledCheck:
             self._on_change()
         await self._owned.wait()
 
-    async def _run(self, probe: Probe) -> None:
+    async def _run(self, probe: Probe) -> bool:
         running = asyncio.ensure_future(probe())
         limit_s = self.spec.timeout_ms / 1000
         try:
             while not (await asyncio.wait({running}, timeout=limit_s + GRACE_S))[0]:
                 self._record(f"no result in {limit_s:g} s")
             self._record(running.result())
+            return running.result() == ""
         except Exception:
             if not self._broken:
                 self._broken = True
                 self._log.exception("check %s cannot be run", self.spec.name)
+            return False
         finally:
             running.cancel()
 
@@ -112,8 +142,10 @@ class ScheduledCheck:
         repeated, self._latest_result = problem == self._latest_result, problem
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
-        if not (self._verdict.record(not problem, now()) or new_cause):
-            return
+        if self._verdict.record(not problem, now()) or self._relent() or new_cause:
+            self._set_problem(problem)
+
+    def _set_problem(self, problem: str) -> None:
         before, self.problem = self.problem, problem
         if problem:
             self._log.warning("check %s fails: %s", self.spec.name, problem)

@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
+import errno
 import logging
 import os
 import signal
 import subprocess
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import IO
 
 from vyos_agent import syscalls
@@ -22,6 +24,11 @@ from vyos_agent.daemon.process import realtime
 logger = logging.getLogger(__name__)
 
 OUTPUT_MAX = 4096
+LINES_MAX = 20
+"""How many bytes and lines of a script's output are logged."""
+READ_BYTES = 64 * 1024
+READ_PAUSE_S = 0.001
+"""The pause after each read, so that a script with endless output cannot keep this real-time thread busy."""
 OUTPUT_S = 0.1
 """How long to wait for the rest of the output. Another process may have inherited the pipe and keep it open."""
 REAP_S = 1.0
@@ -35,19 +42,28 @@ class ChildProcesses:
         self._starter = concurrent.futures.ThreadPoolExecutor(1, "starter", realtime.use_worker_priority)
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
-        """Run an executable, and log the first OUTPUT_MAX bytes of its output."""
-        return await self._run(argv, environment, limit_s, subprocess.PIPE)
+        """Run an executable, and log the end of its output."""
+        tail = bytearray()
+        problem = await self._run(argv, environment, limit_s, tail)
+        _log(argv[0], tail)
+        return problem
 
-    async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
-        """Run an executable without output."""
-        return await self._run(argv, environment, limit_s, subprocess.DEVNULL)
+    async def run_quietly(
+        self, argv: list[str], environment: dict[str, str], limit_s: float, failures: int
+    ) -> str | None:
+        """Run an executable, and log the end of its output if this is its first failure in a row."""
+        tail = bytearray()
+        problem = await self._run(argv, environment, limit_s, tail)
+        if problem and not failures:
+            _log(argv[0], tail)
+        return problem
 
-    async def _run(self, argv: list[str], environment: dict[str, str], limit_s: float, output: int) -> str:
-        """Run an executable, and kill it and its children at the timeout.
+    async def _run(self, argv: list[str], environment: dict[str, str], limit_s: float, tail: bytearray) -> str:
+        """Run an executable, and kill it and its children at the timeout. `tail` gets the end of its output.
 
         Returns only when the process has ended, so that processes that cannot be killed do not accumulate.
         """
-        starting = self._starter.submit(_start, argv, environment, output)
+        starting = self._starter.submit(_start, argv, environment)
         try:
             process = await asyncio.wrap_future(starting)
         except OSError as error:
@@ -56,7 +72,7 @@ class ChildProcesses:
             starting.add_done_callback(self._abandon_started)
             raise
         try:
-            async with _logged(process.stdout, argv[0]):
+            async with _collected(process.stdout, tail):
                 in_time = await _ends(process, limit_s)
                 _kill(process)
                 while process.poll() is None:
@@ -83,25 +99,44 @@ class ChildProcesses:
             self._abandon(starting.result())
 
 
-def _start(argv: list[str], environment: dict[str, str], output: int) -> subprocess.Popen[bytes]:
-    return subprocess.Popen(
-        argv,
-        env=environment,
-        cwd="/",
-        stdin=subprocess.DEVNULL,
-        stdout=output,
-        stderr=subprocess.STDOUT,
-        start_new_session=True,
-    )
+def _start(argv: list[str], environment: dict[str, str]) -> subprocess.Popen[bytes]:
+    reader, writer = os.pipe()
+    try:
+        os.fchmod(writer, 0o622)  # a script that has changed to another user may open /dev/stderr
+        process = _execute(argv, environment, writer)
+    except BaseException:
+        os.close(reader)
+        raise
+    finally:
+        os.close(writer)
+    process.stdout = os.fdopen(reader, "rb")
+    with contextlib.suppress(OSError):  # only the daemon deserves its protection from the OOM killer
+        Path(f"/proc/{process.pid}/oom_score_adj").write_text("0")
+    return process
+
+
+def _execute(argv: list[str], environment: dict[str, str], output: int) -> subprocess.Popen[bytes]:
+    try:
+        return subprocess.Popen(
+            argv,
+            env=environment,
+            cwd="/",
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    except OSError as error:
+        if error.errno != errno.ENOEXEC:
+            raise
+    return _execute(["/bin/sh", *argv], environment, output)  # as a shell does for a script without "#!"
 
 
 @contextlib.asynccontextmanager
-async def _logged(output: IO[bytes] | None, name: str) -> AsyncIterator[None]:
-    """Log the output of a process that ends within this context."""
-    if output is None:
-        yield
-        return
-    reading = asyncio.create_task(_log(output, name))
+async def _collected(output: IO[bytes] | None, tail: bytearray) -> AsyncIterator[None]:
+    """Read the output of a process that ends within this context."""
+    assert output is not None, "it is a pipe"
+    reading = asyncio.create_task(_read(output, tail))
     try:
         yield
         await asyncio.wait([reading], timeout=OUTPUT_S)
@@ -111,18 +146,22 @@ async def _logged(output: IO[bytes] | None, name: str) -> AsyncIterator[None]:
         output.close()
 
 
-async def _log(output: IO[bytes], name: str) -> None:
-    """Log the first OUTPUT_MAX bytes of the output, and discard the rest."""
+async def _read(output: IO[bytes], tail: bytearray) -> None:
+    """Keep the last OUTPUT_MAX bytes of the output in `tail`."""
     reader = asyncio.StreamReader()
     transport, _ = await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(reader), output
     )
-    left = OUTPUT_MAX
     with contextlib.closing(transport):
-        while data := await reader.read(OUTPUT_MAX):
-            if left > 0:
-                logger.info("output of hook %s: %s", name, data[:left].decode(errors="replace").rstrip())
-            left -= len(data)
+        while data := await reader.read(READ_BYTES):
+            tail += data
+            del tail[:-OUTPUT_MAX]
+            await asyncio.sleep(READ_PAUSE_S)
+
+
+def _log(path: str, tail: bytearray) -> None:
+    for line in tail.decode(errors="replace").splitlines()[-LINES_MAX:]:
+        logger.info("output of %s: %s", path, line)
 
 
 async def _ends(process: subprocess.Popen[bytes], limit_s: float) -> bool:
@@ -144,8 +183,19 @@ async def _ends(process: subprocess.Popen[bytes], limit_s: float) -> bool:
 
 def _kill(process: subprocess.Popen[bytes]) -> None:
     """Kill the process and its children. The process must not have been reaped yet."""
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
+    # su and timeout start process groups of their own.
+    for leader in _family(process.pid):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(leader, signal.SIGKILL)
+
+
+def _family(pid: int) -> list[int]:
+    """Return a process and its descendants."""
+    family = [pid]
+    for parent in family:
+        with contextlib.suppress(OSError):  # it has ended
+            family += map(int, Path(f"/proc/{parent}/task/{parent}/children").read_text().split())
+    return family
 
 
 def _reap(process: subprocess.Popen[bytes]) -> None:

@@ -29,7 +29,9 @@ async def _list(directory: str) -> dict[str, str]:
     manager.start()
     try:
         with tempfile.NamedTemporaryFile("r", dir=directory, errors="replace") as output:
-            problem = await host_command.run_quietly(manager, ["/bin/sh", "-c", SCRIPT, "sh", output.name], {}, LIMIT_S)
+            problem = await host_command.run_quietly(
+                manager, ["/bin/sh", "-c", SCRIPT, "sh", output.name], {}, LIMIT_S, failures=0
+            )
             return {"text": output.read()} if problem == "" else {"error": problem or NO_SYSTEMD}
     finally:
         await manager.close()

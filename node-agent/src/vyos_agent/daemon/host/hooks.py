@@ -3,15 +3,16 @@
 They are in one directory and have the following names. All are optional.
 
     before-acquire   runs before the group's addresses are added, which wait for it at most BEFORE_S
-    acquire          runs when the kernel has the group's addresses, and again whenever one had to be added again
+    acquire          runs when the kernel has the group's addresses, and again whenever one had to be added again;
+                     `acquire_repeats` repeats it
     release          runs when the group has been released, or a planned move is cancelled after before-acquire
     standby          runs when this member starts as a standby of the group
     conflict         runs when another host on the LAN replies for one of the group's addresses
 
 Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal environment and the details in VYOS_CLUSTER_*
 variables. The hooks of one group run one at a time, in the order of the events, and are killed at their timeout.
-Output goes to the log; the exit code has no effect. A daemon in a container has the host's systemd run them, because
-the container has none of the host's programs.
+Their output may have secrets, so it goes only to the node's journal. A daemon in a container has the host's systemd run
+them, because the container has none of the host's programs.
 
 The directory is read in a separate thread: a disk may take seconds, and nothing else must wait for it.
 """
@@ -42,6 +43,13 @@ SCAN_S = 5.0
 QUEUE_MAX = 16
 """The maximum number of queued events per group. If more events arrive, the oldest is dropped."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+AS_ROOT = {"PATH": PATH, "HOME": "/root", "USER": "root", "LOGNAME": "root"}
+"""What scripts expect of root's shell. Programs such as mysql and hcloud find their credentials by HOME."""
+READ_OUTPUT = "journalctl -u 'vyos-cluster*'"
+"""The command that shows the output of scripts, whether the daemon's unit or a transient unit has run them."""
+
+HookResult = str | None
+"""What went wrong, "" for success, or None if the hook was not run, usually because it does not exist."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -62,7 +70,7 @@ class HookCall:
     def environment(self) -> dict[str, str]:
         """Return the whole environment of the executable."""
         facts = {"EVENT": str(self.event), "CLUSTER": self.cluster, "GROUP": self.group, **self.facts}
-        return {"PATH": PATH, **{f"VYOS_CLUSTER_{name}": value for name, value in facts.items()}}
+        return {**AS_ROOT, **{f"VYOS_CLUSTER_{name}": value for name, value in facts.items()}}
 
 
 class Executor(Protocol):
@@ -71,8 +79,13 @@ class Executor(Protocol):
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         """Run an executable. Returns what went wrong, or "" for success; its failure raises no exception."""
 
-    async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
-        """Run an executable, and discard its output. Returns the error, "" for success, or None if it was not tried."""
+    async def run_quietly(
+        self, argv: list[str], environment: dict[str, str], limit_s: float, failures: int
+    ) -> str | None:
+        """Run a check's executable, which has failed `failures` times in a row. Log its output once per series.
+
+        Returns the error, "" for success, or None if it was not tried.
+        """
 
 
 class Hooks:
@@ -83,9 +96,11 @@ class Hooks:
         self._directory = directory
         self._executor = executor
         self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
-        self._queues: dict[tuple[str, str], asyncio.Queue[tuple[HookCall, asyncio.Future[None]]]] = {}
+        self._queues: dict[tuple[str, str], asyncio.Queue[tuple[HookCall, asyncio.Future[HookResult]]]] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._reported: set[str] = set()
+        self._check_failures: dict[tuple[str, ...], int] = {}
+        """How many runs in a row have failed, for each check that fails."""
         self._scanning: asyncio.Task[None] | None = None
         self.delays_addresses = False
         """Whether the latest scan found a before-acquire hook."""
@@ -107,9 +122,12 @@ class Hooks:
             for listener in tuple(self.listeners):
                 listener()
 
-    def call(self, call: HookCall) -> asyncio.Future[None]:
-        """Queue a hook behind its group's earlier hooks. The future completes when the hook ends or is not found."""
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    def call(self, call: HookCall) -> asyncio.Future[HookResult]:
+        """Queue a hook behind its group's earlier hooks. The future completes when the hook ends or is not found.
+
+        Cancelling the future drops the hook, or kills it.
+        """
+        done: asyncio.Future[HookResult] = asyncio.get_running_loop().create_future()
         if self._directory is None:
             done.set_result(None)
             return done
@@ -126,6 +144,14 @@ class Hooks:
         queue.put_nowait((call, done))
         return done
 
+    async def run(self, call: HookCall) -> HookResult:
+        """Run a hook now, outside its group's queue. A cancellation kills it."""
+        try:
+            return await self._run(call)
+        except Exception:
+            ClusterLogger(logger, f"{call.cluster}/{call.group}").exception("hook %s cannot be run", call.event)
+            return "internal error"
+
     async def check(self, command: str, limit_s: float, call: HookCall) -> str | None:
         """Run an executable from the directory for a health check, without waiting for hooks.
 
@@ -136,7 +162,11 @@ class Hooks:
         path = await self._find(command)
         if path is None:
             return f"{command}: not in {self._directory}, or not allowed to run (see the agent's log)"
-        problem = await self._executor.run_quietly(call.argv(path), call.environment(), limit_s)
+        key = (call.cluster, call.group, *call.facts.values())
+        failures = self._check_failures.pop(key, 0)
+        problem = await self._executor.run_quietly(call.argv(path), call.environment(), limit_s, failures)
+        if problem:
+            self._check_failures[key] = failures + 1
         return f"{command}: {problem}" if problem else problem
 
     async def close(self) -> None:
@@ -159,27 +189,37 @@ class Hooks:
             await self.scan()
             await asyncio.sleep(SCAN_S)
 
-    async def _work(self, key: tuple[str, str], queue: asyncio.Queue[tuple[HookCall, asyncio.Future[None]]]) -> None:
+    async def _work(
+        self, key: tuple[str, str], queue: asyncio.Queue[tuple[HookCall, asyncio.Future[HookResult]]]
+    ) -> None:
         while not queue.empty():
             call, done = queue.get_nowait()
-            try:
-                await self._run(call)
-            except Exception:
-                ClusterLogger(logger, f"{call.cluster}/{call.group}").exception("hook %s cannot be run", call.event)
-            finally:
-                _end(done)
+            if not done.cancelled():
+                await self._run_unless_cancelled(call, done)
         del self._queues[key], self._tasks[key]
 
-    async def _run(self, call: HookCall) -> None:
+    async def _run_unless_cancelled(self, call: HookCall, done: asyncio.Future[HookResult]) -> None:
+        running = asyncio.create_task(self.run(call))
+        try:
+            await asyncio.wait([running, done], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            if running.cancel():
+                log = ClusterLogger(logger, f"{call.cluster}/{call.group}")
+                log.warning("hook %s: killed, because the group was released or the daemon stops", call.event)
+                await asyncio.wait([running])
+            _end(done, None if running.cancelled() else running.result())
+
+    async def _run(self, call: HookCall) -> HookResult:
         path = await self._find(call.event)
         if path is None:
-            return
+            return None
         began = asyncio.get_running_loop().time()
         limit_s = BEFORE_S if call.event == HookEvent.BEFORE_ACQUIRE else HOOK_S
         problem = await self._executor.run(call.argv(path), call.environment(), limit_s)
         took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
         log = ClusterLogger(logger, f"{call.cluster}/{call.group}")
         (log.warning if problem else log.info)("hook %s: %s (%d ms)", call.event, problem or "done", took_ms)
+        return problem
 
     def _path(self, name: str) -> Path | None:
         """Return the executable if only root can change it. May block on a slow disk."""
@@ -210,6 +250,6 @@ def _unsafe(path: Path) -> str | None:
     return None
 
 
-def _end(waiter: asyncio.Future[None]) -> None:
+def _end(waiter: asyncio.Future[HookResult], result: HookResult = None) -> None:
     if not waiter.done():
-        waiter.set_result(None)
+        waiter.set_result(result)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import secrets
 
@@ -36,10 +37,17 @@ async def run(systemd: Systemd, argv: list[str], environment: dict[str, str], li
         return f"systemd cannot be reached: {error}"
 
 
-async def run_quietly(systemd: Systemd, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
-    """Run an executable without output or log lines. Returns None if systemd cannot be reached."""
+async def run_quietly(
+    systemd: Systemd, argv: list[str], environment: dict[str, str], limit_s: float, failures: int
+) -> str | None:
+    """Run an executable that has failed `failures` times in a row. Returns None if systemd cannot be reached.
+
+    Its output must not pass through this container, so where it goes is decided before the result is known. Only the
+    run after the first failure writes to the journal.
+    """
+    output = {} if failures == 1 else QUIET
     try:
-        return await _run(systemd, "check", argv, _properties(argv, environment, limit_s) | QUIET, limit_s)
+        return await _run(systemd, "check", argv, _properties(argv, environment, limit_s) | output, limit_s)
     except SystemdUnreachable:
         return None
 
@@ -51,6 +59,12 @@ async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Prop
             await systemd.tried()  # at the first request, there may be no connection yet
             await systemd.start_transient(unit, properties)
             return await _end(systemd, unit, limit_s)
+    except asyncio.CancelledError:
+        with contextlib.suppress(SystemdError, SystemdUnreachable, TimeoutError):  # the unit may have ended
+            async with asyncio.timeout(2 * KILL_S):
+                await systemd.stop_unit(unit)
+                await _end(systemd, unit, limit_s)
+        raise
     except TimeoutError:
         return f"{unit} did not stop after its timeout"
     except SystemdError as error:

@@ -268,9 +268,11 @@ class HostServices:
         """Run an executable on the host (`hooks.Executor`)."""
         return await host_command.run(self.connection(), argv, environment, limit_s)
 
-    async def run_quietly(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str | None:
-        """Run an executable on the host without output (`hooks.Executor`)."""
-        return await host_command.run_quietly(self.connection(), argv, environment, limit_s)
+    async def run_quietly(
+        self, argv: list[str], environment: dict[str, str], limit_s: float, failures: int
+    ) -> str | None:
+        """Run a check's executable on the host (`hooks.Executor`)."""
+        return await host_command.run_quietly(self.connection(), argv, environment, limit_s, failures)
 
     def start_group(self, cluster: ClusterServices, group: str) -> UnitGroup:
         """Start the task of a group."""

@@ -43,6 +43,7 @@ class AddressChecks:
         on_mac_conflict: Callable[[], None] = lambda: None,
         on_conflict_ended: Callable[[Address], None] = lambda address: None,
         on_used: Callable[[AddressUsed], None] = lambda event: None,
+        excuses_silence: Callable[[str], bool] = lambda interface: False,
         clock: Callable[[], int] = now,
     ) -> None:
         """`on_conflict(address, mac)` is called when another node claims one of the addresses, at most once per GAP_MS.
@@ -66,6 +67,7 @@ class AddressChecks:
             on_verified=on_verified,
             on_conflict_ended=on_conflict_ended,
             on_used=self._report_use,
+            excuses_silence=excuses_silence,
         )
 
     def update(self, core: Config, node: Node) -> None:

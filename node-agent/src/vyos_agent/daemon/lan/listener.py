@@ -38,6 +38,7 @@ IPV6_NEXT, IPV6_SOURCE, IPV6_DESTINATION, IPV6_BODY = ETHERNET + 6, ETHERNET + 8
 NA_TARGET, NA_OPTIONS = IPV6_BODY + 8, IPV6_BODY + 24
 KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
 """The EtherType of the replies for each IP version."""
+HOST_PREFIX = 32
 READS_MAX = 64
 FILTERED_MAX = 256
 """Limit of addresses in the socket's filter. With more addresses, every reply is received."""
@@ -125,6 +126,11 @@ class RequestListener:
         solicitations = [(LD_B, IPV6_NEXT), (JEQ, announcer.ICMPV6), (LD_B, IPV6_BODY), (JEQ, NEIGHBOUR_SOLICITATION)]
         socket_filter.attach(self._arp, socket_filter.program([(LD_B, ARP_OPERATION), (JEQ, announcer.ARP_REQUEST)]))
         socket_filter.attach(self._ndp, socket_filter.program(solicitations))
+
+    @property
+    def is_bound(self) -> bool:
+        """False once the interface has been removed, even if it has returned with the same index."""
+        return bool(self._arp.getsockname()[0])
 
     def receive(self) -> Iterator[tuple[Neighbor, bytes]]:
         """Yield the sender and the packed target of the oldest requests. Never blocks."""
@@ -241,6 +247,22 @@ def own_sender(
     else:
         usable = [entry for entry in own if target in entry.network] or (own if any_subnet else [])
     return Sender(usable[0].ip, link.mac) if usable else None
+
+
+def is_routed(shared: Address, link: Link, addresses: Iterable[KernelAddress]) -> bool:
+    """Return whether no other member can be a neighbor for a shared address, so that ARP and NDP cannot reach it.
+
+    That is so without Ethernet, and at a hosting provider that gives each server only a /32 behind its router.
+    `addresses` are this node's own.
+    """
+    if not (link.on_ethernet and link.uses_arp):
+        return True
+    ip = ipaddress.ip_address(shared.ip)
+    on_link = [entry for entry in addresses if entry.index == link.index]
+    if any(ip != entry.ip and ip in entry.network for entry in on_link):
+        return False
+    prefixes = {entry.prefix for entry in on_link if entry.ip.version == 4}
+    return prefixes == {HOST_PREFIX} and (shared.version == 6 or shared.prefix == HOST_PREFIX)
 
 
 def shared_sender(

@@ -21,13 +21,15 @@ from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link, packed
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.listener import (
     GROUP_BIT,
-    NeighborListener,
     NeighborQuery,
+    NeighborReply,
     RequestListener,
+    is_routed,
     own_sender,
     shared_sender,
 )
 from vyos_agent.daemon.lan.port_budget import Waiting
+from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
 
@@ -61,10 +63,12 @@ class _Request(NamedTuple):
 
 
 class _Port:
-    """The sockets and the pending requests of one interface, for all clusters. Creating it may raise OSError."""
+    """The pending requests of one interface, for all clusters. It subscribes to the replies at the `Prober`."""
 
-    def __init__(self, link: Link) -> None:
-        self.replies = NeighborListener(link)
+    def __init__(self, name: str, link: Link) -> None:
+        self.name = name
+        """The interface's name in the configuration, which may be an alternative name."""
+        self.link = link
         self.pending: dict[IpAddress, asyncio.Task[bool | None]] = {}
         self.replied: dict[IpAddress, bool] = {}
         """Whether each of the hosts that were last asked has replied since its last result."""
@@ -78,23 +82,30 @@ class _Port:
         self._requests: collections.deque[_Request] = collections.deque(maxlen=8 * LISTED_MAX)
         self._read_ms = 0
 
-    def read_replies(self) -> None:
+    @property
+    def hosts(self) -> Collection[IpAddress]:
+        return self.replied
+
+    def on_reply(self, reply: NeighborReply) -> None:
         """Update `replied`. An announcement does not show that the host has received a request."""
-        for reply in self.replies.receive():
-            macs = self.owner_macs.get(reply.ip, ())
-            is_proxy = bool(macs) and reply.mac not in macs
-            if reply.asker is not None and not reply.receiver[0] & GROUP_BIT and not is_proxy:
-                self.replied[reply.ip] = True
-                self.macs.setdefault(reply.ip, reply.mac)
+        macs = self.owner_macs.get(reply.ip, ())
+        is_proxy = bool(macs) and reply.mac not in macs
+        if reply.asker is not None and not reply.receiver[0] & GROUP_BIT and not is_proxy:
+            self.replied[reply.ip] = True
+            self.macs.setdefault(reply.ip, reply.mac)
 
     def requests(self) -> list[_Request]:
         """Return the latest requests of other hosts, newest first. Only surveys listen for them. Raises OSError."""
         if self._listener is None or now() > self._read_ms + STALE_MS:
             self.stop_listening()
-            self._listener = RequestListener(self.replies.link)
+            self._listener = RequestListener(self.link)
         self._read_ms = now()
         self._requests.extendleft(_Request(sender, target, now()) for sender, target in self._listener.receive())
         return list(self._requests)
+
+    def fits(self, link: Link) -> bool:
+        is_same = (link.index, link.name, link.mac) == (self.link.index, self.link.name, self.link.mac)
+        return is_same and (self._listener is None or self._listener.is_bound)
 
     def stop_listening(self) -> None:
         if self._listener is not None:
@@ -105,7 +116,8 @@ class _Port:
 class Neighborhood:
     """Carries out `AskNeighbors` for all clusters, in the event loop's thread. There is one per daemon."""
 
-    def __init__(self, links: Links, addresses: NodeAddresses, announcer: Announcer) -> None:
+    def __init__(self, links: Links, addresses: NodeAddresses, announcer: Announcer, prober: Prober) -> None:
+        self._prober = prober
         self._links, self._addresses, self._budget = links, addresses, announcer.budget
         self._query = NeighborQuery()
         self._ports: dict[str, _Port] = {}
@@ -122,7 +134,7 @@ class Neighborhood:
         `served()` returns the shared addresses from which this member may ask at that moment.
         """
         link = self._links.get(request.interface)
-        if link is None or not (link.on_ethernet and link.uses_arp):
+        if link is None or all(is_routed(address, link, self._addresses.on(link.index)) for address in shared):
             return NeighborsReplied(request.interface, {}, heard=True)  # without ARP, silence means nothing
 
         def send(host: IpAddress) -> bool:
@@ -133,7 +145,7 @@ class Neighborhood:
 
         hosts = [host for host in (request.owner, *request.hosts) if host]
         try:
-            port = self._port(link)
+            port = self._port(request.interface, link)
             if request.hosts:
                 self._budget.reserve(link.index)
             if request.owner:
@@ -142,6 +154,10 @@ class Neighborhood:
                 port.owner_macs[ipaddress.ip_address(request.owner)] = macs
             asked = (self._join(port, ipaddress.ip_address(host), send, urgent=request.urgent) for host in hosts)
             results = await asyncio.gather(*asked)
+            if request.owner:
+                self._prober.confirm(
+                    request.interface, ipaddress.ip_address(request.owner), has_replied=bool(results[0])
+                )
             devices = {link.index, *(device.index for address in shared if (device := self._links.get(address.device)))}
             known = await asyncio.to_thread(neighbors.on_interfaces, devices) if request.search else []
             requests = port.requests() if request.hosts or request.search else []
@@ -207,7 +223,7 @@ class Neighborhood:
         self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], *, urgent: bool
     ) -> bool | None:
         """Return whether a host replies to a broadcast request; None if none could be sent."""
-        link = port.replies.link
+        link = port.link
         sent: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
         def send_now() -> None:
@@ -219,9 +235,10 @@ class Neighborhood:
         port.replied[host] = port.replied.pop(host, False)
         port.replied = dict(list(port.replied.items())[-LISTED_MAX:])
         with contextlib.suppress(OSError):
-            port.replies.want(port.replied)
+            if not self._prober.subscribe(port.name, port):
+                return None
             if now() > port.asked_ms.get(host, 0) + 2 * ROUND_MS:  # these are replies to the kernel, not late ones
-                port.read_replies()
+                self._prober.receive(port.name)
                 port.replied[host] = False
             port.asked_ms = {other: at_ms for other, at_ms in port.asked_ms.items() if other in port.replied}
             port.asked_ms[host] = now()
@@ -232,25 +249,25 @@ class Neighborhood:
                 return None
             for wait_s in WAITS_S:
                 await asyncio.sleep(wait_s)
-                port.read_replies()
+                self._prober.receive(port.name)
                 if port.replied.get(host):
                     port.replied[host] = False
                     return True
             return False
         return None
 
-    def _port(self, link: Link) -> _Port:
-        if link.name in self._ports and not self._ports[link.name].replies.fits(link):
-            self._close(link.name)
-        port = self._ports[link.name] = self._ports.get(link.name) or _Port(link)
+    def _port(self, name: str, link: Link) -> _Port:
+        if name in self._ports and not self._ports[name].fits(link):
+            self._close(name)
+        port = self._ports[name] = self._ports.get(name) or _Port(name, link)
         if port.expiry is not None:
             port.expiry.cancel()
-        port.expiry = asyncio.get_running_loop().call_later(UNUSED_S, self._close, link.name)
+        port.expiry = asyncio.get_running_loop().call_later(UNUSED_S, self._close, name)
         return port
 
     def _close(self, name: str) -> None:
         port = self._ports.pop(name)
         if port.expiry is not None:
             port.expiry.cancel()
-        port.replies.close()
+        self._prober.unsubscribe(name)
         port.stop_listening()

@@ -4,6 +4,9 @@ All members send requests regularly. A standby expects one reply, from the owner
 source address of the owner's heartbeats. The owner expects no reply, and also notices announcements by other hosts. A
 standby unicasts its first request to the virtual MAC, if there is one, because a LAN may pass frames from that MAC but
 drop frames to it. Replies are not authenticated, so they never stop a takeover.
+
+The prober has the only sockets for replies on each interface. `neighborhood` subscribes to them. Where that already
+asks for the owner, the prober judges those replies, and asks again only if they are not as before.
 """
 
 from __future__ import annotations
@@ -19,10 +22,18 @@ import itertools
 import logging
 import random
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Set
+from typing import Protocol
 
 from vyos_agent.core.events import AddressUsed
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link, packed
-from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, NeighborReply, own_macs, own_sender
+from vyos_agent.daemon.lan.listener import (
+    NeighborListener,
+    NeighborQuery,
+    NeighborReply,
+    is_routed,
+    own_macs,
+    own_sender,
+)
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.readers import BatchingReader
 from vyos_api.agent.node_config import Address
@@ -118,6 +129,14 @@ class AddressProbe:
         self.heard: set[bytes] = set()
         self.owner_macs: set[bytes] = set()
         self.misses = self.passes = 0
+        self.is_confirmed = False
+        """Whether the owner has replied to a subscriber's latest request, since the last check was due."""
+
+    @property
+    def needs_check(self) -> bool:
+        """False if the last check has passed, and only the same host has replied to a subscriber's requests since."""
+        has_passed = self.passes > 0 and self.verdict is None and len(self.heard) == 1
+        return not (self.is_confirmed and has_passed) or self.mac is not None
 
     @property
     def verified(self) -> bool:
@@ -162,6 +181,8 @@ class ClusterProbes:
     """Called after the first check of an address of this node in which the other host no longer replied."""
     on_used: Callable[[AddressUsed], None] = lambda event: None
     """Called for each request and announcement that another host sends from one of the addresses."""
+    excuses_silence: Callable[[str], bool] = lambda interface: False
+    """Returns whether the switch on an interface is known to keep the members from reaching each other."""
     holders: dict[Address, bytes] = dataclasses.field(default_factory=dict)
     """The MAC address of the other host that had each address when it was last probed before its first use."""
     probes: dict[Address, AddressProbe] = dataclasses.field(default_factory=dict)
@@ -189,6 +210,17 @@ class ReplyRecord:
     macs: set[bytes] = dataclasses.field(default_factory=set)
 
 
+class Subscriber(Protocol):
+    """Gets the replies on one interface, for requests of its own."""
+
+    @property
+    def hosts(self) -> Collection[IpAddress]:
+        """The addresses for which it needs replies."""
+
+    def on_reply(self, reply: NeighborReply) -> None:
+        """Process a reply for one of the `hosts`."""
+
+
 class Prober:
     """Checks the addresses of all clusters, in the event loop's thread. There is one per daemon."""
 
@@ -203,6 +235,7 @@ class Prober:
         self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
         """The probes that wait for replies, by interface and IP address."""
         self._records: dict[Target, ReplyRecord] = {}
+        self._subscribers: dict[str, Subscriber] = {}
         self._listeners: dict[str, NeighborListener] = {}
         self._readers: dict[str, list[BatchingReader]] = {}
         self._own_macs: frozenset[bytes] = frozenset()
@@ -232,7 +265,8 @@ class Prober:
             if probe.role != role or address not in cluster.probes:
                 cluster.probes[address] = probe
                 probe.role, probe.since_ms, probe.begun_ms = role, at_ms, None
-                probe.verdict, probe.misses = None, 0
+                probe.verdict = None
+                probe.misses = probe.passes = 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
         self._probes = [probe for probe in self._probes if probe.cluster is not cluster] + list(cluster.probes.values())
         if all(probe.interface in self._listeners for probe in cluster.probes.values()):
@@ -247,6 +281,22 @@ class Prober:
             probe = cluster.probes.get(address)
             if probe is not None and probe.role.mine:
                 self._on_duplicate(probe, mac, now())
+
+    def subscribe(self, interface: str, subscriber: Subscriber) -> bool:
+        """Pass the replies for a subscriber's present `hosts` to it. Returns whether the interface has sockets."""
+        self._subscribers[interface] = subscriber
+        self._ensure_listening([(interface, host) for host in subscriber.hosts])
+        return interface in self._listeners
+
+    def unsubscribe(self, interface: str) -> None:
+        """End a subscription. The next update of the listeners drops its hosts."""
+        self._subscribers.pop(interface, None)
+        self._listen_soon()
+
+    def confirm(self, interface: str, ip: IpAddress, *, has_replied: bool) -> None:
+        """Record whether the owner of a shared address has replied to a subscriber's broadcast request."""
+        for probe in self._awaited.get(interface, {}).get(ip, ()):
+            probe.is_confirmed = has_replied
 
     async def find_duplicates(
         self,
@@ -286,12 +336,12 @@ class Prober:
                         self._ask_peer(ip, links[name])
                     elif own[name, ip] not in duplicates:
                         sent |= self._query.ask(ip, links[name], None, to=known.get(own[name, ip]))
-                    self._receive(name)  # hundreds of replies would not fit into the receive buffer
+                    self.receive(name)  # hundreds of replies would not fit into the receive buffer
                 if not (sent or duplicates):
                     break
                 await asyncio.sleep(PROBE_GAP_MS / 1000)
                 for name in links:
-                    self._receive(name)
+                    self.receive(name)
                 members = {mac for target in peer_ips for mac in macs[target]}
                 replies = {address: macs[target] - members for target, address in own.items()}
                 duplicates = _foreign(replies, silent, counts)
@@ -306,13 +356,11 @@ class Prober:
         """
         names = {name for name, _ in targets}
         for name in names:
-            self._receive(name)
+            self.receive(name)
         for target in targets:
             self._records.setdefault(target, ReplyRecord()).users += 1
         try:
-            ready = {name for name in names & self._listeners.keys() if self._is_current(name)}
-            if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
-                self._listen()
+            self._ensure_listening(targets)
             yield {target: self._records[target].macs for target in targets}
         finally:
             for target in targets:
@@ -337,8 +385,12 @@ class Prober:
         changed: dict[ClusterProbes, None] = {}
         due = [probe for probe in self._probes if probe.next_ms <= at_ms]
         for probe in due:
-            if probe.begun_ms is None:
+            if probe.begun_ms is None and probe.needs_check:
                 self._begin(probe, at_ms)
+            elif probe.begun_ms is None:
+                probe.next_ms += ROUND_MS
+            probe.is_confirmed = False
+        due = [probe for probe in due if probe.begun_ms is not None]
         self._listen()
         for probe, jitter in zip(due, _jitter(), strict=False):
             if self._due(probe, at_ms, jitter):
@@ -369,6 +421,8 @@ class Prober:
             return False
         probe.begun_ms = None
         verdict = probe.judge()
+        if verdict is ProbeFailure.NO_ANSWER and self._cannot_reach_owner(probe, link):
+            verdict = None
         if probe.verified and probe.role.owner is not None:
             probe.cluster.on_verified(probe.address, probe.role.owner)
         if probe.role.mine and probe.misses == 1:
@@ -380,6 +434,13 @@ class Prober:
         if wait_ms > AGAIN_MS + SHARED_MS:
             probe.next_ms -= probe.next_ms % SHARED_MS
         return self._set_verdict(probe, verdict)
+
+    def _cannot_reach_owner(self, probe: AddressProbe, link: Link) -> bool:
+        """Whether a healthy standby gets no reply from the owner either."""
+        own = list(self._own_addresses(link.index))
+        # If heartbeats arrive on this interface from another subnet, it works, and a router is between the members.
+        is_behind_router = probe.peer_ip is not None and not any(probe.peer_ip in entry.network for entry in own)
+        return is_behind_router or is_routed(probe.address, link, own) or probe.cluster.excuses_silence(probe.interface)
 
     def _ask_peer(self, ip: IpAddress, link: Link) -> None:
         """Ask for another member's own address, unless that would look like a claim to its network manager."""
@@ -406,6 +467,12 @@ class Prober:
 
     # -- listeners
 
+    def _ensure_listening(self, targets: Collection[Target]) -> None:
+        names = {name for name, _ in targets}
+        ready = {name for name in names & self._listeners.keys() if self._is_current(name)}
+        if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
+            self._listen()
+
     def _listen_soon(self) -> None:
         """Schedule one update of the listeners for many changes, because an update takes 1 ms for 200 addresses."""
         if self._listen_timer is None:
@@ -419,6 +486,8 @@ class Prober:
         wanted: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
         for name, address in self._records:
             wanted.setdefault(name, {})[address] = []
+        for name, subscriber in self._subscribers.items():
+            wanted.setdefault(name, {}).update({host: [] for host in subscriber.hosts})
         for probe in self._probes:
             for ip in (probe.ip, probe.peer_ip if probe.begun_ms is not None else None):
                 if ip is not None:
@@ -446,7 +515,7 @@ class Prober:
         if link is None:
             return None
         listener = self._listeners[name] = NeighborListener(link)
-        read = functools.partial(self._receive, name)
+        read = functools.partial(self.receive, name)
         self._readers[name] = [BatchingReader(descriptor, read) for descriptor in listener.filenos()]
         return listener
 
@@ -455,12 +524,15 @@ class Prober:
             reader.close()
         self._listeners.pop(name).close()
 
-    def _receive(self, name: str) -> bool:
+    def receive(self, name: str) -> bool:
         """Process the replies on an interface. Returns whether more are waiting."""
         listener = self._listeners.get(name)
         if listener is None:
             return False
+        subscriber = self._subscribers.get(name)
         for reply in listener.receive():
+            if subscriber is not None and reply.ip in subscriber.hosts:
+                subscriber.on_reply(reply)
             if (record := self._records.get((name, reply.ip))) is not None:
                 _add_limited(record.macs, reply.mac, RECORDED_MAX)
             for probe in self._awaited[name].get(reply.ip, ()):

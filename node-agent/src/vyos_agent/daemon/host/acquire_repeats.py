@@ -1,0 +1,109 @@
+"""Repeat the acquire hook of one owned group until its effect holds.
+
+At a hosting provider, this hook asks an API to route the address here. Two things can undo that. The call fails, so it
+is repeated. Or a peer that did not hear this owner has called the API, too:
+
+    r1 owns the group   |  heartbeats are lost   |  r2 is heard again, and stands by
+    r1: acquire         |  r2: acquire           |  r1: acquire, with AGAIN=1
+
+Nothing else repeats a successful run, because a hook may also send a message.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+
+from vyos_agent.daemon.host.hooks import HookResult
+from vyos_api.runtime.backoff import Backoff
+
+FIRST_MS = 2_000
+LONGEST_MS = 60_000
+"""The first and the longest wait before a repeat. Hetzner allows 3,600 calls an hour, enough for 32 groups."""
+PROMPT_S = 2.0
+"""How long an ordinary run may take although the group is released. A slower one could end after the next owner's."""
+POLL_S = 1.0
+"""How often to look whether a missing peer has returned, or a move has ended."""
+
+
+class AcquireRepeats:
+    """The repeats during one ownership. Call `follow` with each ordinary run, and `release` at its end."""
+
+    def __init__(
+        self,
+        run: Callable[[], Awaitable[HookResult]],
+        followers: Callable[[], frozenset[str]],
+        may_run: Callable[[], bool],
+        on_change: Callable[[], None],
+    ) -> None:
+        """`run()` repeats the hook. `followers()` returns the peers that stand by, and agree on this owner.
+
+        `may_run()` is false while another member may be taking the group. `on_change` is called when `failure` changes.
+        """
+        self.failure = ""
+        """What went wrong in the last run; "" if nothing did."""
+        self._run = run
+        self._followers = followers
+        self._may_run = may_run
+        self._on_change = on_change
+        self._suspects: set[str] = set()
+        """The peers that may have run the hook themselves, and have not agreed on this owner since."""
+        self._has_suspects = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        self._queued_s: dict[asyncio.Future[HookResult], float] = {}
+        """When each unfinished ordinary run was queued, on the event loop's clock."""
+
+    def follow(self, ordinary_run: asyncio.Future[HookResult]) -> None:
+        """Continue with the result of a run in the group's queue. That replaces any repeat."""
+        self.close()
+        self._queued_s[ordinary_run] = asyncio.get_running_loop().time()
+        ordinary_run.add_done_callback(self._queued_s.pop)
+        self._task = asyncio.get_running_loop().create_task(self._repeat(ordinary_run), name="repeat acquire")
+
+    def suspect(self, peers: Iterable[str]) -> None:
+        """Record the peers that are unheard now, or claim the group."""
+        self._suspects.update(peers)
+        if self._suspects:
+            self._has_suspects.set()
+
+    def release(self) -> None:
+        """End the repeats, and the ordinary runs that are slow."""
+        self.close()
+        for ordinary_run, queued_s in self._queued_s.items():
+            asyncio.get_running_loop().call_at(queued_s + PROMPT_S, ordinary_run.cancel)
+
+    def close(self) -> None:
+        """End the repeats, and kill one that runs: it could take the address from the next owner."""
+        if self._task is not None:
+            self._task.cancel()
+
+    async def _repeat(self, ordinary_run: asyncio.Future[HookResult]) -> None:
+        backoff = Backoff(FIRST_MS, LONGEST_MS)
+        result = await asyncio.shield(ordinary_run)
+        while result is not None:
+            self._set_failure(result)
+            if not result:
+                backoff.worked()
+                await self._await_return()
+            # After a return, this also gives the peer's own call time to end.
+            await asyncio.sleep(backoff.failed() / 1000)
+            await _until(self._may_run)
+            self._suspects -= self._followers()
+            result = await self._run()
+        self._set_failure("")
+
+    async def _await_return(self) -> None:
+        if not self._suspects:
+            self._has_suspects.clear()
+            await self._has_suspects.wait()
+        await _until(lambda: not self._suspects.isdisjoint(self._followers()))
+
+    def _set_failure(self, failure: str) -> None:
+        if failure != self.failure:
+            self.failure = failure
+            self._on_change()
+
+
+async def _until(condition: Callable[[], bool]) -> None:
+    while not condition():  # noqa: ASYNC110 (the core reports no event for each change in a peer's frames)
+        await asyncio.sleep(POLL_S)

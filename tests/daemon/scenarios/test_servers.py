@@ -1,0 +1,141 @@
+"""Complete daemons in front of a server: a provider's API, networks without ARP, and clients that return."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import socket
+import time
+from pathlib import Path
+
+import pytest
+
+from daemon.scenarios.test_lan import SHARED
+from daemon.scenarios.test_lan_moves import routers, run
+from daemon.scenarios.test_lan_reload import MANIFEST
+from testbed import netns
+from testbed.lan.mistakes import example
+from testbed.lan.routers import Lan, lan, port_name
+from testbed.lan.waiting import wait
+from vyos_agent.daemon.host.acquire_repeats import FIRST_MS
+
+__all__ = ["routers"]
+pytestmark = pytest.mark.netns
+long = pytest.mark.e2e_long
+
+PATIENT_MANIFEST = re.sub("initDeadInterval: .*", "initDeadInterval: 30s", MANIFEST)
+"""The first daemon waits for the second one."""
+VERDICT_S = 45
+"""Longer than a standby takes to report an owner that does not reply."""
+
+
+class Provider:
+    """An acquire hook that records its successful calls, and fails while the file `outage` exists."""
+
+    def __init__(self, directory: Path) -> None:
+        self.outage = directory / "outage"
+        self._calls = directory / "calls"
+        self._calls.touch()
+        self._manifest = directory / "cluster.yaml"
+        self._manifest.write_text(PATIENT_MANIFEST)
+        self._hooks = directory / "hooks"
+        self._hooks.mkdir()
+        hook = self._hooks / "acquire"
+        hook.write_text(
+            f"#!/bin/sh\n[ ! -e {self.outage} ] && echo $VYOS_CLUSTER_NODE $VYOS_CLUSTER_AGAIN >> {self._calls}"
+        )
+        hook.chmod(0o755)
+
+    def start(self, network: Lan) -> None:
+        for router in network.routers.values():
+            router.start(f"--hooks={self._hooks}", f"--config={self._manifest}")
+        network.held_by("r1")
+
+    def calls(self) -> list[str]:
+        return self._calls.read_text().splitlines()
+
+
+def test_failed_acquire_is_reported_and_repeated(routers: Lan, tmp_path: Path) -> None:
+    provider = Provider(tmp_path)
+    provider.outage.touch()
+    provider.start(routers)
+    wait(lambda: routers["r1"].reported("Hook"), "the failure")
+    provider.outage.unlink()
+    wait(lambda: not routers["r1"].reported("Hook"), "a repeat")
+    assert provider.calls() == ["r1 1"]
+
+
+@long
+def test_repeats_end_with_the_release(routers: Lan, tmp_path: Path) -> None:
+    provider = Provider(tmp_path)
+    provider.outage.touch()
+    provider.start(routers)
+    wait(lambda: routers["r1"].reported("Hook"), "the failure")
+    routers["r1"].ask("force", to="Standby", group="cluster")
+    wait(lambda: routers["r2"].reported("Hook") and not routers["r1"].reported("Hook"), "the move")
+    provider.outage.unlink()
+    time.sleep(4 * FIRST_MS / 1000)
+    assert provider.calls() == ["r2 1"]
+
+
+@long
+def test_owner_calls_the_provider_once_more_after_a_split_brain(routers: Lan, tmp_path: Path) -> None:
+    provider = Provider(tmp_path)
+    provider.start(routers)
+    routers.all_hear_all()
+    routers.isolate("r2", cut=True)
+    wait(lambda: provider.calls() == ["r1 0", "r2 0"], "two owners")
+    routers.isolate("r2", cut=False)
+    wait(lambda: len(provider.calls()) > 2, "a repeat")
+    time.sleep(3 * FIRST_MS / 1000)
+    (owner,) = routers.watcher.holders(SHARED)
+    assert provider.calls()[2:] == [f"{owner} 1"]
+
+
+def test_move_closes_only_the_connections_on_the_shared_address(routers: Lan) -> None:
+    run(routers)
+    with contextlib.ExitStack() as sockets:
+        listener = netns.within(
+            routers["r1"].place, lambda: socket.create_server(("::", 2049), family=socket.AF_INET6, dualstack_ipv6=True)
+        )
+        sockets.enter_context(listener)
+
+        def connect(ip: str) -> socket.socket:
+            sockets.enter_context(netns.within(routers.place, lambda: socket.create_connection((ip, 2049), 10)))
+            return sockets.enter_context(listener.accept()[0])
+
+        on_shared = connect(SHARED)
+        on_own = connect("192.168.0.11")
+        routers["r1"].ask("force", to="Standby", group="cluster")
+        on_shared.settimeout(10)
+        with pytest.raises(ConnectionAbortedError):
+            on_shared.recv(1)
+        on_own.sendall(b"still open")
+        connect("192.168.0.11")
+
+
+@long
+def test_isolated_uplink_ports_are_no_problem_but_a_wrong_vlan_is(tmp_path: Path) -> None:
+    with example(tmp_path) as gateway:
+        network = gateway.lan
+        for name in ("r1", "r2"):
+            network.bridge("link", "set", port_name(name, 1), "type", "bridge_slave", "isolated", "on")
+            network[name].end()  # a daemon remembers that it has reached its peer there
+        gateway.start_all()
+        time.sleep(VERDICT_S)
+        assert not network["r2"].reported()
+        network.bridge("link", "set", port_name("r2", 1), "nomaster")
+        wait(lambda: network["r2"].reported("Answer"), "the wrong VLAN", 2 * VERDICT_S)
+
+
+@long
+def test_standby_outside_an_ipv6_lan_is_reported_although_it_has_an_ipv4_host_address(tmp_path: Path) -> None:
+    manifest = tmp_path / "cluster.yaml"
+    manifest.write_text(PATIENT_MANIFEST.replace(f"{SHARED}/24/eth0", "fd01::123/64/eth1"))
+    with lan(tmp_path, "r1", "r2", links=2) as network:
+        network.bridge("link", "set", port_name("r2", 1), "nomaster")
+        for number, router in enumerate(network.routers.values(), 1):
+            router.ip("-4", "address", "flush", "dev", "eth1")
+            router.ip("address", "add", f"10.0.0.{number}/32", "dev", "eth1")
+            router.start(f"--config={manifest}")
+        wait(lambda: network["r2"].reported("Answer"), "the wrong VLAN", VERDICT_S)
