@@ -44,6 +44,10 @@ install: setup ## build the images, push them to REGISTRY, and install or upgrad
 images: setup ## build the images as archives in DIST (dist), for ARCHITECTURES (this machine's; amd64, arm64)
 	@$(RELEASE)
 
+.PHONY: deb
+deb: setup ## build the Debian package for machines without Kubernetes in DIST (dist), for ARCHITECTURES
+	@$(RELEASE)
+
 ##@ Test
 
 # Each test of `make test` belongs to exactly one phase, by its markers (pyproject.toml)

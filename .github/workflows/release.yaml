@@ -43,7 +43,7 @@ jobs:
       - uses: actions/setup-python@v6
         with: {python-version: "3.11"}
       # Helm is already installed
-      - run: sudo apt-get update && sudo apt-get install --yes debian-archive-keyring mmdebstrap skopeo
+      - run: sudo apt-get update && sudo apt-get install --yes debhelper debian-archive-keyring mmdebstrap skopeo
       - id: login
         name: Log in to GitHub's registry
         run: |

@@ -5,9 +5,10 @@ import os
 import platform
 import sys
 import tempfile
+import time
 from pathlib import Path
 
-from hack.release import archives, chart, checks, cluster, oci, provenance
+from hack.release import archives, chart, checks, cluster, deb, oci, provenance
 from hack.release.images import MACHINES, Builder
 from hack.release.registry import Registry
 from testbed.containers.images import LABEL, VERSION
@@ -19,7 +20,7 @@ _CHART = f"vyos-cluster-{VERSION}.tgz"
 
 def main() -> int:
     """Run a command and return its exit code."""
-    commands = {"images": _images, "install": _install, "release": _release, "publish": _publish}
+    commands = {"deb": _deb, "images": _images, "install": _install, "release": _release, "publish": _publish}
     parser = argparse.ArgumentParser(prog="release", description=__doc__)
     parser.add_argument("command", choices=commands)
     parser.add_argument("--dist", required=True, type=Path)
@@ -36,6 +37,12 @@ def main() -> int:
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="vyos-cluster-") as work:
         return exit_code(arguments.command, lambda: commands[arguments.command](arguments, Path(work)), "interrupted")
+
+
+def _deb(arguments: argparse.Namespace, work: Path) -> None:
+    checks.tools("dh")
+    for architecture in sorted(checks.architectures(arguments.architectures)):
+        print(deb.build(work, architecture, arguments.dist, int(time.time())))
 
 
 def _images(arguments: argparse.Namespace, work: Path) -> None:
@@ -78,7 +85,7 @@ def _publish(arguments: argparse.Namespace, work: Path) -> None:
 
 
 def _check_release(arguments: argparse.Namespace, *tools: str) -> None:
-    checks.tools("git", "helm", _base_tool(arguments), *tools)
+    checks.tools("dh", "git", "helm", _base_tool(arguments), *tools)
     checks.version(arguments.version, VERSION)
     checks.clean_tree(REPO)
 
@@ -102,6 +109,7 @@ def _build_release(arguments: argparse.Namespace, work: Path, registry: Registry
 
     names = (f"vyos_cluster-{VERSION}-py3-none-any.whl", f"vyos_cluster-{VERSION}.tar.gz", _CHART, "install.yaml")
     files = [*(dist / name for name in names), *dist.glob(f"*-{VERSION}.cdx.json"), *_write_archives(layouts, dist)]
+    files += (deb.build(work, architecture, dist, int(epoch)) for architecture in MACHINES)
     parameters = {name.upper(): getattr(arguments, name) for name in ("version", "base_image", "registry", "source")}
     bases = {architecture: base.digest.removeprefix("sha256:") for architecture, base in builder.bases.items()}
     about = dist / f"vyos-cluster-{VERSION}.intoto.json"

@@ -12,6 +12,7 @@ from testbed.shell import TestbedError, run
 _SEMVER = re.compile(r"(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z.-]+)?")
 _VERSION_FILE = "api/src/vyos_api/__init__.py"
 _FIXES = {
+    "dh": "apt-get install debhelper",
     "git": "apt-get install git",
     "helm": "install Helm 3.14 or later",
     "kubectl": "install the version that fits your cluster",

@@ -30,7 +30,7 @@ def create(root: Path, python: str, machine: str, lock: Path, compiler: str = sy
     (venv / "bin/python3").symlink_to(python)
     (venv / "bin/python").symlink_to("python3")
     (venv / "pyvenv.cfg").write_text(f"home = {Path(python).parent}\ninclude-system-site-packages = false\n")
-    _install(packages, machine, lock)
+    install(packages, machine, [lock], RELEASE)
     _remove_unused(packages)
     compile_modules(root, packages, compiler)
 
@@ -54,10 +54,12 @@ def _folders(root: Path) -> tuple[Path, Path]:
     return venv, packages
 
 
-def _install(packages: Path, machine: str, lock: Path) -> None:
+def install(packages: Path, machine: str, locks: list[Path], release: str) -> None:
+    """Install the wheels of lock files into a directory, for a release of Python such as "3.11"."""
     where = ["--python", sys.executable, "--target", str(packages), "--python-platform", f"{machine}-unknown-linux-gnu"]
-    where += ["--python-version", RELEASE]
-    run(UV, "pip", "install", "-q", *where, "--no-deps", "--require-hashes", "--only-binary=:all:", "-r", str(lock))
+    where += ["--python-version", release]
+    requirements = (f"--requirements={lock}" for lock in locks)
+    run(UV, "pip", "install", "-q", *where, "--no-deps", "--require-hashes", "--only-binary=:all:", *requirements)
 
 
 def _remove_unused(packages: Path) -> None:

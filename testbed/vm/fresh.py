@@ -1,6 +1,7 @@
 """Machines with a freshly installed Debian on a persistent disk, for tests that follow a tutorial.
 
-They have the installer's base packages and network configuration, QEMU's guest agent, and a copy of the project.
+They have the installer's base packages and network configuration, QEMU's guest agent, and a copy of the project with
+its Debian package.
 """
 
 import contextlib
@@ -9,6 +10,7 @@ from pathlib import Path
 from testbed import debian
 from testbed.netns import ip
 from testbed.paths import REPO, digest
+from testbed.programs import packages
 from testbed.shell import TestbedError, run
 from testbed.vm import stock, system
 from testbed.vm.api import LOGS
@@ -39,6 +41,8 @@ def build(folder: Path, commands: str) -> None:
         (root / path).parent.mkdir(exist_ok=True)
         (root / path).write_text(text)
     run("sh", "-c", _COPY, "sh", str(REPO), str(root / _CLONE))
+    packages.install(["debhelper"])
+    run("make", f"--directory={REPO}", "deb", f"DIST={root / _CLONE}/dist")
     stock.pack(root, f"cd /{_CLONE}\n{commands}")
 
 

@@ -3,19 +3,22 @@
 The test differs from a reader only in this:
 
 * It fills in SECRET and REGISTRY. Its registry has no TLS, so it sets PLAIN_HTTP.
-* The machines' commands use this machine's network, package sources and certificates, for their downloads.
+* The machines' commands use this machine's network and package sources for their downloads.
 * The workstation's user has no sudo, so the test installs the packages of that line.
 """
 
 import contextlib
 import functools
 import http.server
+import itertools
 import re
 import secrets
+import shutil
 import tempfile
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -23,12 +26,13 @@ import pytest
 from documents import reading
 from documents.test_run import marked
 from e2e.test_tutorial_two_machines import wait_for_boot
-from release.publishing import User, copy_sources
+from release.publishing import User
 from release.test_release_publish import REGISTRY, bare, user
 from testbed import debian, layout, netns
 from testbed.api import Testbed
 from testbed.machines import bare as bare_nodes
 from testbed.machines import network, nodes
+from testbed.paths import REPO
 from testbed.product import AGENTS_NAMESPACE, Product
 from testbed.programs import packages
 from testbed.shell import TestbedError, in_parallel, run, step, wait
@@ -59,13 +63,14 @@ LOAD_FIREWALL = """
     fi
     systemctl enable --now nftables
 """
-CERTIFICATES = "/srv/ca.crt"
+UPGRADE, PURGE = (block.script for block in marked("docs/debian-package.md", *PAIR))
+DEAD_S = 3
 STEADY_S = 10
 """Longer than a failed health check takes to move the address."""
 
 
 def test_with_systemd_alone(fresh_debian: Testbed) -> None:
-    script = f"{INSTALL_HAPROXY}cd /srv/clone\n{WITH_SYSTEMD}"
+    script = f"{INSTALL_HAPROXY}cd /srv/dist\n{WITH_SYSTEMD}"
     with web_server():
         set_up_machines(script, PAGE_RULES)
         stop_and_hang_haproxy()
@@ -84,6 +89,18 @@ def test_with_systemd_alone(fresh_debian: Testbed) -> None:
     wait_served_by("node1", status=503)
     assert_stays_on("node1", status=503)
 
+    with web_server():
+        wait_served_by("node1")
+        for node, script, successor in (
+            ("node1", UPGRADE, "node2"),
+            ("node2", UPGRADE, "node1"),
+            ("node1", PURGE, "node2"),
+        ):
+            assert longest_gap_s(node, script, successor) < DEAD_S / 2
+        nodes.execute("node2", "sh", "-ec", PURGE)
+    assert not fresh_debian.holders(VIP)
+    assert not nodes.execute("node2", "find", "/etc", "/usr", "/var/lib", "-name", "vyos-cluster*")
+
 
 def test_on_kubernetes(kubernetes: Testbed, user: User) -> None:
     apt_command, _, script = marked(PAGE, "workstation")[0].script.partition("\n")
@@ -100,6 +117,24 @@ def test_on_kubernetes(kubernetes: Testbed, user: User) -> None:
         kubernetes.mend()
         Product(kubernetes).wait_rollout()
         assert_node1_stands_by(kubernetes)
+
+
+def longest_gap_s(node: str, script: str, successor: str) -> float:
+    """Run a script on the owner, without a way to download. Returns the longest time between two responses."""
+    standby_status = functools.partial(nodes.execute, successor, "sh", "-c", "vyos-cluster status || true")
+    wait(lambda: f"{successor} could take over" in standby_status(), 60, f"{successor} to stand by")
+    served_s = [time.monotonic()]
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(nodes.execute, node, "sh", "-ec", f"cd /srv/dist\n{script}")
+        while not command.done():
+            if request() in ((node, 200), (successor, 200)):
+                served_s.append(time.monotonic())
+            time.sleep(0.05)
+        command.result()
+    assert request() == (successor, 200)
+    gap_s = max(later - earlier for earlier, later in itertools.pairwise([*served_s, time.monotonic()]))
+    print(f"{script.strip()} on {node}: the longest gap is {gap_s:.2f} s")
+    return gap_s
 
 
 def stop_and_hang_haproxy() -> None:
@@ -169,7 +204,6 @@ def set_up_machines(script: str, rules: str) -> None:
     files = {
         "/etc/nftables.conf": FIREWALL % rules,
         "/etc/resolv.conf": Path("/etc/resolv.conf").read_text(),
-        CERTIFICATES: Path("/etc/ssl/certs/ca-certificates.crt").read_text(),
         **{source: Path(source).read_text() for source in debian.sources()},
     }
 
@@ -184,12 +218,14 @@ def set_up_machines(script: str, rules: str) -> None:
 
 
 def run_online(node: str, script: str) -> None:
-    run(*nodes.command(node, "HOME=/root", f"PIP_CERT={CERTIFICATES}", "bash", "-euc", script, online=True))
+    run(*nodes.command(node, "HOME=/root", "bash", "-euc", script, online=True))
 
 
 @pytest.fixture
-def fresh_debian(testbed: Testbed) -> Iterator[Testbed]:
-    """Swap the disks of both nodes for a fresh Debian with a static address and a clone."""
+def fresh_debian(testbed: Testbed, tmp_path: Path) -> Iterator[Testbed]:
+    """Swap the disks of both nodes for a fresh Debian with a static address and the package."""
+    packages.install(["debhelper"])
+    run("make", f"--directory={REPO}", "deb", f"DIST={tmp_path}")
     with contextlib.ExitStack() as undo:
         undo.callback(testbed.mend)
         for node in PAIR:
@@ -201,7 +237,7 @@ def fresh_debian(testbed: Testbed) -> Iterator[Testbed]:
             undo.callback(nodes.power_off, node)
 
             bare_nodes.install(node)
-            copy_sources(disk / "upper/srv/clone")
+            shutil.copytree(tmp_path, disk / "upper/srv/dist")
             interfaces = f"rename enp1s0=eth0\nauto eth0\niface eth0 inet static\n address {layout.address(node)}/24\n"
             (disk / "upper/etc/network/interfaces").write_text(interfaces)
             bare_nodes.power_on(node)
@@ -218,7 +254,7 @@ def kubernetes(bare: Product) -> Iterator[Testbed]:
         systemctl disable nftables
         nft delete table inet host
         truncate --size=0 /etc/resolv.conf
-        apt-get purge --yes --autoremove haproxy pipx
+        apt-get purge --yes --autoremove haproxy
     """
     for node in PAIR:
         nodes.execute(node, "sh", "-c", script)

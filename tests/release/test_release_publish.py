@@ -31,7 +31,7 @@ CTR_IMAGES = ("ctr", "-n", "k8s.io", "images")
 @pytest.fixture(scope="module")
 def user(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     """Return a user who is logged in to a running registry."""
-    packages.install(["skopeo"])
+    packages.install(["debhelper", "skopeo"])
     # Only root can enter pytest's directories
     with registry(testbed, tmp_path_factory.mktemp("registry")), tempfile.TemporaryDirectory() as home:
         user = User(Path(home), testbed.kubectl("config", "view", "--flatten"))
