@@ -29,6 +29,7 @@ SILENT_PORT = [
     problem("Monitor", "Unreachable", "RanksLower", "MonitorUnreachable"),
     problem("Gateway", "PortFailed", "RanksLower"),
 ]
+NOT_FORWARDING = problem("Gateway", "ForwardingFailed", "RisksOutage")
 FAILED_UNIT = problem("Service", "Failed", "RisksOutage", "ServiceFailed")
 
 
@@ -58,6 +59,10 @@ def test_golden_verdicts(golden: Golden) -> None:
         "split brain": on_r1("r1", "Owner", "Owner"),
         "silent port": on_r1("r2", "Standby", "Owner", *SILENT_PORT),
         "unit fails on the owner": on_r1("r1", "Owner", None, FAILED_UNIT),
+        "owner does not reply": on_r1("r2", "Standby", "Owner", SILENT_PORT[2] | {"name": "192.0.2.1"}),
+        "stuck fence": on_r1("r1", "Owner", None, problem("Fence", "Failed", "RisksOutage", "FenceFailed")),
+        "old forwarding result": on_r1("r1", "Owner", None, NOT_FORWARDING),
+        "forwarding fails": on_r1("r1", "Owner", None, NOT_FORWARDING, problem("Check", "Failed", "None")),
         "healthy in Kubernetes": in_kubernetes(),
         "rejected edit": in_kubernetes(
             ("Accepted", "False", "AddressConflict", "The objection."),

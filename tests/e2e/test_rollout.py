@@ -16,7 +16,7 @@ from e2e.watch import Holders, stays_available
 from testbed import gateway, layout
 from testbed.api import Testbed
 from testbed.gateway import NAME, PUBLIC, ROUTERS, SERVER
-from testbed.machines import network
+from testbed.machines import daemons, network
 from testbed.product import AGENTS_NAMESPACE, CHART, NAMESPACE, OPERATOR, OPERATORS, Manifest, Product, secret_for
 from testbed.product import NAME as RELEASE
 from testbed.shell import run
@@ -185,6 +185,7 @@ def test_reboots_in_turn_lose_nothing_if_they_wait_for_the_label(product: Produc
         testbed.kubectl("drain", node, "--ignore-daemonsets")
         try:
             testbed.fault.shutdown(node)
+            testbed.wait(lambda: not daemons.alive(f"power-{node}"), 120, f"{node} to shut down")
             testbed.fault.power_on(node)
             gateway.prepare(node)
             testbed.wait(lambda: testbed.ready(node), 60, f"{node} to be Ready")

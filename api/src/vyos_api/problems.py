@@ -68,6 +68,8 @@ _KINDS_THAT_STOP_SERVICE = frozenset(
         ProblemKind.ROUTING,
         ProblemKind.CHECK,
         ProblemKind.SERVICE,
+        ProblemKind.HOOK,
+        ProblemKind.FENCE,
     }
 )
 _STATES_THAT_STOP_SERVICE = frozenset(
@@ -78,7 +80,6 @@ _STATES_THAT_STOP_SERVICE = frozenset(
         FailoverReason.UPLINK_DOWN,
         FailoverReason.NO_UPLINK_ADDRESS,
         FailoverReason.NEXT_HOP_UNREACHABLE,
-        FailoverReason.FORWARDING_FAILED,
     }
 )
 _STATES_ABOUT_THE_OWNER = frozenset({FailoverReason.OWNER_UNHEALTHY, VerifiedReason.WRONG_MAC, VerifiedReason.TWO_MACS})
@@ -108,15 +109,20 @@ def of_entry(entry: NodeStatus) -> list[Problem]:
     return [complete(problem, entry.name) for problem in stated]
 
 
-def stops_service(problem: Problem, owner: str) -> bool:
+def stops_service(problem: Problem, owner: str, reported: Iterable[Problem]) -> bool:
     """Return whether a complete problem means that a group's clients are not fully served by its owner now.
 
     All other problems matter only for a failover, or leave it open which member is at fault, as lost heartbeats do.
+    `reported` are all problems of the group.
     """
     if problem.state in _STATES_ABOUT_THE_OWNER:
         return True
     if problem.member != owner or not problem.endangers_failover:
         return False
+    if problem.state == FailoverReason.FORWARDING_FAILED:
+        # Without the failed check beside it, this is an old result, which only a standby could renew.
+        failed_checks = (other for other in reported if other.kind == ProblemKind.CHECK)
+        return any(check.member == owner and check.name == problem.name for check in failed_checks)
     return problem.kind in _KINDS_THAT_STOP_SERVICE or problem.state in _STATES_THAT_STOP_SERVICE
 
 

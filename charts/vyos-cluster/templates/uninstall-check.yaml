@@ -12,6 +12,7 @@ metadata:
     {{- $labels | nindent 4 }}
   annotations:
     helm.sh/hook: pre-delete
+    helm.sh/hook-weight: "-1000"  # before the hooks of a parent chart delete anything
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -29,13 +30,13 @@ spec:
       matchLabels: {kubernetes.io/metadata.name: {{ .Release.Namespace | quote }}}
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [configmaps], resourceNames: [{{ $name }}]}
-      - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [secrets]}
+      - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [secrets, configmaps]}
   matchConditions:
     # Before the hook, Helm records the release as "uninstalling", which would block the next upgrade. So that is denied,
     # too. Helm ignores this error, also with --no-hooks.
     - name: helm-uninstall
       expression: >-
-        request.resource.resource == 'configmaps'
+        request.operation == 'CREATE'
         ? request.options.?fieldManager.orValue('').contains('helm')
         : request.name.startsWith('sh.helm.release.v1.{{ .Release.Name }}.v') &&
           object.metadata.labels.status == 'uninstalling'
@@ -50,7 +51,8 @@ spec:
         'nothing was uninstalled, because ' + string(variables.affected[0].takenOver.services) +
         ' would stay stopped on ' + variables.affected.map(node, string(node.name)).join(', ') +
         '. To let it run again, first remove it from the VyosCluster, or run `kubectl delete vyoscluster ' +
-        string(params.metadata.name) + '`. To uninstall anyway, first run `kubectl annotate vyoscluster ' +
+        string(params.metadata.name) + '`, and wait until it runs on every member. ' +
+        'To uninstall anyway, first run `kubectl annotate vyoscluster ' +
         string(params.metadata.name) + ' cluster.vyos.io/allow-uninstall=true`, or use --no-hooks'
       reason: Forbidden
 ---

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
@@ -223,3 +224,14 @@ async def test_failure_outlasts_a_restart_until_it_is_cured(run: Run, host: Host
         assert await desk.configure(listing(*units, role=OWNER | {"generation": 3})) == []
         await desk.reports(lambda report: not effects(report))
     assert not any(record.failure for record in state_store.StateStore(tmp_path).units().records.values())
+
+
+@pytest.mark.e2e_long
+async def test_unit_in_a_crash_loop_never_counts_as_started(run: Run, host: Host) -> None:
+    unit = host.service("crash-loop", "ExecStart=/bin/sh -c 'sleep 0.3; exit 1'\nRestart=always\nRestartSec=3")
+    async with run() as desk:
+        await own(desk, listing(unit, role=OWNER))
+        for _ in range(80):
+            (group,) = (await desk.clusters())["edge"]["groups"]
+            assert set(group["services"]) <= set(group["undecided"])
+            await asyncio.sleep(0.1)

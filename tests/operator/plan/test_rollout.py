@@ -177,6 +177,31 @@ def test_mismatch_of_two_clusters_with_different_owners_protects_one_router(faul
     assert outcome(first) == outcome(second) == "node1"
 
 
+def test_rollout_that_began_with_a_mutual_difference_ends_after_one_router_has_got_all_groups() -> None:
+    first = planned(KEPT, KEPT, node2=(OTHER_RULESET,))
+    second = planned(KEPT, KEPT, owner="node2", beside=first, node1=(OTHER_RULESET,))
+    protection = planned(KEPT, KEPT, beside=second, node2=(OTHER_RULESET,)).pods["node1"]
+    kept = dataclasses.replace(KEPT, protection=protection)
+    assert planned(kept, None).pods == {"node1": protection}
+    replaced = dataclasses.replace(OLD, outdated=False)
+    assert planned(kept, replaced, body=SYNCED, node2=(OTHER_RULESET, NO_COPY)).pods == {"node1": protection}
+    assert planned(kept, replaced, node2=(OTHER_RULESET,)).pods == {"node2": protection}
+    successor = dataclasses.replace(replaced, protection=protection)
+    assert outcome(planned(OLD, successor, node2=(OTHER_RULESET,))) == "node2"
+    assert planned(NEW, successor, owner="node2", node1=(OTHER_RULESET,)).pods == {"node2": Protection.PEER_FAULTY}
+
+
+def test_first_copies_after_a_restart_are_no_mismatch() -> None:
+    restarted = dataclasses.replace(NEW, ready_since=NOW)
+    second = planned(KEPT, restarted, body=SYNCED, owner="node2", node1=(NO_COPY,))
+    assert outcome(planned(KEPT, restarted, body=SYNCED, beside=second, node2=(NO_COPY,))) == "node1 waits"
+
+
+def test_mismatch_is_mutual_between_groups_with_different_members() -> None:
+    of_three = planned(KEPT, KEPT, OLD, body=cluster(THREE), owner="node2", node1=(OTHER_RULESET,))
+    assert outcome(planned(KEPT, KEPT, beside=of_three, node2=(OTHER_RULESET,))) == "node1"
+
+
 def test_healthy_cluster_or_group_protects_the_router_that_another_one_needs() -> None:
     faulty = planned(OLD, OLD, owner="node2", node1=(UNPLUGGED,))
     assert outcome(planned(KEPT, KEPT, beside=faulty)) == "node2"

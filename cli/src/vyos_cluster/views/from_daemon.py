@@ -77,6 +77,7 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         votes=member_votes.of_daemon(node, cluster),
         fast_takeover={node: cluster.fast_takeover.state} if cluster.fast_takeover else {},
         tested_by_standbys=tuple(group.owner_forwarding) if group.owner == node else (),
+        fails_through_owner=tuple(name for name, passes in group.owner_forwarding.items() if passes is False),
         objects=group.objects,
         uplinks=group.uplinks if group.owner == node else None,
         rejected_objects=tuple(

@@ -73,6 +73,8 @@ class GroupSummary:
     """The state of fast takeover on each member that reports one."""
     tested_by_standbys: tuple[str, ...] = ()
     """The forwarding checks, in the view of the owner's daemon. It learns only of their failures."""
+    fails_through_owner: tuple[str, ...] = ()
+    """The forwarding checks that fail through the owner, in the view of the standby that runs them."""
     objects: tuple[str, ...] = ()
     """The virtual MAC addresses, routes and rules."""
     rejected_objects: tuple[str, ...] = ()

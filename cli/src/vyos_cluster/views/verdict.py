@@ -14,7 +14,7 @@ from vyos_api.agent.control_protocol import Problem
 from vyos_api.models.status import Condition
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import causes_first, stops_service
-from vyos_api.states_and_reasons import OWNING, AcceptedReason, ConditionType, ProgrammedReason, State
+from vyos_api.states_and_reasons import OWNING, AcceptedReason, ConditionType, ProgrammedReason, State, VerifiedReason
 from vyos_cluster.views.from_resource import abnormal_conditions
 from vyos_cluster.views.group_summary import GroupSummary, MemberSummary, Presence
 
@@ -67,10 +67,20 @@ def _service(group: GroupSummary) -> str:
     if group.owner is None:
         is_starting = any(member.state == State.LISTENING for member in group.members)
         return "no member serves yet" if is_starting else "no member serves"
-    faults = [problem for problem in _problems(group.members) if stops_service(problem, group.owner)]
-    if faults:
+    if faults := _faults(group):
         return f"{group.owner} owns the group, but has a fault ({faults[0].reason})"
+    if group.fails_through_owner:
+        return f"{group.owner} owns the group, but the check {group.fails_through_owner[0]} fails through it"
+    cause = next(iter(_problems(group.members)), None)
+    if cause is not None and cause.state == VerifiedReason.NO_ANSWER:
+        return f"{group.owner} owns the group, but {cause.member} gets no reply for {cause.name}"
     return f"{group.owner} serves"
+
+
+def _faults(group: GroupSummary) -> list[Problem]:
+    """Return the problems that the clients of the owner have now."""
+    reported = _problems(group.members)
+    return [problem for problem in reported if group.owner and stops_service(problem, group.owner, reported)]
 
 
 def _why_no_failover(group: GroupSummary) -> str:
@@ -122,7 +132,9 @@ def _problems(members: Iterable[MemberSummary]) -> list[Problem]:
 
 
 def _messages(groups: Sequence[GroupSummary]) -> Iterator[str]:
-    for problem in _problems(member for group in groups for member in group.members):
+    faults = [fault for group in groups for fault in _faults(group)]
+    reported = _problems(member for group in groups for member in group.members)
+    for problem in sorted(reported, key=lambda problem: problem not in faults):
         yield f"group {problem.group}: {problem.message}" if problem.group and len(groups) > 1 else problem.message
 
 

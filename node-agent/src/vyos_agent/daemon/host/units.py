@@ -379,7 +379,7 @@ class UnitGroup:
             state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
             if state.at_rest:
                 failure = await self._how_it_ended(unit, state)
-                # `systemctl stop` says nothing about the next start.
+                # A clean `systemctl stop` says nothing about the next start.
                 if state.active == "failed" or unit not in self.started:
                     self._cluster.record_run(unit, failure)
                 raise UnitError(Serving.FAILED, failure)
@@ -390,6 +390,7 @@ class UnitGroup:
             if state.active == "failed":
                 await self._systemd.reset_failed(unit)
             await self._systemd.start_unit(unit)
+        was_down = state.active not in UP
         state = await self._settle(unit, lambda state: state.active not in BUSY and not state.job, self.times.start_s)
         if state.active not in UP and not await self._runs_once(unit, state):
             self._acted = True
@@ -398,6 +399,7 @@ class UnitGroup:
             raise UnitError(Serving.FAILED, failure)
         if unit not in self._ran:
             self._log.info("%s runs", unit)
+        if unit not in self._ran or was_down:  # with Restart=, the short runs of a crash loop must not add up
             self._ran[unit] = self._clock()
 
     async def _runs_once(self, unit: str, state: UnitState) -> bool:

@@ -26,6 +26,7 @@ REDETECTION_S = 30
 """How long a new agent may need to detect a fault that its predecessor reported."""
 _MOVES_THE_GROUP = (FailoverEffect.BLOCKS_TAKEOVER, FailoverEffect.RANKS_LOWER)
 _BETWEEN_MEMBERS = (ProblemKind.GATEWAY, ProblemKind.LINK, ProblemKind.CONNECTIONS)
+_DIFFERENCES = (FailoverReason.RULESET_DIFFERS, FailoverReason.MTU_DIFFERS)
 _OF_CONNECTIONS = (FailoverEffect.LOSES_CONNECTIONS, FailoverEffect.LOSES_SOME_CONNECTIONS)
 
 
@@ -109,11 +110,10 @@ def decide(assessment: Assessment, agents: Mapping[str, ObservedAgent], others: 
         if blocked and len(working) <= budget.count:
             waiting += _because(f"The rollout does not replace {wording.names(blocked)}, which {budget.purpose} needs")
             waiting += (problem for reasons in budget.not_working.values() for problem in reasons)
-    starts = [*(pod.ready_since for pod in pods.values()), *rollout.moves.values()]
     return Decision(
         pods={name: protection for member, protection in protected.items() if (name := pods[member].name)},
         waiting=tuple(msgspec.structs.replace(problem, reason=DegradedReason.ROLLOUT_WAITING) for problem in waiting),
-        requeue_s=min(filter(None, map(rollout.redetection_s, starts)), default=None),
+        requeue_s=rollout.settling_s,
         needed=needed,
         mismatches=rollout.mismatches,
     )
@@ -139,14 +139,20 @@ class _Rollout:
             group.name: list(failover.of_group(group, [self._entries[member] for member in self._counted(group)]))
             for group in running.groups
         }
+        starts = [*(pod.ready_since for pod in self.pods.values()), *self.moves.values()]
+        self.settling_s = min(filter(None, map(self.redetection_s, starts)), default=None)
+        """When the next recent start or move is REDETECTION_S old; None if there is none."""
         self.mismatches = frozenset(
             Mismatch(problem.member, frozenset(group.members), self._identity(problem))
             for group in running.groups
             for problem in self._problems[group.name]
-            if problem.kind in _BETWEEN_MEMBERS
-            and problem.effect not in (*_MOVES_THE_GROUP, FailoverEffect.RISKS_OUTAGE)
+            if self._is_mismatch(problem)
         )
         self._all_mismatches = self.mismatches.union(of_other_clusters)
+        is_rolling = any(pod.outdated for pod in self.pods.values())
+        self._began_with_difference = is_rolling and any(
+            pod.protection is Protection.PEERS_DIFFER for pod in self.pods.values()
+        )
 
     def budgets(self) -> Iterator[_Budget]:
         """Yield a disruption budget for each group, and for the quorum unless it needs every member."""
@@ -209,6 +215,9 @@ class _Rollout:
         fallback += [owner for owner in owners if owner not in self._down and owner not in fallback]
         states = {fault.state for member in faults.keys() - self._down.keys() for fault in faults[member]}
         protection = Protection.PEER_FAULTY if states or (was_faulty and not_working) else Protection.WORKING
+        differences = (problem for problem in self._problems[group.name] if problem.state in _DIFFERENCES)
+        if self._began_with_difference or any(self._is_shared(problem, group) for problem in differences):
+            protection = Protection.PEERS_DIFFER
         if untested or FailoverReason.FORWARDING_FAILED in states:
             protection = Protection.PEER_UNTESTED
         return _Budget(f"group {group.name}", 1, group.members, not_working, fallback=fallback, protection=protection)
@@ -232,11 +241,21 @@ class _Rollout:
 
     def _is_shared(self, problem: Problem, group: Group) -> bool:
         """Return whether all members of a group have a problem."""
+        if self._began_with_difference and problem.state in _DIFFERENCES:
+            return True
         identity = self._identity(problem)
         members = {other.member for other in self._problems[group.name] if self._identity(other) == identity}
-        return all(
-            member in members or Mismatch(member, frozenset(group.members), identity) in self._all_mismatches
-            for member in self._counted(group)
+        for mismatch in self._all_mismatches:
+            if mismatch.identity == identity and problem.member in mismatch.among:
+                members.add(mismatch.member)
+        return members.issuperset(self._counted(group))
+
+    def _is_mismatch(self, problem: Problem) -> bool:
+        if problem.kind == ProblemKind.CONNECTIONS and self.settling_s:
+            return False  # the first copy after a start or a move may still be on its way
+        return problem.kind in _BETWEEN_MEMBERS and problem.effect not in (
+            *_MOVES_THE_GROUP,
+            FailoverEffect.RISKS_OUTAGE,
         )
 
     def _identity(self, problem: Problem) -> tuple[str, str, str]:

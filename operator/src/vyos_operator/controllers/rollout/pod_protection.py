@@ -34,6 +34,8 @@ class Protection(enum.StrEnum):
     WORKING = "Working"
     PEER_FAULTY = "PeerFaulty"
     """Another member has reported a fault. The pod records this, because an upgrade also restarts the operator."""
+    PEERS_DIFFER = "PeersDiffer"
+    """Each router has been an owner from which its standby differs. A rollout ends that by moving the groups."""
     PEER_UNTESTED = "PeerUntested"
     """Another member has failed a forwarding check, which its new agent cannot repeat as a standby."""
 

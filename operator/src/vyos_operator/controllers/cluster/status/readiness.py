@@ -25,12 +25,12 @@ def faults(running: NodeConfig, health: Health, status: Status) -> list[Problem]
             obstacles = [
                 problem
                 for problem in reported
-                if problem.effect == FailoverEffect.BLOCKS_TAKEOVER or _is_fault(problem, problem.member)
+                if problem.effect == FailoverEffect.BLOCKS_TAKEOVER or _is_fault(problem, problem.member, reported)
             ]
             if health.living.intersection(group.members) <= {problem.member for problem in obstacles}:
                 listed += obstacles
         elif group.name in owners:
-            listed += (problem for problem in reported if _is_fault(problem, owners[group.name]))
+            listed += (problem for problem in reported if _is_fault(problem, owners[group.name], reported))
     return causes_first(listed)
 
 
@@ -47,9 +47,9 @@ def starting(running: NodeConfig, status: Status, excused: Collection[str]) -> I
             yield f"{entry.name} owns group {group.name}, and is waiting for {wording.names(awaited)}."
 
 
-def _is_fault(problem: Problem, owner: str) -> bool:
+def _is_fault(problem: Problem, owner: str, reported: Collection[Problem]) -> bool:
     lacks_edit = problem.kind == ProblemKind.CONFIGURATION and problem.member == owner
-    return lacks_edit or stops_service(problem, owner)
+    return lacks_edit or stops_service(problem, owner, reported)
 
 
 def _owners(running: NodeConfig, status: Status) -> Iterator[tuple[Group, GroupRecord, NodeStatus]]:
