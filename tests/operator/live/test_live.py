@@ -37,7 +37,10 @@ def test_new_cluster_gets_config_maps_a_key_and_conditions(api: Api, running: Op
         config_map = api.config_map("edge", node)
         assert config_map is not None
         assert config_map["metadata"]["labels"] == {"cluster.vyos.io/cluster": "edge", "cluster.vyos.io/node": node}
-        assert config_map["metadata"]["annotations"] == {"cluster.vyos.io/node-name": node}
+        assert config_map["metadata"]["annotations"] == {
+            "cluster.vyos.io/node-name": node,
+            "cluster.vyos.io/on-cordon": "Ignore",
+        }
         assert config_map["metadata"]["ownerReferences"] == [owner]
         config = json.loads(config_map["data"]["config.json"])
         assert (config["node"], config["uid"], config["generation"], config["deadMs"]) == (node, uid, 1, 5000)

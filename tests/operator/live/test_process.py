@@ -171,7 +171,8 @@ def test_silent_watch_fails_the_liveness_probe(
     link, kubeconfig = between
     with harness.operator(kubeconfig, tmp_path, AUDIT_SECONDS="1") as operator:
         make("edge")
-        api.says("edge", "Accepted", "True", "Accepted")
+        # This is the last write of the status. The reply to a later one would show the operator the edit.
+        api.says("edge", "Degraded", "True", "MemberDown")
         link.freeze()
         time.sleep(1)
         assert operator.health()[0] == 200, "a silent watch is no fault while nothing changes"
