@@ -200,14 +200,19 @@ class Hooks:
 
     async def _run_unless_cancelled(self, call: HookCall, done: asyncio.Future[HookResult]) -> None:
         running = asyncio.create_task(self.run(call))
+        done.add_done_callback(lambda _: running.cancel())
         try:
-            await asyncio.wait([running, done], return_when=asyncio.FIRST_COMPLETED)
+            _end(done, await running)
+        except asyncio.CancelledError:
+            daemon_stops = self._tasks[call.cluster, call.group].cancelling()
+            log = ClusterLogger(logger, f"{call.cluster}/{call.group}")
+            log.warning(
+                "hook %s: killed: %s", call.event, "the daemon stops" if daemon_stops else "the group is released"
+            )
+            if daemon_stops:
+                raise
         finally:
-            if running.cancel():
-                log = ClusterLogger(logger, f"{call.cluster}/{call.group}")
-                log.warning("hook %s: killed, because the group was released or the daemon stops", call.event)
-                await asyncio.wait([running])
-            _end(done, None if running.cancelled() else running.result())
+            _end(done)
 
     async def _run(self, call: HookCall) -> HookResult:
         path = await self._find(call.event)
