@@ -13,7 +13,7 @@ import zipfile
 from importlib.metadata import PathDistribution
 from pathlib import Path
 
-from typer.completion import get_completion_script  # type: ignore[attr-defined]
+from typer.completion import get_completion_script  # type: ignore[attr-defined]  # typer does not re-export it
 
 from hack.release.images import MACHINES
 from testbed.containers import environment

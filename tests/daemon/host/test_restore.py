@@ -231,7 +231,7 @@ async def test_unit_in_a_crash_loop_never_counts_as_started(run: Run, host: Host
     unit = host.service("crash-loop", "ExecStart=/bin/sh -c 'sleep 0.3; exit 1'\nRestart=always\nRestartSec=3")
     async with run() as desk:
         await own(desk, listing(unit, role=OWNER))
-        for _ in range(80):
+        for _ in range(80):  # 8 s, in which systemd restarts the unit twice
             (group,) = (await desk.clusters())["edge"]["groups"]
             assert set(group["services"]) <= set(group["undecided"])
             await asyncio.sleep(0.1)

@@ -74,7 +74,7 @@ def test_repeats_end_with_the_release(routers: Lan, tmp_path: Path) -> None:
     routers["r1"].ask("force", to="Standby", group="cluster")
     wait(lambda: routers["r2"].reported("Hook") and not routers["r1"].reported("Hook"), "the move")
     provider.outage.unlink()
-    time.sleep(4 * FIRST_MS / 1000)
+    time.sleep(4 * FIRST_MS / 1000)  # long enough for two repeats, if r1 still made them
     assert provider.calls() == ["r2 1"]
 
 
@@ -87,7 +87,7 @@ def test_owner_calls_the_provider_once_more_after_a_split_brain(routers: Lan, tm
     wait(lambda: provider.calls() == ["r1 0", "r2 0"], "two owners")
     routers.isolate("r2", cut=False)
     wait(lambda: len(provider.calls()) > 2, "a repeat")
-    time.sleep(3 * FIRST_MS / 1000)
+    time.sleep(3 * FIRST_MS / 1000)  # long enough for a second repeat, which must not come
     (owner,) = routers.watcher.holders(SHARED)
     assert provider.calls()[2:] == [f"{owner} 1"]
 
