@@ -253,8 +253,8 @@ MEMBERSHIP = (
         "claims-as-soon-as-a-link-works",
         "after all links were unusable, a first claim waits for initDeadInterval again",
         "Contact.update",
-        "self._listens_since_ms, self._met = (now, False)",
-        "pass",
+        "now - self._mute_since_ms >= config.dead_ms",
+        "False",
         "core/test_first_claim.py::test_one_member_on_a_link_that_came_up_does_not_end_the_listening",
     ),
     Mutant(

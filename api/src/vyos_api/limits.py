@@ -41,8 +41,10 @@ LABEL_KEY, LABEL_VALUE = 317, 63
 CHECKS = 8
 """The maximum number of checks of one group in a spec."""
 CHECK_NAME = 63
-CHECK_INTERVAL_LEAST, CHECK_INTERVAL_MOST = "100ms", "1h"
-CHECK_TIMEOUT_LEAST, CHECK_TIMEOUT_MOST = "10ms", "30s"
+CHECK_INTERVAL_LEAST = "100ms"
+CHECK_INTERVAL_MOST = "1h"
+CHECK_TIMEOUT_LEAST = "10ms"
+CHECK_TIMEOUT_MOST = "30s"
 CHECK_RUNS = 100
 """The maximum of a check's `fall` and `rise`."""
 GROUP_CHECKS = 14
@@ -54,7 +56,8 @@ SERVICE_CHECK_NAME = 135
 FORWARDING_ADDRESSES = 8
 PACKET_LEAST, PACKET_MOST = 64, 9_216
 """The size limits of an echo request. The minimum fits the IPv6 headers and a token; the maximum is a jumbo frame."""
-IGNORED_CHAINS, CHAIN_PATTERN = 64, 256
+IGNORED_CHAINS = 64
+CHAIN_PATTERN = 256
 HTTP_PATH = 256
 COMMAND = 64
 MAINTENANCE = 32

@@ -75,7 +75,8 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[D
     vanished = {subject for reporter, subject in unheard if (subject, reporter) not in away}
     reports = [Death(r, s, milliseconds(d.since)) for (r, s), d in away.items() if d.state != Liveness.UNHEARD]
     for reporter, subject in sorted(unheard):
-        reverse, since_ms = away.get((subject, reporter)), milliseconds(away[reporter, subject].since)
+        reverse = away.get((subject, reporter))
+        since_ms = milliseconds(away[reporter, subject].since)
         if reverse is None:
             counts = all((witness, subject) in away for witness in entries.keys() - vanished - {subject})
         else:

@@ -73,7 +73,9 @@ def _assign(choices: Mapping[str, Collection[str]], loads: Counter[str], cluster
                 for member in choices[group]:
                     cost = left + _hash(cluster, group, member)
                     if member not in costs or cost < costs[member]:
-                        costs[member], moves[member], changed = cost, (group, owner), True
+                        costs[member] = cost
+                        moves[member] = (group, owner)
+                        changed = True
         last = min(costs, key=lambda member: (loads[member], costs[member]))
         loads[last] += 1
         target: str | None = last

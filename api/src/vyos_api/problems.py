@@ -88,7 +88,9 @@ _STATES_ABOUT_THE_OWNER = frozenset({FailoverReason.OWNER_UNHEALTHY, VerifiedRea
 
 def complete(problem: Problem, reporter: str) -> Problem:
     """Return a problem with its member, reason, effect and message. An unknown effect becomes BLOCKS_TAKEOVER."""
-    reason, effect, message = problem.reason, problem.effect, problem.message
+    reason = problem.reason
+    effect = problem.effect
+    message = problem.message
     if not effect:
         reason, effect = _guess(problem)
     if not (problem.effect and message):

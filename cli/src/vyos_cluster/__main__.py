@@ -25,7 +25,9 @@ from vyos_cluster.commands import (
 from vyos_cluster.lab.commands import app as lab
 from vyos_cluster.output import help_text
 
-INSPECT, CONTROL, PREPARE = "Inspect a running cluster", "Control a running cluster", "Prepare, without a cluster"
+INSPECT = "Inspect a running cluster"
+CONTROL = "Control a running cluster"
+PREPARE = "Prepare, without a cluster"
 
 app = typer.Typer(
     name="vyos-cluster",

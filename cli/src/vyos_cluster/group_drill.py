@@ -85,7 +85,10 @@ class GroupDrill:
         self, daemon: Path | AgentPod, cluster: str, group: str, wait_s: float, interrupted: Callable[[], bool]
     ) -> None:
         """Read the group's state from any member's `daemon`. Raises one of ERRORS on failure or without an owner."""
-        self._daemon, self._names, self._wait_s, self._interrupted = daemon, (cluster, group), wait_s, interrupted
+        self._daemon = daemon
+        self._names = (cluster, group)
+        self._wait_s = wait_s
+        self._interrupted = interrupted
         self._node = ask(daemon, StatusRequest(), StatusAnswer).node
         self._daemons = {self._node: daemon}
         self._initial = self._status(self._node)
@@ -100,7 +103,8 @@ class GroupDrill:
                 return
             trial = Trial(*self._names, self._owner, member)
             if reason := self._reason_to_skip(member):
-                trial.result, trial.messages = DrillOutcome.SKIPPED, [reason]
+                trial.result = DrillOutcome.SKIPPED
+                trial.messages = [reason]
             else:
                 self._test(trial)
             yield trial
@@ -116,7 +120,8 @@ class GroupDrill:
         return ""
 
     def _test(self, trial: Trial) -> None:
-        epoch, before = None, list[Problem]()
+        epoch = None
+        before = list[Problem]()
         try:
             epoch = self._await_ready(trial.member)
             before = self._lasting_problems(trial.member)
@@ -159,7 +164,8 @@ class GroupDrill:
 
     def _move_out(self, member: str, epoch: int) -> None:
         """Move the group to a member. A request cannot be withdrawn, so this waits even after an interruption."""
-        requested, problem = False, ""
+        requested = False
+        problem = ""
         for _ in _polls(MOVE_S):
             try:
                 group = self._status(member)
@@ -177,13 +183,15 @@ class GroupDrill:
 
     def _await_checks(self, trial: Trial) -> None:
         """Wait until the tested member passes its checks as the owner. Raises one of ERRORS."""
-        member, passed = trial.member, False
+        member = trial.member
+        passed = False
         settle_s = self._initial.settle_ms / 1000
         limit_s = max(self._wait_s, settle_s + HOLD_S)
         for elapsed_s in _polls(limit_s):
             self._end_if_interrupted()
             group = self._status(member)
-            candidate, direct = candidate_of(group, member), member in self._daemons
+            candidate = candidate_of(group, member)
+            direct = member in self._daemons
             owns = group.owner == member and candidate.state in OWNING
             results = {name: check.passes for name, check in group.checks.items()} if direct else _remote(group, member)
             # A previous owner counts the checks that it does not run as passed.
@@ -208,7 +216,9 @@ class GroupDrill:
         raise CommandError(f"{member} lacks {awaited} after {limit_s:g} s")
 
     def _move_back(self, trial: Trial) -> None:
-        began_s, repeat_s, problem = time.monotonic(), 0.0, f"{self._owner} is not ready"
+        began_s = time.monotonic()
+        repeat_s = 0.0
+        problem = f"{self._owner} is not ready"
         for elapsed_s in _polls(MOVE_S):
             try:
                 group = self._status(self._owner)
@@ -222,7 +232,8 @@ class GroupDrill:
                     repeat_s = elapsed_s + REPEAT_S
             except ERRORS as error:  # the path to the API server may lead through this very group
                 problem = str(error)
-        trial.result, trial.returned = DrillOutcome.FAILED, False
+        trial.result = DrillOutcome.FAILED
+        trial.returned = False
         trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
 
     def _judge(self, trial: Trial, before: Sequence[Problem]) -> None:
@@ -265,7 +276,8 @@ class GroupDrill:
 
     def _request(self, member: str, group: GroupStatus, *, insist: bool) -> bool:
         """Request a move to a member. Returns False if the group would now go to a different member."""
-        daemon, to = self._nearest(member), Force.ACTIVE if member in self._daemons else Force.STANDBY
+        daemon = self._nearest(member)
+        to = Force.ACTIVE if member in self._daemons else Force.STANDBY
         best = next((c.name for c in group.candidates if c.ready and c.name != self._node), None)
         if to is Force.STANDBY and best != member:
             return False

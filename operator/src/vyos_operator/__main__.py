@@ -79,7 +79,8 @@ async def run(settings: Settings) -> None:
                 liveness.served(settings.liveness_address, settings.liveness_port, metrics.page)
             )
         except OSError as error:
-            address, port = settings.liveness_address, settings.liveness_port
+            address = settings.liveness_address
+            port = settings.liveness_port
             name, place = ("LIVENESS_ADDRESS", f"{address} port {port}") if address else ("LIVENESS_PORT", port)
             sys.exit(f"vyos-cluster-operator: {name}: cannot listen on {place}: {error.strerror}")
         try:
@@ -158,7 +159,8 @@ async def _wait_for_crd(api: KubeClient) -> None:
 
 def _cancel_at_signal() -> None:
     """Cancel the current task at the first SIGTERM or SIGINT. Both must be blocked."""
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    loop = asyncio.get_running_loop()
+    task = asyncio.current_task()
     assert task is not None
 
     def wait() -> None:

@@ -29,5 +29,6 @@ def _shorten(record: logging.LogRecord) -> bool:
     """Log a failed Lease request without a traceback: conflicts between competing operators are normal."""
     error = record.exc_info[1] if record.exc_info else None
     if isinstance(error, ApiException):
-        record.msg, record.exc_info = f"{record.msg}: {error.status} {error.reason}", None
+        record.msg = f"{record.msg}: {error.status} {error.reason}"
+        record.exc_info = None
     return True

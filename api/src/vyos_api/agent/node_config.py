@@ -195,7 +195,8 @@ class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="
     @property
     def text(self) -> str:
         """The route as `ip route` shows it, without its source and flags."""
-        kind, table = self.type != "unicast" and self.type, self.table != MAIN_TABLE and self.table
+        kind = self.type != "unicast" and self.type
+        table = self.table != MAIN_TABLE and self.table
         return _words(
             route=kind or self.to,
             to=kind and self.to,

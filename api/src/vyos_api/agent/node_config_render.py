@@ -33,7 +33,8 @@ def render(
     `departing` are removed members that still own a group. No group of their configuration lists them, so they hand
     over to the listed members.
     """
-    spec, metadata = placement.ordered(cluster).spec, cluster.metadata
+    spec = placement.ordered(cluster).spec
+    metadata = cluster.metadata
     if node not in spec.members and node not in departing:
         raise ValueError(f"{node} is not a member of {metadata.name} (members: {', '.join(spec.members)})")
     if not metadata.uid or metadata.generation < 1:

@@ -45,7 +45,8 @@ def read(text: str, default_secret: bytes | None = None) -> Manifest:
         raise ManifestError("\n".join(error.problems)) from None
     generation = cluster.metadata.generation or FIRST_GENERATION
     metadata = cluster.metadata.model_copy(update={"uid": names.FILE_UID, "generation": generation})
-    secret, warnings = _secret(cluster, secrets, default_secret), tuple(map(": ".join, null_fields(clusters[0])))
+    secret = _secret(cluster, secrets, default_secret)
+    warnings = tuple(map(": ".join, null_fields(clusters[0])))
     return Manifest(cluster.model_copy(update={"metadata": metadata}), secret, warnings)
 
 
@@ -69,7 +70,8 @@ def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]], default: b
     if source.value is not None:
         return source.value.get_secret_value().encode()
     assert source.secret_key_ref is not None
-    path, key = "spec.preSharedSecret.secretKeyRef", source.secret_key_ref.key
+    path = "spec.preSharedSecret.secretKeyRef"
+    key = source.secret_key_ref.key
     if wanted not in secrets:
         if default is not None:
             return default
@@ -109,7 +111,8 @@ def content(secret: Mapping[str, Any], key: str) -> bytes | None:
 
 
 def _split_by_kind(documents: list[Any]) -> tuple[list[dict[str, Any]], dict[str, dict[str, Any]]]:
-    clusters, secrets = [], {}
+    clusters = []
+    secrets = {}
     for number, document in enumerate(documents, 1):
         if not isinstance(document, dict):
             raise ManifestError(f"document {number}: must be an object with apiVersion and kind")

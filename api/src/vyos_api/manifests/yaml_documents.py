@@ -41,7 +41,9 @@ class Document:
 
         If the document does not have the field, return the position of the nearest parent that it has.
         """
-        node, mark, rest = self.node, self.node.start_mark, field
+        node = self.node
+        mark = self.node.start_mark
+        rest = field
         while rest and (step := _step(node, rest)) is not None:
             node, mark, rest = step
         return mark.line + 1, mark.column + 1
@@ -49,7 +51,8 @@ class Document:
 
 def comments(text: str) -> list[tuple[int, int]]:
     """Return the line and column, from 1, of each comment, except comments after the | or > of a block scalar."""
-    positions, end = [], 0
+    positions = []
+    end = 0
     for token in yaml.scan(text, Loader):
         between = text[end : token.start_mark.index]
         positions += [_position(text, end + match.start()) for match in _COMMENT.finditer(between)]

@@ -145,7 +145,9 @@ class RoutingRule(ApiModel):
         mark.
         """
         named = self.source or self.to
-        source, to, priority = _network(self.source), _network(self.to), self.priority or FIRST_PRIORITY + place
+        source = _network(self.source)
+        to = _network(self.to)
+        priority = self.priority or FIRST_PRIORITY + place
         return [
             node_config.RoutingRule(version, self.table, priority, source, to, self.mark)
             for version in ([ipaddress.ip_network(named).version] if named else sorted(versions))

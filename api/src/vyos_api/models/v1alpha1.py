@@ -63,7 +63,8 @@ def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
 
     `also` is CEL for a duration that is added to the bound.
     """
-    one, two = "self.keepaliveInterval", f"self.{field}"
+    one = "self.keepaliveInterval"
+    two = f"self.{field}"
     bound = " + ".join(filter(None, (cel_duration(one), cel_duration(one), also)))
     return Rule(
         cel=f"!{cel_ok(one)} || !{cel_ok(two)} || {bound} < {cel_duration(two)}",

@@ -57,7 +57,9 @@ def _line(error: Any, known: Callable[[str], Iterable[str]]) -> str:
 
 
 def _message(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iterable[str]]) -> str:
-    kind, context, value = error["type"], error.get("ctx", {}), error.get("input")
+    kind = error["type"]
+    context = error.get("ctx", {})
+    value = error.get("input")
     shown = "" if _NEVER_SHOWN in loc else f", not {_show(value)}"
     match kind:
         case _ if kind == RULE_ERROR:

@@ -120,7 +120,8 @@ def _check(routers: list[RouterFile], arguments: int, to: To) -> None:
 def _convert_vrrp(
     routers: list[RouterFile], name: str | None, namespace: str | None, hooks: Path | None
 ) -> tuple[str, list[Note]]:
-    default, report = importer.Names(), ConversionReport()
+    default = importer.Names()
+    report = ConversionReport()
     names = importer.Names(name or default.cluster, namespace or default.namespace)
     read = [router.read(report) for router in routers]
     files = HookFiles(names.cluster, hooks)

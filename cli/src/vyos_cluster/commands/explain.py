@@ -46,7 +46,8 @@ def command(target: Target = None, *, where: Path | Kubectl, node: Node = None, 
             explanations, errors = _over_kubernetes(where, target, node)
         else:
             status = ask(where, StatusRequest(), StatusAnswer)
-            explanations, errors = _of_daemon(status, select_on_daemon(target, status)), []
+            explanations = _of_daemon(status, select_on_daemon(target, status))
+            errors = []
     if explanations or not errors:
         text = "".join(explanation.text() for explanation in explanations)
         show(output, text or NOT_CONFIGURED, [explanation.row() for explanation in explanations])
@@ -74,7 +75,8 @@ def _over_kubernetes(kubectl: Kubectl, target: str | None, node: str | None) -> 
 
     clusters, invalid = kubectl.clusters()
     selection = select_in_resources(target, clusters, invalid)
-    explanations, errors = [], invalid if target is None else []
+    explanations = []
+    errors = invalid if target is None else []
     for view in from_resource.views([c for c in clusters if selection.has(c.metadata.name)], node):
         if selection.has(view.cluster.metadata.name, view.spec.name):
             try:
@@ -86,7 +88,8 @@ def _over_kubernetes(kubectl: Kubectl, target: str | None, node: str | None) -> 
 
 def _ask_members(view: ReportedGroup, status_of: Callable[[str], StatusAnswer | str]) -> Explanation:
     """Return the explanation of the first member that replies, beginning with the owner. Raises CommandError."""
-    names, reasons = (view.cluster.metadata.name, view.spec.name), []
+    names = (view.cluster.metadata.name, view.spec.name)
+    reasons = []
     members = [view.node] if view.node else [view.owner, *view.living, *view.spec.members]
     for member in dict.fromkeys(filter(None, members)):
         status = status_of(member)

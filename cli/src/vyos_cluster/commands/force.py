@@ -167,7 +167,8 @@ def _follow(
     while True:
         left_ms = max(0, min(TIMEOUT_MS, int(1000 * (end_s - time.monotonic()))))
         report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
-        revision, current = report.revision, _groups(report, selection)
+        revision = report.revision
+        current = _groups(report, selection)
         pending = [key for key in before if key not in current or not _has_moved(to, report.node, current[key])]
         status = ask(where, StatusRequest(), StatusAnswer) if pending or override else None
         refusals = _refusals(to, status, override=override) if status else {}

@@ -96,7 +96,8 @@ def _cells(node: str, move: Move) -> list[str]:
 
 
 def _move(node: str, move: Move) -> str:
-    kind, peer = move.kind, move.peer
+    kind = move.kind
+    peer = move.peer
     if kind == "Released" and move.outcome is not None:
         return f"released, not given to {peer}"
     if kind == "Given" and move.outcome is None:

@@ -42,7 +42,8 @@ def command(
 
 
 def _findings(files: list[str], gap_ms: int | None, allow: list[AdviceRule]) -> list[LintFinding]:
-    texts, findings = [], []
+    texts = []
+    findings = []
     names = [reading.title(file) for file in files]
     for name, file in zip(names, files, strict=True):
         try:

@@ -99,7 +99,8 @@ def static_pod(
 
 def _container(image: str, mounts: dict[str, str], more: list[str]) -> dict[str, Any]:
     """Return the container `heartbeat`. A test checks that it matches the one in the chart's DaemonSet."""
-    socket, has_systemd = str(DEFAULT_SOCKET), "dbus" in mounts
+    socket = str(DEFAULT_SOCKET)
+    has_systemd = "dbus" in mounts
 
     def probe(period_s: int, failures: int) -> dict[str, Any]:
         command = ["python3", "-I", "-m", "vyos_agent.kube_sync.probe", socket]

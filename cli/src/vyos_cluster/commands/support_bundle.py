@@ -80,7 +80,8 @@ def _of_socket(socket: Path, op: str) -> str:
 
 def _of_kubernetes(kubectl: Kubectl) -> Iterator[Part]:
     """Yield the parts of the archive that are read through kubectl. Raises KubectlError if pods cannot be listed."""
-    pods, agents = kubectl.get("pods", "--all-namespaces", PART_OF), f"--namespace={kubectl.namespace}"
+    pods = kubectl.get("pods", "--all-namespaces", PART_OF)
+    agents = f"--namespace={kubectl.namespace}"
     members: set[str] = set()
     with contextlib.suppress(KubectlError):  # the same error is reported for vyosclusters.json
         groups = (group for cluster in kubectl.get(RESOURCE)["items"] for group in cluster["spec"]["groups"])
@@ -160,6 +161,7 @@ def _without_secrets(objects: dict[str, Any]) -> str:
 
 
 def _add(archive: tarfile.TarFile, name: str, text: str) -> None:
-    data, entry = text.encode(), tarfile.TarInfo(f"vyos-cluster/{name}")
+    data = text.encode()
+    entry = tarfile.TarInfo(f"vyos-cluster/{name}")
     entry.size, entry.mtime = len(data), int(time.time())
     archive.addfile(entry, io.BytesIO(data))

@@ -108,7 +108,8 @@ class _Router:
 
     def query(self) -> RenderableType:
         """Return the current state. Except for the first call, wait until the report changes or POLL_MS have passed."""
-        after, self._revision = self._revision, None
+        after = self._revision
+        self._revision = None
         status = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
         self._revision = status.revision
         if not status.clusters:  # the daemon may have just started

@@ -113,7 +113,8 @@ class Kubectl:
 
         The API server accepts some errors that only the operator finds. Raises KubectlError, also if all are invalid.
         """
-        clusters, errors = [], []
+        clusters = []
+        errors = []
         for item in self.get(RESOURCE).get("items", []):
             try:
                 cluster = _parse(item)

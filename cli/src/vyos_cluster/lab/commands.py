@@ -109,7 +109,9 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
     except (OSError, UnicodeDecodeError) as error:
         raise CommandError(f"{file}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
     planned = layout.plan(text, fast=fast)
-    over, began_s, lock = threading.Event(), time.monotonic(), threading.Lock()
+    over = threading.Event()
+    began_s = time.monotonic()
+    lock = threading.Lock()
 
     def echo(text: str) -> None:
         with lock:

@@ -102,7 +102,9 @@ def plan(text: str, *, fast: bool = False) -> Layout:
     taken = {ipaddress.ip_address(a.ip) for _, a in held} | {
         ipaddress.ip_address(m) for g in spec.groups for m in g.monitors
     }
-    lans, routes, notes = [], [], [*_omissions(spec)]
+    lans = []
+    routes = []
+    notes = [*_omissions(spec)]
     for number, name in enumerate(names):
         on_interface = [a for _, a in held if (a.interface or names[0]) == name]
         networks = [ipaddress.ip_interface(f"{a.ip}/{a.prefix}").network for a in on_interface]

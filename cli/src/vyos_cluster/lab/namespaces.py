@@ -120,7 +120,8 @@ class Lab:
         bridge = f"br{number}"
         wiring.add_bridge(self.lan, bridge, *map(str, lan.client))
         for index, (router, addresses) in enumerate(lan.routers.items()):
-            namespace, port = self.namespace(router), self.port(number, index)
+            namespace = self.namespace(router)
+            port = self.port(number, index)
             wiring.connect(namespace, lan.interface, *map(str, addresses), switch=self.lan, bridge=bridge, port=port)
 
     def _wire_gateway(self, layout: Layout, inside: Side, outside: Side) -> None:
@@ -192,7 +193,8 @@ class Lab:
 
     def cable(self, router: str, interface: str, *, plugged: bool) -> None:
         """Disconnect an interface of a router, or connect it again."""
-        number, lans = self._router(router), self._wires()["lans"]
+        number = self._router(router)
+        lans = self._wires()["lans"]
         if interface not in lans:
             raise CommandError(f"{router} has no interface {interface}; there are: {', '.join(lans)}")
         wiring.ip(self.lan, "link", "set", self.port(lans.index(interface), number), "up" if plugged else "down")

@@ -59,7 +59,8 @@ class PingProbe:
                     self._echo(f"{self._address} answers")
                 elif lost >= LOST_MIN:
                     self._echo(f"{self._address} answers again, {at_s - replied_s:.1f} s after its last answer")
-                replied_s, lost = at_s, 0
+                replied_s = at_s
+                lost = 0
 
     def poll(self) -> None:
         """Raise CommandError if the ping has ended."""
@@ -104,7 +105,8 @@ class Owners:
             now = tuple(claimants)
             if now and now != self._before.get(group):
                 self._before[group] = now
-                names, what = " and ".join(now), ", ".join(self._addresses[group])
+                names = " and ".join(now)
+                what = ", ".join(self._addresses[group])
                 verb = "owns" if len(now) == 1 else "each own"
                 self._echo(f"group {group}: {names} {verb} {what} ({reasons[group]})")
         return self._before != before
@@ -116,7 +118,8 @@ class GatewayProbe:
     def __init__(self, lab: Lab, server: str, echo: Echo) -> None:
         self._connections = Connections(*lab.hosts, server)
         self._echo = echo
-        self._moved, self._stopped = threading.Event(), threading.Event()
+        self._moved = threading.Event()
+        self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, args=(server,), daemon=True)
         self._thread.start()
 

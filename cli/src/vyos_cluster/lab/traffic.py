@@ -28,7 +28,11 @@ BURST = 200
 """How many connections are opened or probed in one tick, so that no queue of the kernel overflows."""
 TIMEOUT_S = 8.0
 """How long a connection may take to open or to reply. A lost SYN is repeated after 1, 3 and 7 s."""
-INSIDE, OUTSIDE, BEAT, QUESTION, PROMPT = b"i", b"o", b".", b"?", b"!"
+INSIDE = b"i"
+OUTSIDE = b"o"
+BEAT = b"."
+QUESTION = b"?"
+PROMPT = b"!"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -106,7 +110,8 @@ class _Peer:
     """What a check sends. The client replies to a PROMPT with a QUESTION, so that both directions are checked."""
 
     def __init__(self, address: str, port: int) -> None:
-        self.family, self.address = socket.AF_INET6 if ":" in address else socket.AF_INET, (address, port)
+        self.family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        self.address = (address, port)
         self.sockets: dict[int, socket.socket] = {}
         self.to_ask: collections.deque[socket.socket] = collections.deque()
         self.poller = select.epoll()
@@ -184,7 +189,8 @@ class _Client(_Peer):
         self._idle: list[int] = []
         """The busy connections whose last message got a reply."""
         plan: collections.deque[float] = collections.deque()
-        pending, limit_s = "", 0.0
+        pending = ""
+        limit_s = 0.0
         for command in self.ticks():
             now_s = time.monotonic()
             if command is None:
@@ -197,10 +203,12 @@ class _Client(_Peer):
                 plan += (now_s + number / command[2] for number in range(command[1]))
                 print("null", flush=True)
             elif command[0] == "prepare":
-                self._replied, self._checking_since_s = set(), now_s
+                self._replied = set()
+                self._checking_since_s = now_s
                 print("null", flush=True)
             else:
-                pending, limit_s = command[0], now_s + TIMEOUT_S + len(self.sockets) * TICK_S / BURST
+                pending = command[0]
+                limit_s = now_s + TIMEOUT_S + len(self.sockets) * TICK_S / BURST
                 self.to_ask += (self.sockets[d] for d in self._open if pending == "ask" and self._kinds[d] == INSIDE)
             limit_s = now_s + TIMEOUT_S if plan and len(self._opening) < 10 * BURST else limit_s
             busy = (plan or self._opening) if pending == "wait" else not self._replied >= self._open
@@ -213,7 +221,8 @@ class _Client(_Peer):
             self.poller.modify(descriptor, select.EPOLLIN)
             _send(self.sockets[descriptor], self._kinds[descriptor])
             return
-        data, now_s = self.receive(descriptor), time.monotonic()
+        data = self.receive(descriptor)
+        now_s = time.monotonic()
         self._opening.discard(descriptor)
         (self._open.add if data else self._open.discard)(descriptor)
         if PROMPT in data:
@@ -221,13 +230,15 @@ class _Client(_Peer):
         if QUESTION in data:
             self._replied.add(descriptor)
         if descriptor in self._stalls_s and data not in (b"", QUESTION):
-            heard_s, self._heard_s[descriptor] = self._heard_s.get(descriptor, now_s), now_s
+            heard_s = self._heard_s.get(descriptor, now_s)
+            self._heard_s[descriptor] = now_s
             if heard_s < self._checking_since_s:
                 self._stalls_s[descriptor] = max(self._stalls_s[descriptor], now_s - heard_s)
             self._idle.append(descriptor)
 
     def _connect(self, planned_s: float) -> None:
-        sock, number = socket.socket(self.family), len(self.sockets)
+        sock = socket.socket(self.family)
+        number = len(self.sockets)
         self.watch(sock, select.EPOLLOUT)
         descriptor = sock.fileno()
         self._opened_s[descriptor] = max(planned_s, time.monotonic())
@@ -238,7 +249,8 @@ class _Client(_Peer):
 
     def _result(self) -> tuple[int, list[float], list[float]]:
         stalls_s = [stall_s for descriptor, stall_s in self._stalls_s.items() if descriptor in self._replied]
-        self._stalls_s, self._checking_since_s = dict.fromkeys(self._stalls_s, 0.0), math.inf
+        self._stalls_s = dict.fromkeys(self._stalls_s, 0.0)
+        self._checking_since_s = math.inf
         return len(self.sockets), [at_s for d, at_s in self._opened_s.items() if d not in self._replied], stalls_s
 
 

@@ -101,7 +101,8 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
 def _family(spec: Spec) -> Iterator[Advice]:
     """Advise against an IPv4 multicast group if heartbeat interfaces have only IPv6 shared addresses, or vice versa."""
     mcast_group = ipaddress.ip_address(spec.mcast_group)
-    lacking, other = f"IPv{mcast_group.version}", 6 if mcast_group.version == 4 else 4
+    lacking = f"IPv{mcast_group.version}"
+    other = 6 if mcast_group.version == 4 else 4
     versions: dict[str | None, set[int]] = {}
     for address in (address for group in spec.groups for address in group.addresses):
         versions.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
@@ -117,8 +118,10 @@ def _family(spec: Spec) -> Iterator[Advice]:
 
 
 def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
-    at, subject = "spec.deadInterval", f"deadInterval ({spec.dead_interval})"
-    keepalive_ms, dead_ms = spec.keepalive_interval.ms, spec.dead_interval.ms
+    at = "spec.deadInterval"
+    subject = f"deadInterval ({spec.dead_interval})"
+    keepalive_ms = spec.keepalive_interval.ms
+    dead_ms = spec.dead_interval.ms
     lost = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
     if spec.effective_fence == "Lifetime" and lost < 1:
         what = "tolerates no lost frame: if one is lost before the owner's agent dies, two"
@@ -146,9 +149,13 @@ def _renewals(spec: Spec) -> Iterator[Advice]:
     every_ms = lease_timing.renewal_interval_ms(dead_ms=spec.dead_interval.ms, keepalive_ms=spec.keepalive_interval.ms)
     if lease_timing.is_quiet(spec.effective_fence, spec.quorum) or every_ms >= STABLE_MS:
         return
-    field, cause, hint = "spec.fence", "fence: Lifetime", "set fence to None or Nftables"
+    field = "spec.fence"
+    cause = "fence: Lifetime"
+    hint = "set fence to None or Nftables"
     if spec.quorum != "None":
-        field, cause, hint = "spec.quorum", "a quorum", "use the default intervals"
+        field = "spec.quorum"
+        cause = "a quorum"
+        hint = "use the default intervals"
     text = (
         f"with {cause}, the owner renews its addresses at least every {every_ms}ms: daemons that wait for a pause in "
         f"address changes, such as ntpd and radvd, may never use them; if the routers run such daemons, {hint}"
@@ -315,6 +322,7 @@ def _split_gateways(spec: Spec) -> Iterator[Advice]:
 
 def _on_other_networks(other: Group, group: Group) -> list[str]:
     """Return the addresses of `other` outside the interfaces and subnets of `group`, for the IP versions of both."""
-    interfaces, networks = {a.interface for a in group.addresses} - {None}, set(subnets(group.addresses))
+    interfaces = {a.interface for a in group.addresses} - {None}
+    networks = set(subnets(group.addresses))
     routable = (a for a in other.addresses if any((":" in a.ip) == (":" in own.ip) for own in group.addresses))
     return [a.ip for a in routable if a.interface not in interfaces and networks.isdisjoint(subnets([a]))]

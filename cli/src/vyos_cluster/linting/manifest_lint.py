@@ -26,7 +26,8 @@ from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import InvalidInput, Place, printable
 from vyos_cluster.output.reading import ManifestObject
 
-ERROR, ADVICE = "error", "advice"
+ERROR = "error"
+ADVICE = "advice"
 SECRET_AT = "spec.preSharedSecret.secretKeyRef"  # noqa: S105 - a field's path
 
 

@@ -59,7 +59,8 @@ def objects(text: str, file: str = "") -> list[ManifestObject]:
         raise InvalidInput((at, f"invalid YAML: {error.problem}{hint}")) from None
     parsed = []
     for number, document in enumerate(documents, 1):
-        raw, name = document.value, f"document {number}"
+        raw = document.value
+        name = f"document {number}"
         items = raw.get("items") if isinstance(raw, dict) and str(raw.get("kind", "")).endswith("List") else None
         if isinstance(items, list):
             parsed += [_object(f"{name} item {i + 1}", o, document, file, f"items[{i}]") for i, o in enumerate(items)]

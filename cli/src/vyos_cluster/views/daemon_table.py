@@ -22,7 +22,8 @@ def render(status: StatusAnswer) -> RenderableType:
     """Return the problems, and the tables."""
     groups = table(f"Groups, seen by {status.node}", "group", "owner", "epoch", "why", "here", "holds", "best first")
     peers = table("Peers", "cluster", "peer", "state", "heard over")
-    links, monitors = table("Links", "cluster", "link", "state"), table("Monitors", "group", "monitor", "state")
+    links = table("Links", "cluster", "link", "state")
+    monitors = table("Monitors", "group", "monitor", "state")
     checks = table("Health checks", "group", "check", "state")
     for cluster in status.clusters:
         is_trunk = len(cluster.interfaces) > limits.INTERFACES

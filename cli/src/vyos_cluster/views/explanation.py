@@ -38,7 +38,8 @@ class Explanation:
         cells = [self._cells(member) for member in self.group.candidates]
         table = columns([list(cells[0]), *(list(by_title.values()) for by_title in cells)])
         problems = [f"On {m.name}: {line}" for m in self.group.candidates for line in self._problems(m)]
-        above, below = list(self._why()), [*self._order(), *problems]
+        above = list(self._why())
+        below = [*self._order(), *problems]
         if (uplinks := self.group.uplinks) is not None and self.group.owner == self.node:
             above.append(f"Its uplinks have {', '.join(uplinks) or 'no address'}.")
         if self.cluster.large_sets:
@@ -49,7 +50,8 @@ class Explanation:
 
     def row(self) -> dict[str, Any]:
         """Return the group as a dict for JSON and YAML."""
-        group, spec = self.group, self.resource.cluster.spec if self.resource else None
+        group = self.group
+        spec = self.resource.cluster.spec if self.resource else None
         record = self.resource.record if self.resource else None
         problems = from_daemon.problems(self.node, self.cluster, group)
         return {
@@ -149,7 +151,8 @@ class Explanation:
     # -- why the group is on its owner
 
     def _why(self) -> Iterator[str]:
-        group, node = self.group, self.node
+        group = self.group
+        node = self.node
         name = f"{self.cluster.cluster}/{group.name}"
         if group.owner is None:
             yield f"{name}: nobody owns it, as far as {node} knows."
@@ -182,7 +185,8 @@ class Explanation:
 
     def _stays(self, owner: CandidateReport) -> Iterator[str]:
         """Explain why the best candidate is not the owner."""
-        failback_ms, candidates = self.group.failback_ms, self._candidates
+        failback_ms = self.group.failback_ms
+        candidates = self._candidates
         for member in candidates:
             if failback_ms is not None and member.rank < owner.rank and member.in_sync is False:
                 yield f"{member.name} is preferred, but the failback waits until it is in sync."

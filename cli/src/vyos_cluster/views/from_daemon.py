@@ -122,7 +122,8 @@ def _check(group: GroupStatus, name: str) -> CheckStatus:
 
 
 def _member(node: str, cluster: ClusterStatus, group: GroupStatus, name: str) -> MemberSummary:
-    candidate, as_peer = candidate_of(group, name), liveness(cluster, name)
+    candidate = candidate_of(group, name)
+    as_peer = liveness(cluster, name)
     return MemberSummary(
         name=name,
         state=candidate.state or (State.LISTENING if as_peer == Liveness.LISTENING else None),

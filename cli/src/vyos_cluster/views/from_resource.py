@@ -107,7 +107,8 @@ class ReportedGroup:
 
     def group(self) -> GroupSummary:
         """Return the group as the commands show it."""
-        owner, record = self.owner, self.record
+        owner = self.owner
+        record = self.record
         members = tuple(map(self._member, self.spec.members))
         reporter = self.node or owner or ""
         blocking = (p.message for m in members for p in m.problems if p.effect == FailoverEffect.BLOCKS_TAKEOVER)
@@ -138,9 +139,11 @@ class ReportedGroup:
         return object_texts(self.spec.rendered_addresses(self.cluster.metadata.name), objects)
 
     def _member(self, name: str) -> MemberSummary:
-        presence, problems = self.presence(name), of_member(name, self.spec.name, self.problems)
+        presence = self.presence(name)
+        problems = of_member(name, self.spec.name, self.problems)
         state = self.state(name) if presence is Presence.HEARD else None
-        kinds, effects = {problem.kind for problem in problems}, {problem.effect for problem in problems}
+        kinds = {problem.kind for problem in problems}
+        effects = {problem.effect for problem in problems}
         in_sync = None
         if state is not None and self.spec.connection_sync:
             in_sync = self.entries[name].in_sync(self.spec.name) or state in OWNING

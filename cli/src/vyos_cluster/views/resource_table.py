@@ -62,7 +62,8 @@ def render(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selectio
 
 
 def _group(view: ReportedGroup) -> tuple[Text, ...]:
-    record, owner = view.record, view.owner
+    record = view.record
+    owner = view.owner
     reported = record is not None and record.owner == owner
     cells = [
         str(record.epoch) if record else "",
@@ -77,7 +78,8 @@ def _group(view: ReportedGroup) -> tuple[Text, ...]:
 
 def _member(views: Sequence[ReportedGroup], name: str) -> tuple[Text, ...]:
     groups = [view for view in views if name in view.spec.members]
-    presence, entry = groups[0].presence(name), groups[0].entries.get(name)
+    presence = groups[0].presence(name)
+    entry = groups[0].entries.get(name)
     states = " ".join(
         f"{view.spec.name}:{view.state(name)}" for view in groups if presence is Presence.HEARD and view.state(name)
     )

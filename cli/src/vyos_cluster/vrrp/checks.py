@@ -179,7 +179,8 @@ def _compare_weight(group: VrrpGroup, node: str, check: VrrpCheck, report: Conve
     following = group.order[group.order.index(node) + 1 :]
     if not check.weight or not following:
         return
-    own, other = group.on(node)[0], group.on(following[0])[0]
+    own = group.on(node)[0]
+    other = group.on(following[0])[0]
     lowered = max(own.best_priority - abs(check.weight), 1)
     if not other.preempt.value:
         why = f"{following[0]} does not preempt"

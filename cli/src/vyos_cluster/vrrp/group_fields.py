@@ -50,7 +50,8 @@ def _name(group: VrrpGroup, taken: Sequence[str], report: ConversionReport) -> s
 
 def _failback(group: VrrpGroup, report: ConversionReport) -> dict[str, Any]:
     """Return the failback fields. They follow the primary's settings, because normally only the primary preempts."""
-    primary, failback = group.on(group.order[0]), group.preempts
+    primary = group.on(group.order[0])
+    failback = group.preempts
     delay_ms = max(instance.preempt_delay_ms.value for instance in primary) if failback else 0
     last = group.on(group.order[-1])[0]
     for node in group.order[:-1]:
@@ -77,7 +78,8 @@ def _routing(
     fields: dict[str, list[dict[str, Any]]] = {}
     by_node = {node: [pair for instance in group.on(node) for pair in instance.routing] for node in group.order}
     for field, item in (pair for items in by_node.values() for pair in items):
-        kept, most = fields.get(field, []), limits.ROUTES if field == "routes" else limits.RULES
+        kept = fields.get(field, [])
+        most = limits.ROUTES if field == "routes" else limits.RULES
         if item.value in kept:
             continue
         if missing := [node for node, items in by_node.items() if item.value not in (i.value for _, i in items)]:
@@ -120,7 +122,8 @@ def _addresses(virtual: VirtualRouter, report: ConversionReport) -> list[Held]:
 def _service(held: Held, group: VrrpGroup, report: ConversionReport) -> str:
     """Return an address as a service, and report differences between the routers."""
     (node, (instance, address)), *others = held.items()
-    ip, interface = address.network.ip, instance.interface_of(address)
+    ip = address.network.ip
+    interface = instance.interface_of(address)
     if missing := [member for member in group.order if member not in held]:
         text = f"{ip} is configured on {', '.join(held)} only, but {', '.join(missing)} will take it too"
         report.add_note(address.at, text)

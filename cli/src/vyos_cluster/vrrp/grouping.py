@@ -50,7 +50,8 @@ class VrrpGroup:
     @property
     def preempts(self) -> bool:
         """Whether the primary takes the addresses back. In VRRP, an equal priority does not preempt."""
-        first, second = self.on(self.order[0]), self.on(self.order[:2][-1])
+        first = self.on(self.order[0])
+        second = self.on(self.order[:2][-1])
         return all(i.preempt.value for i in first) and _priorities(first) != _priorities(second)
 
 
@@ -188,7 +189,8 @@ def _order(group: VrrpGroup, nodes: Sequence[str], report: ConversionReport) -> 
     for virtual in group.virtual_routers[1:]:
         values = [virtual.instances[node].best_priority for node in ranked if node in virtual.instances]
         if values != sorted(values, reverse=True):
-            name, first = virtual.first.name, group.virtual_routers[0].first.name.text
+            name = virtual.first.name
+            first = group.virtual_routers[0].first.name.text
             text = f"its priorities order the routers differently than those of {first}, which the group uses"
             report.add_note(name.at, f"{name.text}: {text}", Rank.OTHER_OWNER)
     return ranked

@@ -51,7 +51,9 @@ class HookFiles:
                 if s.event is ScriptEvent.ANY
             ]
 
-        backup, fault, stop = calls(ScriptEvent.BACKUP), calls(ScriptEvent.FAULT), calls(ScriptEvent.STOP)
+        backup = calls(ScriptEvent.BACKUP)
+        fault = calls(ScriptEvent.FAULT)
+        stop = calls(ScriptEvent.STOP)
         release = backup
         if fault or stop:
             # VRRP enters BACKUP when a fault ends. No hook runs then, so run the BACKUP scripts right after FAULT's.

@@ -203,7 +203,8 @@ class _Reader(Reader):
     def _use_vmac(self, instance: Instance, statement: Statement) -> None:
         """Read `use_vmac [NAME] [MAC]`. If the MAC address has only five bytes, the VRID is appended."""
         vrid = instance.vrid.value if instance.vrid else 0
-        name, address = f"{self.vmac_prefix}.{vrid}", None
+        name = f"{self.vmac_prefix}.{vrid}"
+        address = None
         for text in texts(statement.values):
             if ":" not in text:
                 name = text
@@ -270,7 +271,8 @@ class _Reader(Reader):
                 self._tracking(instance.tracking, statement)
 
     def _routing(self, instance: Instance, field: str, line: Statement) -> None:
-        words, at = texts(line.words), line.option.at
+        words = texts(line.words)
+        at = line.option.at
         ipv6 = "inet6" in words or any(":" in word for word in words)
         try:
             if field == "routes":
@@ -297,7 +299,8 @@ class _Reader(Reader):
                 options[word.text] = value if word.text in ("dev", "brd", "broadcast") else word
             else:
                 self.report.add_error(word.at, f"{word.text} needs a value")
-        address, interface = options.pop("address", None), options.pop("dev", None)
+        address = options.pop("address", None)
+        interface = options.pop("dev", None)
         broadcast = options.pop("brd", None) or options.pop("broadcast", None)
         if broadcast and broadcast.text in ("+", "-"):
             broadcast = None  # computed from the prefix length, which is the default
@@ -362,7 +365,8 @@ class _Reader(Reader):
 
     def _weight(self, *sources: Sequence[Word], most: int = WEIGHT_MOST) -> tuple[int, bool]:
         """Read `weight N [reverse|noreverse]` as the fields of a VrrpCheck. A later source overrides an earlier one."""
-        weight, reverse = 0, False
+        weight = 0
+        reverse = False
         for words in sources:
             if texts(words[:1]) == ("weight",):
                 unsigned = [dataclasses.replace(word, text=word.text.removeprefix("+")) for word in words]
@@ -398,8 +402,11 @@ class _Reader(Reader):
         """Read a tracked script or process. `weight` comes from `item` or from the block that defines the check."""
         name = item.option
         block = self.definitions.get((kind, name.text))
-        command, interval_ms, timeout_ms = None, 1_000, None
-        fall, rise = 1, 1
+        command = None
+        interval_ms = 1_000
+        timeout_ms = None
+        fall = 1
+        rise = 1
         weight: Sequence[Word] = ()
         statements = block.inner if block else ()
         for statement in statements:

@@ -135,21 +135,24 @@ class Expander:
     def _loop(self, line: Line) -> None:
         """Queue the rest of the line once for each value, after definitions of the loop's variables."""
         if match := _SEQUENCE.match(line.text):
-            names, rounds = [match[2]], _sequence(line, match)
+            names = [match[2]]
+            rounds = _sequence(line, match)
         elif match := _LIST.match(line.text):
             names = re.findall(r"\w+", match[1])
             rounds = [[text.strip() for text in (m[1] or m[2] or "").split(",")] for m in _ITEM.finditer(match[2])]
             rounds = [values for values in rounds if values != [""]]
         else:
             raise InvalidInput((line.at(0), "this is not a valid ~SEQ or ~LST; write the lines that it stands for"))
-        rest, queued = line.cut(match.end()), []
+        rest = line.cut(match.end())
+        queued = []
         for values in rounds:
             queued += [Line(f"${name}={value}", ((0, line.at(0)),)) for name, value in zip(names, values, strict=False)]
             queued.append(rest)
         self._push(queued)
 
     def _include(self, line: Line) -> None:
-        at, pattern = line.at(0), line.text.strip().strip("\"'")
+        at = line.at(0)
+        pattern = line.text.strip().strip("\"'")
         wanted = os.path.join(os.path.dirname(at.file), pattern)
         matches = (path for path in glob.iglob(wanted.replace("\0", "")) if os.path.isfile(path))
         paths = sorted(itertools.islice(matches, FILES_MOST + 1))

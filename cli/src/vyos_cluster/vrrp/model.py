@@ -33,7 +33,8 @@ def valid_name(name: str, most: int) -> str:
 
 def free_name(name: str, taken: Collection[str], most: int) -> str:
     """Return the name, with a numeric suffix if the name is already taken."""
-    candidate, number = name, 1
+    candidate = name
+    number = 1
     while candidate in taken:
         number += 1
         candidate = f"{name[: most - 5]}-{number}"

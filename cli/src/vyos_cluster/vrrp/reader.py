@@ -24,7 +24,8 @@ from vyos_cluster.vrrp.model import (
 )
 from vyos_cluster.vyos_config.tokenizer import Word
 
-ADVERT_LEAST_MS, ADVERT_MOST_S = 10, 255
+ADVERT_LEAST_MS = 10
+ADVERT_MOST_S = 255
 PREEMPT_DELAY_MOST_S = 1_000
 DAY_S = 86_400
 COUNT_MOST = 1_000_000

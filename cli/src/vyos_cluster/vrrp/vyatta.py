@@ -14,9 +14,11 @@ def split_interface(path: ConfigPath) -> tuple[str, ConfigPath]:
     """Split an `interfaces` path into the kernel's interface name and the remaining words. Others give ("", ())."""
     if path[0].text != "interfaces" or len(path) < 3:
         return "", ()
-    name, rest = path[2].text, path[3:]
+    name = path[2].text
+    rest = path[3:]
     while rest[1:] and rest[0].text in ("vif", "vif-s", "vif-c"):
-        name, rest = f"{name}.{rest[1].text}", rest[2:]
+        name = f"{name}.{rest[1].text}"
+        rest = rest[2:]
     return name, rest
 
 

@@ -210,11 +210,13 @@ class _Reader(Reader):
             setting = self.integer(options[option], 1, reader.COUNT_MOST) if option in options else None
             return setting.value if setting else default
 
-        interval_ms, count = number("interval", 60) * 1_000, number("failure-count", 3)
+        interval_ms = number("interval", 60) * 1_000
+        count = number("failure-count", 3)
         if "ping" in options and (address := self.ip(options["ping"])):
             health.tracking.pings.append(PingTarget(str(address), interval_ms * count, options["ping"][1].at))
         if "script" in options and (command := Command.split(options["script"][1].text)).words:
-            name, at = f"health-check-{health.name}", options["script"][1].at
+            name = f"health-check-{health.name}"
+            at = options["script"][1].at
             health.tracking.checks.append(
                 VrrpCheck(name, at, command, interval_ms=interval_ms, timeout_ms=interval_ms, fall=count)
             )

@@ -114,7 +114,8 @@ def _options(raw: dict[str, Any], spec: Spec, secret: str) -> Lines:
 
 
 def _braces(lines: Lines) -> str:
-    text, group = "cluster {\n", ""
+    text = "cluster {\n"
+    group = ""
     for line in lines:
         if line[0] == "group" and line[1] != group:
             text += ("    }\n" if group else "") + f"    group {_quote(line[1])} {{\n"

@@ -74,7 +74,8 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
         reader.take(path[1:])
     if sync:
         reader.connection_sync(sync)
-    where, start = reader.where, source.paths[0][0].at
+    where = reader.where
+    start = source.paths[0][0].at
     if reader.secret is None:
         reader.add_error(source.paths[0][0], f"{SECRET} is required")
     cluster = names.manifest(reader.spec | names.reference)
@@ -127,7 +128,8 @@ class _Reader:
             self._option(option.text, words[1])
 
     def connection_sync(self, sync: ConntrackSync) -> None:
-        groups, interfaces = self.spec["groups"], self.spec["interfaces"]
+        groups = self.spec["groups"]
+        interfaces = self.spec["interfaces"]
         names = [group["name"] for group in groups]
         if sync.group in names and any("/" in service for group in groups for service in group.get("services", [])):
             scope = copy_all(groups, names.index(sync.group), sync.field(interfaces))

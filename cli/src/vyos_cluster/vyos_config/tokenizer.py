@@ -113,7 +113,8 @@ def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line
     blocks: list[Word] = []
     prefixes: set[tuple[str, ...]] = {()}
     for line in lines:
-        first, text = line[0], " ".join(texts(line))
+        first = line[0]
+        text = " ".join(texts(line))
         path = tuple(_expanded(word, variables) for word in line[1:])
         if first.text in ("if", "for", "while", "until"):
             blocks.append(first)
@@ -129,7 +130,8 @@ def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line
         elif first.text == "delete" and texts(path) not in prefixes:
             pass  # scripts clear a node before they set it
         elif _CHANGE.search(text) or not (blocks or _SESSION.fullmatch(text)):
-            unsupported, fix = [*blocks, first][0], "remove it, or convert the output of `show configuration commands`"
+            unsupported = [*blocks, first][0]
+            fix = "remove it, or convert the output of `show configuration commands`"
             raise InvalidInput(
                 (unsupported.at, f"only `set` commands can be read here, not {unsupported.text!r}; {fix}")
             )
@@ -156,7 +158,8 @@ def _check_variables(path: ConfigPath, assigned: Collection[str]) -> None:
 def _braces(lines: list[ConfigPath]) -> Iterator[_Line]:
     above: list[ConfigPath] = []
     for line in lines:
-        first, last = line[0], line[-1]
+        first = line[0]
+        last = line[-1]
         if _is(first, "}"):
             if len(line) > 1:
                 raise InvalidInput((line[1].at, "nothing may follow } on its line"))
@@ -187,9 +190,12 @@ def _is(word: Word, text: str) -> bool:
 def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[ConfigPath]:
     """Yield the words of each line that has any. Comments are appended to `comments`."""
     line: list[Word] = []
-    i, number, start = 0, 1, 0
+    i = 0
+    number = 1
+    start = 0
     while i < len(text):
-        at, char = Place(number, i - start + 1, file=file), text[i]
+        at = Place(number, i - start + 1, file=file)
+        char = text[i]
         command = bool(line) and line[0].text in ("set", "delete", "echo", "printf", "logger")
         if char.isspace() or char == "\ufeff":
             end = i + 1
@@ -210,7 +216,8 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
             word, end = _word(text, i, at, command=command)
             line.append(word)
         if breaks := text.count("\n", i, end):
-            number, start = number + breaks, text.rindex("\n", i, end) + 1
+            number = number + breaks
+            start = text.rindex("\n", i, end) + 1
         i = end
     if line:
         yield tuple(line)

@@ -98,7 +98,8 @@ class Sync:
 
     def _notice_lost_copies(self) -> None:
         """Request a complete copy if a copied entry was evicted, or has expired early because of a stray packet."""
-        context, expired = self._context, self._context.table.read_expired()
+        context = self._context
+        expired = self._context.table.read_expired()
         if not self._receivers:
             return
         for ended in entry.usable(expired):
@@ -120,7 +121,8 @@ class Sync:
             self._receivers[key].start_again()
 
     async def _report(self) -> None:
-        context, review_s = self._context, 0.0
+        context = self._context
+        review_s = 0.0
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(REPORT_S):
@@ -166,10 +168,13 @@ class Sync:
             yield SyncProblem(FailoverReason.NOT_RUNNING, effect, why)
 
     def _state(self, key: GroupKey) -> GroupState:
-        context, receiver, count = self._context, self._receivers.get(key), self._sender.entry_counts.get(key)
+        context = self._context
+        receiver = self._receivers.get(key)
+        count = self._sender.entry_counts.get(key)
         problems = tuple(self._problems(key))
         has_copy = all(problem.effect is not FailoverEffect.LOSES_CONNECTIONS for problem in problems)
-        entries, lag_ms = None if count is None else max(0, count), self._sender.lag_ms(key)
+        entries = None if count is None else max(0, count)
+        lag_ms = self._sender.lag_ms(key)
         if receiver is not None:
             entries = None if receiver.pong is None else receiver.pong.entries
             lag_ms = None if receiver.lag_s is None else round(receiver.lag_s * 1000)

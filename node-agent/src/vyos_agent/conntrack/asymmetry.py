@@ -33,7 +33,8 @@ class Asymmetry:
     """Watches a sample of the connections of one group that have had no reply on the owner."""
 
     def __init__(self, context: Context, owner: str) -> None:
-        self._context, self._owner = context, owner
+        self._context = context
+        self._owner = owner
         self._samples: dict[bytes, tuple[Entry, float]] = {}
         """The watched entries and their arrival times, by `Entry.key`."""
         self._suspects: set[bytes] = set()
@@ -42,7 +43,8 @@ class Asymmetry:
         self._forwarded: dict[bytes, tuple[Entry, float]] = {}
         """Connections whose first packet this standby has forwarded, with that time, by `Entry.key`."""
         self._unreplied = 0
-        self._message, self._seen_s = "", 0.0
+        self._message = ""
+        self._seen_s = 0.0
 
     @property
     def problem(self) -> str:
@@ -60,7 +62,8 @@ class Asymmetry:
 
     def observe_local(self, entries: Iterable[Entry]) -> None:
         """Sample the TCP connections between other machines that this standby routes without NAT."""
-        context, now_s = self._context, time.monotonic()
+        context = self._context
+        now_s = time.monotonic()
         if now_s < context.moved_s + STALE_NEIGHBOR_S:
             return
         for local in entries:

@@ -52,7 +52,8 @@ class Classifier:
     def group(self, ends: Ends) -> GroupKey | None:
         """Return a connection's group; None if there is none, or if the connection cannot survive a move."""
         source, destination, reply_source, reply_destination = ends
-        shared, of_network = self.shared, self.networks.group
+        shared = self.shared
+        of_network = self.networks.group
         if not self.members.isdisjoint(ends) or source in shared or reply_source in shared:
             return None
         if self.has_replaced_nat(ends):

@@ -75,7 +75,8 @@ class Context:
         }
         known = {credentials.keys: credentials for credentials in self.credentials.values()}
         self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
-        earlier, self.classifier = self.classifier, Classifier(config)
+        earlier = self.classifier
+        self.classifier = Classifier(config)
         self.reclassified = self.classifier.may_extend(earlier)
         self.listings.apply_config(config)
         self.rulesets.apply_config(config)

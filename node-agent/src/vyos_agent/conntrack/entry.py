@@ -13,8 +13,13 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from vyos_agent.netlink.netlink_socket import ATTRIBUTE, HEADER, attribute
 
-NEW, GET, DELETE, GET_STATISTICS = 0x100, 0x101, 0x102, 0x105
-REQUEST, EXCLUSIVE, CREATE = 0x1, 0x200, 0x400
+NEW = 0x100
+GET = 0x101
+DELETE = 0x102
+GET_STATISTICS = 0x105
+REQUEST = 0x1
+EXCLUSIVE = 0x200
+CREATE = 0x400
 
 PASS_S = 3_600
 """The normal interval between complete copies. They repeat because traffic extends timeouts without an event."""
@@ -33,15 +38,35 @@ OFFLOADED_S = 120
 
 _START = struct.Struct("=IHH")
 _NUMBER = struct.Struct("!I")
-_NESTED, _TYPE_MASK = 0x8000, 0x3FFF
+_NESTED = 0x8000
+_TYPE_MASK = 0x3FFF
 _ORIGINAL, _REPLY, _STATUS, _PROTOINFO, _HELPER, _NAT_SOURCE, _TIMEOUT, _MARK = range(1, 9)
-_NAT_DESTINATION, _MASTER, _SEQUENCE_ORIGINAL, _SEQUENCE_REPLY, _ZONE, _LABELS, _SYNPROXY = 13, 14, 15, 16, 18, 22, 24
+_NAT_DESTINATION = 13
+_MASTER = 14
+_SEQUENCE_ORIGINAL = 15
+_SEQUENCE_REPLY = 16
+_ZONE = 18
+_LABELS = 22
+_SYNPROXY = 24
 _UNCHANGED = (_MARK, _HELPER, _SEQUENCE_ORIGINAL, _SEQUENCE_REPLY, _LABELS, _SYNPROXY)
 """Attributes that are copied as they are."""
-_EXPECTED, _SEEN_REPLY, _ASSURED, _CONFIRMED, _SOURCE_NAT, _DESTINATION_NAT = 1, 2, 4, 8, 16, 32
+_EXPECTED = 1
+_SEEN_REPLY = 2
+_ASSURED = 4
+_CONFIRMED = 8
+_SOURCE_NAT = 16
+_DESTINATION_NAT = 32
 _OFFLOADED = 1 << 14
-_TCP, _LIBERAL, _SEEN_ACK = 1, 8, 32
-_SYN_SENT, _SYN_RECV, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT, _TIME_WAIT, _CLOSE = 1, 2, 3, 4, 5, 7, 8
+_TCP = 1
+_LIBERAL = 8
+_SEEN_ACK = 32
+_SYN_SENT = 1
+_SYN_RECV = 2
+_ESTABLISHED = 3
+_FIN_WAIT = 4
+_CLOSE_WAIT = 5
+_TIME_WAIT = 7
+_CLOSE = 8
 _EXTENDED_BY_TRAFFIC = frozenset({None, _ESTABLISHED, _FIN_WAIT, _CLOSE_WAIT})
 """The TCP states in which packets renew the timeout. None stands for other protocols."""
 _TUPLES_AT = HEADER.size + 4  # after struct nfgenmsg, which begins with the family
@@ -83,7 +108,8 @@ _STATUS_HEAD, _TIMEOUT_HEAD = (ATTRIBUTE.pack(8, kind) for kind in (_STATUS, _TI
 
 def split(data: bytes) -> Iterator[bytes]:
     """Yield the netlink messages in a datagram or a part of the stream. Raises Malformed."""
-    at, end = 0, len(data)
+    at = 0
+    end = len(data)
     while at < end:
         length = _START.unpack_from(data, at)[0] if end - at >= _TUPLES_AT else 0
         if not _TUPLES_AT <= length <= end - at or length % 4:
@@ -143,17 +169,20 @@ class Entry:
 
     def __init__(self, message: bytes) -> None:
         attributes: dict[int, bytes] = {}
-        at, end = _TUPLES_AT, len(message)
+        at = _TUPLES_AT
+        end = len(message)
         while at < end:
             length, kind = ATTRIBUTE.unpack_from(message, at)
             following = at + (length + 3 & ~3)
             if length < 4 or following > end:
                 raise Malformed("the length of an attribute is wrong")
-            attributes[kind & _TYPE_MASK], at = message[at:following], following
+            attributes[kind & _TYPE_MASK] = message[at:following]
+            at = following
         self._attributes = attributes
         self._family = message[HEADER.size : _TUPLES_AT]
         self.change = change(message)
-        self.original, self.reply = attributes.get(_ORIGINAL, b""), attributes.get(_REPLY, b"")
+        self.original = attributes.get(_ORIGINAL, b"")
+        self.reply = attributes.get(_REPLY, b"")
         self.key = self.original + attributes.get(_ZONE, b"")
         """The original tuple and the zone, which identify the connection."""
         # A request to delete without a tuple would empty the table.
@@ -175,7 +204,8 @@ class Entry:
     def supersede(self, earlier: Entry) -> None:
         """Fill in the attributes that this partial update lacks from an earlier event of the same connection."""
         if self.change == 0 and earlier.change >= 0 and earlier.reply == self.reply:
-            self._attributes, self.change = earlier._attributes | self._attributes, earlier.change
+            self._attributes = earlier._attributes | self._attributes
+            self.change = earlier.change
 
     @property
     def seen_reply(self) -> bool:
@@ -250,7 +280,8 @@ class Entry:
 
     def master_lookup(self, number: int) -> bytes | None:
         """Encode the lookup of the master connection, such as FTP's control connection; None if there is none."""
-        master, zone = self._attributes.get(_MASTER), self._attributes.get(_ZONE, b"")
+        master = self._attributes.get(_MASTER)
+        zone = self._attributes.get(_ZONE, b"")
         return master and self._request(GET, 0, number, _nested(_ORIGINAL, master[4:]) + zone)
 
     def deletion(self, number: int) -> bytes:
@@ -341,13 +372,16 @@ class Entry:
         return HEADER.pack(_TUPLES_AT + len(body), kind, REQUEST | flags, number, 0) + self._family + body
 
     def _state(self, more_status: int, *, exact: bool = False) -> bytes:
-        attributes, tcp_state, timeout_s = self._attributes, self._tcp_state, self._timeout_s
+        attributes = self._attributes
+        tcp_state = self._tcp_state
+        timeout_s = self._timeout_s
         if tcp_state in _EXTENDED_BY_TRAFFIC:
             timeout_s = max(timeout_s, self._lifetime_s)
         status = self._status & (_SEEN_REPLY | _ASSURED | more_status) | _CONFIRMED
         # The handshake may be complete by now ([SYNC-16]). SYNPROXY needs SYN_SENT for its handshake with the server.
         if tcp_state == _SYN_SENT and not exact and _SYNPROXY not in attributes:
-            tcp_state, status = _SYN_RECV, status | _SEEN_REPLY
+            tcp_state = _SYN_RECV
+            status = status | _SEEN_REPLY
         elif tcp_state is None and self.protocol == socket.IPPROTO_TCP:
             status |= _SEEN_REPLY  # a partial update must keep this bit, because it cannot be cleared
         info = attributes.get(_PROTOINFO, b"") if tcp_state is None else _TCP_STATES[tcp_state]
@@ -361,7 +395,8 @@ class Entry:
         If the source address changes, that tuple keeps the translated port. With the original port, the kernel would
         compare the entry with all other entries of the same source socket.
         """
-        original, reply = self.original, self.reply
+        original = self.original
+        reply = self.reply
         if not self.has_nat:
             return reply
         first, second, one, two = _TUPLE_FIELDS[self._family[0]]
@@ -370,11 +405,14 @@ class Entry:
         before[first], before[second] = original[second], original[first]
         source_port = destination_port = b""
         if protocol in _WITH_PORTS:
-            source_port, destination_port, before[one] = reply[two], reply[one], original[two]
+            source_port = reply[two]
+            destination_port = reply[one]
+            before[one] = original[two]
             if original[first] == reply[second]:
                 before[two] = original[one]
         elif protocol in _ICMP:  # the identifier of an echo request is its source port, in both directions
-            source_port, before[one] = reply[one], original[one]
+            source_port = reply[one]
+            before[one] = original[one]
         dnat = _nat(_NAT_DESTINATION, reply[first], destination_port)
         return b"".join((before, dnat, _nat(_NAT_SOURCE, reply[second], source_port)))
 

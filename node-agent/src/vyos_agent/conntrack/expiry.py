@@ -40,7 +40,8 @@ class Expiry:
 
     def apply_config(self) -> None:
         """Apply a new configuration."""
-        context, before = self._context, self._receives
+        context = self._context
+        before = self._receives
         self._receives = {key: context.receives(key) for key in context.groups}
         for key, received in before.items():
             if received != context.receives(key) or (received and key in context.redefined):

@@ -45,12 +45,24 @@ _ANONYMOUS, _DYNAMIC = 1, 0x30
 _INTERFACE_INDEX, _INTERFACE_NAME, _TYPE_BITS = 20, 41, 6
 """Key types from nft's datatype.h. The type of a concatenated key has `_TYPE_BITS` bits for each part."""
 _ACCEPT = (1).to_bytes(4)
-_TABLE_NAME, _TABLE_FLAGS = 1, 2
-_CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE = 1, 3, 4, 5, 7
+_TABLE_NAME = 1
+_TABLE_FLAGS = 2
+_CHAIN_TABLE = 1
+_CHAIN_NAME = 3
+_CHAIN_HOOK = 4
+_CHAIN_POLICY = 5
+_CHAIN_TYPE = 7
 _RULE_EXPRESSIONS = 4
-_SET_NAME, _SET_FLAGS, _SET_KEY_TYPE, _SET_DATA_TYPE = 2, 3, 4, 6
+_SET_NAME = 2
+_SET_FLAGS = 3
+_SET_KEY_TYPE = 4
+_SET_DATA_TYPE = 6
 _LIST_ELEMENTS = 3
-_ELEMENT_KEY, _ELEMENT_DATA, _ELEMENT_FLAGS, _ELEMENT_OBJECT, _ELEMENT_KEY_END = 1, 2, 3, 9, 10
+_ELEMENT_KEY = 1
+_ELEMENT_DATA = 2
+_ELEMENT_FLAGS = 3
+_ELEMENT_OBJECT = 9
+_ELEMENT_KEY_END = 10
 _IN_TABLE, _IN_CHAIN_OR_SET = 1, 2
 """The attributes that narrow a dump of rules, sets or elements."""
 _ATTRIBUTE_HEADER_BYTES = 4
@@ -67,8 +79,10 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
     firewall = Firewall()
     tables: dict[tuple[int, bytes], _Table] = {}
     for reply in netlink.dump(message(nft.GET_TABLE, NLM_F_DUMP, family=0)):
-        family, attributes = reply[HEADER.size], dict(unpack(reply))
-        name, is_dormant = attributes[_TABLE_NAME], int.from_bytes(attributes[_TABLE_FLAGS]) & _DORMANT
+        family = reply[HEADER.size]
+        attributes = dict(unpack(reply))
+        name = attributes[_TABLE_NAME]
+        is_dormant = int.from_bytes(attributes[_TABLE_FLAGS]) & _DORMANT
         if not (is_dormant or pattern.match(text(name))):
             tables[family, name] = _Table(netlink, family, text(name), pattern.match)
     for family in {family for family, _ in tables}:
@@ -88,13 +102,17 @@ def _summary(rule: NftRule) -> RuleSummary:
 
 class _Table:
     def __init__(self, netlink: NetlinkSocket, family: int, name: str, matches: Callable[[str], object]) -> None:
-        self._netlink, self._family, self._name, self._matches = netlink, family, name, matches
+        self._netlink = netlink
+        self._family = family
+        self._name = name
+        self._matches = matches
         self._title = f"{_FAMILIES.get(family, family)} {name}"
         self._sets: dict[str, Elements] = {}
         self._compared_sets: dict[str, str] = {}
         """The kind ("set" or "map") of each set that is compared between members, by name."""
         for attributes in self._dump(nft.GET_SET):
-            set_name, flags = text(attributes[_SET_NAME]), int.from_bytes(attributes.get(_SET_FLAGS, b""))
+            set_name = text(attributes[_SET_NAME])
+            flags = int.from_bytes(attributes.get(_SET_FLAGS, b""))
             if not flags & _DYNAMIC and not self._ignores(set_name):
                 self._sets[set_name] = self._elements(set_name, int.from_bytes(attributes[_SET_KEY_TYPE]))
                 if not flags & _ANONYMOUS:
@@ -156,9 +174,11 @@ class _Table:
         if len(encoded) > ELEMENTS_MAX:
             return _LARGE
         for element in (dict(nested(item)) for item in encoded):
-            key, key_end = element.get(_ELEMENT_KEY, b"")[_ATTRIBUTE_HEADER_BYTES:], element.get(_ELEMENT_KEY_END)
+            key = element.get(_ELEMENT_KEY, b"")[_ATTRIBUTE_HEADER_BYTES:]
+            key_end = element.get(_ELEMENT_KEY_END)
             if _INTERFACE_INDEX in parts:
-                key, key_end = nft_rule.interface_name(key).encode() if len(parts) == 1 else b"", None
+                key = nft_rule.interface_name(key).encode() if len(parts) == 1 else b""
+                key_end = None
             if key_type in (_INTERFACE_INDEX, _INTERFACE_NAME):
                 interfaces.add(text(key))
             if key_type == _INTERFACE_NAME and any(element.get(_ELEMENT_FLAGS, b"")) and (end := text(key)):

@@ -15,7 +15,8 @@ from vyos_agent.sync_protocol import GroupSyncConfig, SyncProblem
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
-TABLE_MAX, EVENTS = "net.netfilter.nf_conntrack_max", "net.netfilter.nf_conntrack_events"
+TABLE_MAX = "net.netfilter.nf_conntrack_max"
+EVENTS = "net.netfilter.nf_conntrack_events"
 
 
 class Host(msgspec.Struct, frozen=True):

@@ -82,7 +82,9 @@ class Listings:
 
     async def _scan_together(self) -> None:
         await asyncio.sleep(GATHER_S)
-        visitors, self._visitors, self._next_scan = self._visitors, [], None
+        visitors = self._visitors
+        self._visitors = []
+        self._next_scan = None
         with contextlib.suppress(OSError):  # the kernel has no conntrack
             async with self.dump() as parts:
                 for part in parts:

@@ -36,7 +36,8 @@ class Merges:
     def __init__(self, context: Context, writer: Writer) -> None:
         self.results: dict[GroupKey, MergeResult] = {}
         """The result of each group's last merge in which this node was the loser."""
-        self._context, self._writer = context, writer
+        self._context = context
+        self._writer = writer
         self._late: dict[GroupKey, _Late] = {}
         self._merged: set[tuple[GroupKey, str]] = set()
         """The pairs of group and member whose entries this node has merged since it took the group."""
@@ -86,7 +87,8 @@ class Merges:
             for part in parts:
                 await _send(stream, [m for m in part if self._context.classifier.group(entry.ends(m)) == key])
         await asyncio.sleep(SETTLE_S)
-        late, sent = self._late.get(key, _Late()).messages, 0
+        late = self._late.get(key, _Late()).messages
+        sent = 0
         while batch := late[sent : sent + table.BATCH_MAX]:
             sent += len(batch)
             await _send(stream, batch)
@@ -96,7 +98,8 @@ class Merges:
         """Record how the loser's merge has ended. `reply` is None if the winner has not asked for the entries."""
         if not self.is_due(key):
             return
-        complete, problem = self._late.pop(key, _Late()).complete, ""
+        complete = self._late.pop(key, _Late()).complete
+        problem = ""
         if reply is None:
             problem = f"{winner} has not asked for the conntrack entries: see its log"
         elif reply.lost:
@@ -138,7 +141,8 @@ class Merges:
     async def _restore(self, key: GroupKey, messages: list[bytes]) -> None:
         """Restore the entries that were deleted with an address, if the same address has returned."""
         while messages and self._context.owns(key):
-            batch, messages = messages[: table.BATCH_MAX], messages[table.BATCH_MAX :]
+            batch = messages[: table.BATCH_MAX]
+            messages = messages[table.BATCH_MAX :]
             entries, _ = self._writer.decode(key, b"".join(batch))  # skips the entries of a replaced address
             self._writer.merge(entries)
             await asyncio.sleep(0)

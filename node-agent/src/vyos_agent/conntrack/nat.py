@@ -26,7 +26,11 @@ from vyos_agent.netlink.nft_messages import (
     unpack,
 )
 
-_TABLE, _RULE_CHAIN, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_TYPE = 1, 2, 3, 4, 7
+_TABLE = 1
+_RULE_CHAIN = 2
+_CHAIN_NAME = 3
+_CHAIN_HOOK = 4
+_CHAIN_TYPE = 7
 _POSTROUTING = pack({1: 4})
 """How NFTA_CHAIN_HOOK begins for the postrouting hook."""
 _SNAT = pack({1: "nat"}), pack({1: "SNAT"})
@@ -76,7 +80,8 @@ def adds_nat(events: bytes, operands: Collection[bytes]) -> bool:
 
 def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
     """Return the packed `addresses` that are endpoints in kube-proxy's rules. iptables-legacy is not supported."""
-    rules, ipvs = b"", ""
+    rules = b""
+    ipvs = ""
     with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         for table, chain in (("nat", b"KUBE-SEP-"), ("kube-proxy", b"endpoint-")):
             listed = netlink.dump(message(GET_RULE, NLM_F_DUMP, {_TABLE: table}, family=0))
@@ -88,7 +93,8 @@ def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
 
 def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes]:
     """Yield the rules of a postrouting base chain and of the chains that it calls. This skips the DNAT of Services."""
-    family, attributes = chain[HEADER.size], dict(unpack(chain))
+    family = chain[HEADER.size]
+    attributes = dict(unpack(chain))
     waiting = [attributes[_CHAIN_NAME]] if attributes.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
     known = set(waiting)
     while waiting:

@@ -29,12 +29,21 @@ _PORT_ATTRIBUTES = {"nat": (5, 6, 7), "masq": (2, 3, 1)}
 _SET_NAME = {"lookup": 1, "dynset": 1, "objref": 4}
 _DEVICE_REGISTER = {"fwd": 1, "dup": 2}
 """The attribute with the name of the set, and that with the register of the interface index, by expression."""
-_EXPRESSION_NAME, _EXPRESSION_DATA = 1, 2
-_META_KEY, _FIB_RESULT, _CMP_DATA, _NAT_TYPE = 2, 2, 3, 1
-_IMMEDIATE_REGISTER, _IMMEDIATE_DATA = 1, 2
-_DATA_VALUE, _DATA_VERDICT = 1, 2
-_VERDICT_CODE, _VERDICT_CHAIN = 1, 2
-_QUOTA_FLAGS, _QUOTA_CONSUMED, _QUOTA_INVERTED = 2, 4, 1
+_EXPRESSION_NAME = 1
+_EXPRESSION_DATA = 2
+_META_KEY = 2
+_FIB_RESULT = 2
+_CMP_DATA = 3
+_NAT_TYPE = 1
+_IMMEDIATE_REGISTER = 1
+_IMMEDIATE_DATA = 2
+_DATA_VALUE = 1
+_DATA_VERDICT = 2
+_VERDICT_CODE = 1
+_VERDICT_CHAIN = 2
+_QUOTA_FLAGS = 2
+_QUOTA_CONSUMED = 4
+_QUOTA_INVERTED = 1
 _EXTENSION_NAME, _EXTENSION_INFO = 1, 3
 """The attributes of a match or a target of iptables (linux/netfilter/nf_tables_compat.h)."""
 _RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
@@ -81,10 +90,12 @@ class NftRule:
 
 def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
     """Decode NFTA_RULE_EXPRESSIONS. `elements(name)` returns a set of the rule's table."""
-    rule, loaded = NftRule(), ""
+    rule = NftRule()
+    loaded = ""
     for _, item in nested(expressions):
         fields = dict(nested(item))
-        name, operands = text(fields[_EXPRESSION_NAME]), dict(nested(fields.get(_EXPRESSION_DATA, b"")))
+        name = text(fields[_EXPRESSION_NAME])
+        operands = dict(nested(fields.get(_EXPRESSION_DATA, b"")))
         if name in ("counter", "last") or (name == "match" and text(operands[_EXTENSION_NAME]) == "comment"):
             continue
         if name == "cmp":
@@ -145,7 +156,8 @@ def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
     elif name in _DEVICE_REGISTER:
         _drop_assignments(rule, operands.get(_DEVICE_REGISTER[name]))
     elif name == "quota":  # omit the depleted flag and the bytes consumed
-        operands[_QUOTA_FLAGS], operands[_QUOTA_CONSUMED] = bytes([operands[_QUOTA_FLAGS][-1] & _QUOTA_INVERTED]), b""
+        operands[_QUOTA_FLAGS] = bytes([operands[_QUOTA_FLAGS][-1] & _QUOTA_INVERTED])
+        operands[_QUOTA_CONSUMED] = b""
     elif name == "match" and text(operands[_EXTENSION_NAME]) == "set":
         info = operands[_EXTENSION_INFO]
         ipset = _ipset_name(info[:_IPSET_INDEX_BYTES])
@@ -154,7 +166,8 @@ def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
     elif name == "target" and text(operands[_EXTENSION_NAME]) in ("SNAT", "MASQUERADE"):
         info = operands[_EXTENSION_INFO]
         addresses = info[_NAT_RANGE_ADDRESSES if len(info) >= _NAT_RANGE_BYTES else _IPV4_RANGE_ADDRESSES]
-        operands[_EXTENSION_INFO], rule.source_nat = addresses, True
+        operands[_EXTENSION_INFO] = addresses
+        rule.source_nat = True
         rule.constants |= {addresses[:4], addresses[:16]}  # the lowest address, in either IP version
 
 

@@ -52,7 +52,9 @@ class Receiver:
         self.incomplete = False
         """Whether copies may have been lost since the last BEGIN ([SYNC-14])."""
         self._context = context
-        self._writer, self._sweeper, self._merges = writer, sweeper, merges
+        self._writer = writer
+        self._sweeper = sweeper
+        self._merges = merges
         self._asymmetry = Asymmetry(context, self.owner)
         self._key = key
         self._stream: Stream | None = None
@@ -124,7 +126,9 @@ class Receiver:
         asyncio.get_running_loop().call_later(stream.LINGER_S if self._stream is not None else 0, self._task.cancel)
 
     async def _run(self) -> None:
-        backoff, attempts, explain_s = Backoff(RETRY_MS, RETRY_MAX_MS), itertools.count(), time.monotonic() + GRACE_S
+        backoff = Backoff(RETRY_MS, RETRY_MAX_MS)
+        attempts = itertools.count()
+        explain_s = time.monotonic() + GRACE_S
         while not self._finishing:
             paths = self._context.groups[self._key].paths
             why = await self._attempt(paths[next(attempts) % len(paths)]) if paths else self._no_path()
@@ -142,7 +146,8 @@ class Receiver:
 
     async def _attempt(self, path: PeerPath) -> str:
         """Connect, and receive entries until the stream ends. Returns a message with the cause and the fix."""
-        cluster, group = self._context.clusters[self._key[0]], self._context.groups[self._key]
+        cluster = self._context.clusters[self._key[0]]
+        group = self._context.groups[self._key]
         try:
             async with asyncio.timeout(stream.SILENCE_S):
                 secured = await _connect(path, cluster.port, cluster.id, self._context.credentials[cluster.id].client)
@@ -153,7 +158,9 @@ class Receiver:
             why = os.strerror(error.errno) if error.errno else "timeout"
             hint = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
             return f"it cannot connect to {self.owner} ({why}): {hint}"
-        self._stream, self._ping_s, self._lag_s = secured, None, 0.0
+        self._stream = secured
+        self._ping_s = None
+        self._lag_s = 0.0
         offers = self._merges.is_due(self._key), group.without_copy or self._context.has_originals(self._key)
         secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers))
         pinging = self._context.spawn(self._ping(secured))
@@ -176,7 +183,8 @@ class Receiver:
         while True:
             if self._ping_s is None:
                 self._ping_s = time.monotonic()
-                problem, incomplete = self._context.problems.get(self._key, ""), self.incomplete or self._skipped > 0
+                problem = self._context.problems.get(self._key, "")
+                incomplete = self.incomplete or self._skipped > 0
                 secured.send(Kind.PING, Ping(round(self._lag_s * 1000), problem, incomplete))
             await asyncio.sleep(PING_S)
 
@@ -194,10 +202,12 @@ class Receiver:
             elif kind == Kind.BEGIN and not self._finishing:
                 self._cancel_sweep()
                 self._context.awaiting_copy_s.pop(self._key, None)
-                self._marks, whole = Marks(), True
+                self._marks = Marks()
+                whole = True
                 # Late packets that reach a previous owner reset its copied entries to their normal, short timeouts.
                 self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S
-                self._skipped_before, self._skipped = self._skipped, 0
+                self._skipped_before = self._skipped
+                self._skipped = 0
                 self._set_missing(self._missing and COPYING)
             elif kind == Kind.END and whole and self._marks is not None:
                 self._writer.retain(self._key, self._marks.has)
@@ -249,12 +259,14 @@ class Receiver:
 
     def _cancel_sweep(self) -> None:
         if self._marks is not None:
-            self._marks.valid, self._marks = False, None
+            self._marks.valid = False
+            self._marks = None
 
 
 async def _connect(path: PeerPath, port: int, cluster: str, context: ssl.SSLContext) -> Stream:
     """Connect from the source address of this node's heartbeats, which is never a shared address. Raises OSError."""
-    loop, v6 = asyncio.get_running_loop(), ":" in path.address
+    loop = asyncio.get_running_loop()
+    v6 = ":" in path.address
     scope = (0, path.index) if v6 else ()
     with contextlib.ExitStack() as failed:
         sock = failed.enter_context(stream.tcp_socket(socket.AF_INET6 if v6 else socket.AF_INET))

@@ -45,7 +45,8 @@ class Rulesets:
         """Follow the ruleset until cancelled."""
         while True:
             self._wake.clear()
-            pause_s, generation = POLL_S, _generation()
+            pause_s = POLL_S
+            generation = _generation()
             if generation != self._generation or self._wanted != self._readings.keys():
                 self.nat, readings, cpu_s = await asyncio.to_thread(self._read, self._wanted)
                 if not any(reading.is_outdated for reading in readings.values()):
@@ -62,7 +63,8 @@ class Rulesets:
         self, wanted: Collection[tuple[str, ...]]
     ) -> tuple[nat.Nat, dict[tuple[str, ...], FirewallReading], float]:
         """Return the NAT, a reading for each list of ignored chains, and the CPU time in seconds. Blocks."""
-        began_s, readings = time.thread_time(), {}
+        began_s = time.thread_time()
+        readings = {}
         for ignored in wanted:
             try:
                 with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:

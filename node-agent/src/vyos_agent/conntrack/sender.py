@@ -61,7 +61,9 @@ class Sender:
         self.entry_counts: dict[GroupKey, int] = {}
         """The number of entries of each group that has a stream. Complete copies set it, and events update it."""
         self.uncopied = Uncopied(context)
-        self._context, self._merges, self._expiry = context, merges, expiry
+        self._context = context
+        self._merges = merges
+        self._expiry = expiry
         self._standbys: dict[GroupKey, dict[str, _Standby]] = {}
         self._wake = asyncio.Event()
         self._schedule = Schedule(context)
@@ -79,7 +81,8 @@ class Sender:
             standby.stream.close_unless(context.credentials[standby.key[0]].trusted)
             standby.waits |= standby.key in context.redefined and not standby.released
             if not (standby.released or context.owns(standby.key)):
-                standby.released, standby.waits = True, False
+                standby.released = True
+                standby.waits = False
                 asyncio.get_running_loop().call_later(LINGER_S, standby.stream.close)
         self._wake.set()
 
@@ -110,14 +113,17 @@ class Sender:
 
     def problems(self, key: GroupKey) -> dict[str, str]:
         """Return the problem that each peer in a group reports, or "". A missing stream also counts as a problem."""
-        cluster, standbys = self._context.clusters[key[0]], self._standbys.get(key, {})
+        cluster = self._context.clusters[key[0]]
+        standbys = self._standbys.get(key, {})
         absent = f"its sync process is not connected to {cluster.node}: allow TCP port {cluster.port}, or see its log"
         others = (member for member in self._context.groups[key].members if member != cluster.node)
         return {member: standbys[member].problem if member in standbys else absent for member in others}
 
     async def run(self) -> None:
         """Send events and complete copies until cancelled."""
-        loop, events, listings = asyncio.get_running_loop(), self._context.table.events, self._context.listings
+        loop = asyncio.get_running_loop()
+        events = self._context.table.events
+        listings = self._context.listings
         while True:
             if time.monotonic() >= self._schedule.check_s:
                 self._check()
@@ -183,8 +189,11 @@ class Sender:
                 raise Malformed("too many records")
             if kind == Kind.PING:
                 ping = decode(body, Ping)
-                standby.lag_ms, standby.problem, standby.incomplete = ping.lag_ms, ping.problem, ping.incomplete
-                count, group = self.entry_counts.get(standby.key), self._context.groups.get(standby.key)
+                standby.lag_ms = ping.lag_ms
+                standby.problem = ping.problem
+                standby.incomplete = ping.incomplete
+                count = self.entry_counts.get(standby.key)
+                group = self._context.groups.get(standby.key)
                 if group is not None:  # a PING may still be queued when the group is removed
                     entries = None if count is None else max(0, count)
                     problem = self._context.problems.get(standby.key, "")
@@ -201,7 +210,8 @@ class Sender:
         for standby in standbys:
             standby.waits = False
             self._send(standby, Kind.BEGIN)
-        entry_counts, begun_s = dict.fromkeys(self._standbys, 0), time.monotonic()
+        entry_counts = dict.fromkeys(self._standbys, 0)
+        begun_s = time.monotonic()
         undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it is past their bucket
         async with self._context.listings.dump() as parts:
             while True:
@@ -267,7 +277,8 @@ class Sender:
         self._schedule.observe(events)
         by_group = self._classify(events + self._context.table.masters(events), self.entry_counts, dumped=False)
         for key, messages in by_group.items():
-            owns, orphans = self._context.owns(key), self._deleted_with_address(messages)
+            owns = self._context.owns(key)
+            orphans = self._deleted_with_address(messages)
             if orphans or not owns:
                 by_group[key] = [m for m in messages if entry.change(m) >= 0 or (owns and m not in orphans)]
                 self._merges.remember(key, [*(() if owns else by_group[key]), *orphans])
@@ -287,7 +298,8 @@ class Sender:
         self, messages: list[bytes], entry_counts: dict[GroupKey, int], *, dumped: bool
     ) -> dict[GroupKey, list[bytes]]:
         """Return the messages by group, and count them. `dumped` is true for a dump, and false for events."""
-        context, by_group = self._context, collections.defaultdict[GroupKey | None, list[bytes]](list)
+        context = self._context
+        by_group = collections.defaultdict[GroupKey | None, list[bytes]](list)
         for message in messages:
             by_group[context.classifier.group(entry.ends(message))].append(message)
         for key, of_group in by_group.items():

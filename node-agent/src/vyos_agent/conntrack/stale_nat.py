@@ -30,20 +30,25 @@ class StaleNat:
     """Searches the table after each change of the shared addresses, the groups' routes or the rules for SNAT."""
 
     def __init__(self, context: Context, merges: Merges) -> None:
-        self._context, self._merges = context, merges
+        self._context = context
+        self._merges = merges
         self._inputs: object = None
         self._wake = asyncio.Event()
         self._shared = context.classifier.shared
         self._removed: set[bytes] = set()
         """The addresses that an edit has removed from a group since the last search."""
-        loop, routes, rules = asyncio.get_running_loop(), route_lookup.subscribe(), nat.subscribe()
+        loop = asyncio.get_running_loop()
+        routes = route_lookup.subscribe()
+        rules = nat.subscribe()
         loop.add_reader(routes, self._read_changes, routes, bool)
         loop.add_reader(rules, self._read_changes, rules, self._adds_nat)
 
     def apply_config(self) -> None:
         """Apply a new configuration or settings."""
-        rules, groups = self._context.settings.nat, self._context.config.groups
-        before, self._shared = self._shared, self._context.classifier.shared
+        rules = self._context.settings.nat
+        groups = self._context.config.groups
+        before = self._shared
+        self._shared = self._context.classifier.shared
         self._removed |= {address for address, key in before.items() if key in groups}
         self._removed -= self._shared.keys()
         inputs = rules.enabled, [(a, a in g.held, rules.has_snat_to(a)) for g in groups.values() for a in g.addresses]
@@ -65,7 +70,8 @@ class StaleNat:
         absent = {address for address in context.classifier.shared if not context.topology.route(address).local}
 
         def is_stale(ends: Ends) -> bool:
-            source, snat = ends[0], ends[3]
+            source = ends[0]
+            snat = ends[3]
             is_ours = snat in absent and (source in context.classifier.own or context.topology.is_hosted(source))
             return is_ours and not context.topology.route(snat).local  # the address may have returned meanwhile
 
@@ -84,7 +90,8 @@ class StaleNat:
 
         If the provider has replaced the address of an uplink, its TCP entries are deleted, too ([UPLINK-3]).
         """
-        removed, self._removed = self._removed, set()
+        removed = self._removed
+        self._removed = set()
 
         def is_stale(local: Entry) -> bool:
             is_removed = local.ends[3] in removed and local.protocol != socket.IPPROTO_TCP
@@ -98,7 +105,8 @@ class StaleNat:
 
     async def _delete_missing_nat(self) -> None:
         """Delete the entries that were made before this owner had its addresses, routes and rules."""
-        context, suspects = self._context, list[Entry]()
+        context = self._context
+        suspects = list[Entry]()
         if not (context.settings.nat.enabled and any(group.held for group in context.config.groups.values())):
             return
 
@@ -118,8 +126,10 @@ class StaleNat:
         self._context.table.delete(filter(self._lacks_nat, current), notify=True)
 
     def _lacks_nat(self, local: Entry) -> bool:
-        context, (source, destination, reply_source, reply_destination) = self._context, local.ends
-        classifier, topology = context.classifier, context.topology
+        context = self._context
+        (source, destination, reply_source, reply_destination) = local.ends
+        classifier = context.classifier
+        topology = context.topology
         if local.seen_reply:
             return local.protocol != socket.IPPROTO_TCP and self._leaves_without_snat(
                 source, reply_source, reply_destination
@@ -142,7 +152,9 @@ class StaleNat:
 
     def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:
         """Return whether a flow of this node or its pods has moved from another owner to the uplink, and lacks SNAT."""
-        classifier, topology, rules = self._context.classifier, self._context.topology, self._context.settings.nat.rules
+        classifier = self._context.classifier
+        topology = self._context.topology
+        rules = self._context.settings.nat.rules
         if not (source in classifier.own or topology.is_hosted(source)):
             return False
         # A rule with masquerade names no address, so IPv4 is assumed to need NAT.

@@ -109,13 +109,15 @@ class Stream:
     """An authenticated connection. Its methods raise OSError, EOFError and Malformed."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
         self._certificate = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
 
     @classmethod
     async def secure(cls, sock: socket.socket, context: ssl.SSLContext) -> Stream:
         """Perform the TLS handshake, as server or client depending on `context`."""
-        loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
+        loop = asyncio.get_running_loop()
+        reader = asyncio.StreamReader()
         protocol = asyncio.StreamReaderProtocol(reader)
         if context.protocol == ssl.PROTOCOL_TLS_SERVER:
             transport, _ = await loop.connect_accepted_socket(lambda: protocol, sock, ssl=context)

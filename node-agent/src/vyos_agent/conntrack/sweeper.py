@@ -57,7 +57,8 @@ class Sweeper:
             # A new owner's first copy may lack the previous owner's last entries, which are still in transit.
             await asyncio.sleep(max(GATHER_S, self._context.moved_s + LINGER_S - time.monotonic()))
             self._wake.clear()
-            groups, self._pending = self._pending, {}
+            groups = self._pending
+            self._pending = {}
             await self._context.listings.scan(functools.partial(self._sweep, groups, timeouts.with_policies()))
             for marks in groups.values():
                 marks.valid = False

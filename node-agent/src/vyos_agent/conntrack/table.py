@@ -33,7 +33,8 @@ _ERRORS_BYTES = 4096
 """The space that the error replies for one entry, at most three, take in the receive buffer."""
 _EVENT_GROUPS = 0b111
 """The netlink multicast groups for new, updated and deleted entries."""
-_CREATIONS, _DELETIONS = 0b001, 0b100
+_CREATIONS = 0b001
+_DELETIONS = 0b100
 _REPLY = struct.Struct("=4xH2xI4xi")
 """The type and the sequence number of a reply, and the error code if it has one."""
 _DUMP_BYTES = 1 << 15
@@ -115,9 +116,11 @@ class Table:
         blocked: list[Entry] = []
         guess = _CREATION_FIRST if self._fills else Entry.update
         first_steps = {-1: Entry.deletion, 0: guess, 1: Entry.creation}
-        pending, wrong = [(received, first_steps[received.change]) for received in entries], 0
+        pending = [(received, first_steps[received.change]) for received in entries]
+        wrong = 0
         while pending:
-            tried, pending = pending, []
+            tried = pending
+            pending = []
             for received, step, error in self._change(tried):
                 wrong += step is guess
                 if step in _NEXT_STEP and error != errno.ENOMEM:
@@ -187,7 +190,8 @@ class Table:
 
     def _change(self, changes: Sequence[tuple[Entry, Step]], *, notify: bool = False) -> list[tuple[Entry, Step, int]]:
         """Send requests, and return the rejected ones. The kernel has replied when `send` returns."""
-        sock, rejected = self._notifying if notify else self._quiet, []
+        sock = self._notifying if notify else self._quiet
+        rejected = []
         batch_size = min(BATCH_MAX, sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) // _ERRORS_BYTES)
         for begin in range(0, len(changes), batch_size):
             batch = changes[begin : begin + batch_size]

@@ -35,7 +35,8 @@ class Credentials:
     def _context(self, side: ssl._SSLMethod, key: Ed25519PrivateKey, certificate: x509.Certificate) -> ssl.SSLContext:
         context = ssl.SSLContext(side)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
-        context.check_hostname, context.verify_mode = False, ssl.CERT_REQUIRED
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_REQUIRED
         context.load_verify_locations(cadata=b"".join(self.trusted))
         pem = serialization.Encoding.PEM
         secret = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
@@ -50,5 +51,6 @@ def _derive(heartbeat_key: bytes) -> tuple[Ed25519PrivateKey, x509.Certificate]:
     # OpenSSL looks certificates up by name.
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, key.public_key().public_bytes_raw().hex())])
     # The certificate never expires, because a router may start with any time on its clock.
-    since, until = datetime.datetime(1970, 1, 1), datetime.datetime(9999, 12, 31, 23, 59, 59)
+    since = datetime.datetime(1970, 1, 1)
+    until = datetime.datetime(9999, 12, 31, 23, 59, 59)
     return key, x509.CertificateBuilder(name, name, key.public_key(), 1, since, until).sign(key, None)

@@ -23,7 +23,9 @@ class Topology:
     """This node's networks for one configuration. All addresses are packed."""
 
     def __init__(self, netlink: NetlinkSocket, config: SyncConfig, classifier: Classifier) -> None:
-        self._netlink, self._config, self._classifier = netlink, config, classifier
+        self._netlink = netlink
+        self._config = config
+        self._classifier = classifier
         self._uplinks = {name for group in config.groups.values() for name in group.uplinks}
 
     def route(self, address: bytes) -> route_lookup.RouteMatch:

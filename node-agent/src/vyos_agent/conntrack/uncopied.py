@@ -53,9 +53,11 @@ class Uncopied:
     def observe(self, messages: Iterable[bytes]) -> None:
         """Examine events or dumped entries that this node does not send to any standby."""
         # A verdict needs several route lookups, and a busy pod must not delay the copy.
-        now_s, diagnose = time.monotonic(), functools.cache(self._diagnose)
+        now_s = time.monotonic()
+        diagnose = functools.cache(self._diagnose)
         for message in messages:
-            original, ends = entry.original(message), entry.ends(message)
+            original = entry.original(message)
+            ends = entry.ends(message)
             if entry.change(message) < 0:
                 for evidence in self._evidence.values():
                     evidence.examples.pop(original, None)
@@ -106,24 +108,31 @@ class Uncopied:
 
     def _diagnose(self, ends: Ends) -> tuple[GroupKey, FailoverReason, bytes] | None:
         """Return the group of the client, the reason, and the address that causes it; None if there is no problem."""
-        context, classifier = self._context, self._context.classifier
+        context = self._context
+        classifier = self._context.classifier
         source, destination, reply_source, reply_destination = ends
         if any(host in classifier.members or host in classifier.shared for host in (source, reply_source)):
             return None
-        client, key = source, self._client_group(source)
+        client = source
+        key = self._client_group(source)
         if key is None:
-            client, key = reply_source, self._client_group(reply_source)
+            client = reply_source
+            key = self._client_group(reply_source)
         if key is None or not context.owns(key) or classifier.has_replaced_nat(ends):
             return None
         nat_address = reply_destination if reply_destination != source else destination
         if nat_address in classifier.own:
-            reason, cause = FailoverReason.OWN_ADDRESS, nat_address
+            reason = FailoverReason.OWN_ADDRESS
+            cause = nat_address
         elif nat_address in classifier.shared and classifier.shared[nat_address] not in context.groups:
-            reason, cause = FailoverReason.NAT_NOT_SYNCED, nat_address
+            reason = FailoverReason.NAT_NOT_SYNCED
+            cause = nat_address
         elif reply_destination in classifier.shared:
-            reason, cause = FailoverReason.ASYMMETRIC_PATH, nat_address
+            reason = FailoverReason.ASYMMETRIC_PATH
+            cause = nat_address
         elif classifier.group(ends) is None:
-            reason, cause = FailoverReason.UNLISTED_NETWORK, client
+            reason = FailoverReason.UNLISTED_NETWORK
+            cause = client
         else:
             return None
         return (key, reason, cause) if self._applies(reason, cause) and not self._is_of_kubernetes(ends) else None
@@ -137,7 +146,8 @@ class Uncopied:
 
     def _applies(self, reason: FailoverReason, address: bytes) -> bool:
         """Return whether an address still causes this problem with the current configuration."""
-        context, key = self._context, self._context.classifier.shared.get(address)
+        context = self._context
+        key = self._context.classifier.shared.get(address)
         match reason:
             case FailoverReason.OWN_ADDRESS:
                 return address in context.classifier.own
@@ -159,7 +169,8 @@ class Uncopied:
 
     def _is_of_kubernetes(self, ends: Ends) -> bool:
         source, destination, reply_source, reply_destination = ends
-        classifier, topology = self._context.classifier, self._context.topology
+        classifier = self._context.classifier
+        topology = self._context.topology
         if topology.is_pod(source) or topology.is_pod(reply_source):
             return True
         if topology.is_hosted(source) and not classifier.networks.group(source, shortest=1):
@@ -180,7 +191,8 @@ class Uncopied:
         )
 
     def _explain(self, key: GroupKey, reason: FailoverReason, packed: bytes, count: int) -> str:
-        group, address = self._context.groups[key], ipaddress.ip_address(packed)
+        group = self._context.groups[key]
+        address = ipaddress.ip_address(packed)
         amount = (
             "1 connection is" if count == 1 else f"{'at least ' * (count == EXAMPLES_MAX)}{count:,} connections are"
         )

@@ -21,7 +21,8 @@ class Writer:
     """Writes the received entries of all groups. Errors are returned as one errno for each skipped entry."""
 
     def __init__(self, context: Context, expiry: Expiry) -> None:
-        self._context, self._expiry = context, expiry
+        self._context = context
+        self._expiry = expiry
         self._deferred: dict[GroupKey, dict[bytes, Entry]] = {}
         """The copies that would disturb this standby's own traffic, by `Entry.key`. They are written at a takeover."""
 
@@ -41,7 +42,8 @@ class Writer:
 
         Raises Malformed only if the record cannot be split into messages ([SYNC-10]).
         """
-        entries, errors = dict[bytes, Entry](), list[int]()
+        entries = dict[bytes, Entry]()
+        errors = list[int]()
         for message in entry.split(body):
             try:
                 received = Entry(message)
@@ -61,9 +63,12 @@ class Writer:
 
     def copy(self, key: GroupKey, entries: Collection[Entry]) -> list[int]:
         """Write the owner's entries, except for connections that this node forwards ([SYNC-9]). Returns errors."""
-        table, deferred = self._context.table, self._deferred.setdefault(key, {})
+        table = self._context.table
+        deferred = self._deferred.setdefault(key, {})
         hosted = set(filter(self._context.topology.is_hosted, {host for e in entries for host in e.hosts}))
-        writable, replacing, errors = list[Entry](), list[Entry](), list[int]()
+        writable = list[Entry]()
+        replacing = list[Entry]()
+        errors = list[int]()
         for received in entries:
             if self._is_stray(received, deferred.get(received.key)):
                 continue
@@ -91,7 +96,8 @@ class Writer:
         context = self._context
         if not context.groups[key].uplinks or time.monotonic() > context.released_s + MERGE_S:
             return context.table.write(entries)
-        matching, blocked = list[Entry](), list[Entry]()
+        matching = list[Entry]()
+        blocked = list[Entry]()
         for received in entries:
             local = context.table.get(received) if received.change == 0 else None
             (blocked if local is not None and local.reply != received.reply else matching).append(received)
@@ -123,7 +129,10 @@ class Writer:
 
     def merge(self, entries: Collection[Entry]) -> int:
         """Add a previous owner's entries to the local ones ([SYNC-8], [SYNC-12]). Returns how many are lost."""
-        table, updates, replacing, lost = self._context.table, list[Entry](), list[Entry](), 0
+        table = self._context.table
+        updates = list[Entry]()
+        replacing = list[Entry]()
+        lost = 0
         for received in (received for received in entries if received.change >= 0):
             local = table.get(received)
             if local is not None and (local.original, local.reply) == (received.original, received.reply):

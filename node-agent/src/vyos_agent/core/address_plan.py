@@ -79,10 +79,12 @@ class AddressPlan:
 
     def removal(self, machines: Iterable[GroupMachine]) -> Hold | None:
         """Return a request that removes the addresses that are no longer wanted, if there are any."""
-        wanted, objects = _wanted(machines), self._wanted_objects(machines)
+        wanted = _wanted(machines)
+        objects = self._wanted_objects(machines)
         if self._asked is None or self.held is None or not (self._asked - wanted or self._objects.keys() - objects):
             return None
-        self._asked, self._objects = wanted, objects
+        self._asked = wanted
+        self._objects = objects
         self.lease.outdate()
         return Hold(dict.fromkeys(wanted, 0), objects)
 
@@ -90,15 +92,19 @@ class AddressPlan:
         """Return a request that removes all addresses, or nothing if there are none ([LEASE-13])."""
         if not self._asked:
             return ()
-        self._asked, self._objects, self._last = frozenset(), {}, None
+        self._asked = frozenset()
+        self._objects = {}
+        self._last = None
         return (Hold({}),)
 
     def renewal(self, groups: Groups, config: Config, now: int) -> tuple[Hold | RenewFence, ...]:
         """Return a request that renews every address that this node may renew, or nothing if no renewal is due."""
-        summary, before = groups.summary, self._last
+        summary = groups.summary
+        before = self._last
         if not summary.renews:
             return ()
-        last, life_ms = before, self.lease.life_ms(config)
+        last = before
+        life_ms = self.lease.life_ms(config)
         if last is None or last.summary is not summary or last.life_ms != life_ms:
             last = self._last = self._renewal(groups.all, summary, life_ms, now, quiet=config.quiet)
             self._complete = self.held is not None and self.held.issuperset(last.fence.addresses)
@@ -145,7 +151,8 @@ class AddressPlan:
         mid_burst: list[Address] = []
         again: list[Address] = []
         for machine in groups.all:
-            served, timer = self.served([machine], now), machine.announcements
+            served = self.served([machine], now)
+            timer = machine.announcements
             if served and now >= timer.due_ms:
                 if not timer.is_urgent:
                     again += served

@@ -58,7 +58,9 @@ class FastTakeover:
     """The fast takeover of one node."""
 
     def __init__(self, peers: Peers, groups: Groups, health: LocalHealth) -> None:
-        self._peers, self._groups, self._health = peers, groups, health
+        self._peers = peers
+        self._groups = groups
+        self._health = health
         self.echoes = Arming.STARTING
         """Whether the pinged member replies to echo requests, as the daemon reports it."""
         self.listing = False
@@ -119,9 +121,11 @@ class FastTakeover:
             count = self.false_takeover.count if self.false_takeover else 0
             self.false_takeover = FalseTakeover(count + 1, now, now - verdict.at_ms + config.fast_takeover_ms)
             self._backoff.fail(now)
-            verdict.wrong, verdict.until_ms = True, now + peer.dead_ms
+            verdict.wrong = True
+            verdict.until_ms = now + peer.dead_ms
         if peer.sent_ms >= verdict.at_ms + CLAIM_GAP_MS and not verdict.missed:
-            verdict.missed, verdict.until_ms = True, now + ACK_WAIT_MS
+            verdict.missed = True
+            verdict.until_ms = now + ACK_WAIT_MS
         if peer.incarnation != verdict.incarnation or peer.acked > peer.ack_floor:
             self._verdict = None  # the ordinary rules settle the two claims
             return True
@@ -145,7 +149,9 @@ class FastTakeover:
 
     def update(self, config: Config, now: int) -> None:
         """Set `consent`, `pinged` and `state` after the groups' decisions ([FAST-4], [FAST-5])."""
-        self.consent, self.pinged, self.state = self._consent(config, now), None, Arming.NOT_STANDBY
+        self.consent = self._consent(config, now)
+        self.pinged = None
+        self.state = Arming.NOT_STANDBY
         living = self._peers.living() if config.fast_takeover_ms else []
         for peer in living:
             if standby := [pair for pair in self._groups.pairs() if _stands_by(pair[0], peer)]:

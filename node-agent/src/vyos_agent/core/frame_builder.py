@@ -55,7 +55,8 @@ def frame(
     )
     parts = wire.split(whole)
     sealed = tuple([wire.seal(part, config.cluster_id, config.keyring) for part in parts])
-    key_id, keys = config.keyring.send_id, config.keyring.keys
+    key_id = config.keyring.send_id
+    keys = config.keyring.keys
     datagrams = {
         interface: tuple(wire.reseal(data, link, key_id, keys[key_id]) for data in sealed) if link else sealed
         for link, interface in enumerate(config.interfaces)

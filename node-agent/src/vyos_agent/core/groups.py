@@ -56,7 +56,8 @@ class Groups:
         self._machines: dict[str, GroupMachine] = {}
         self._snapshots: dict[str, GroupSnapshot] = {}
         self._epochs = dict(epochs)
-        self._serve, self._prepare = Serve({}), Prepare({})
+        self._serve = Serve({})
+        self._prepare = Prepare({})
         self._recheck = Recheck({})
         self._served: set[str] = set()
         self._old_groups: dict[str, Group] = {}
@@ -114,7 +115,8 @@ class Groups:
             if known is not None:
                 known.reconfigure(group, now, running=running)
             else:
-                epoch, fresh_ms = self._epochs.get(group.name, 0), now if running else None
+                epoch = self._epochs.get(group.name, 0)
+                fresh_ms = now if running else None
                 known = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
                 known.pending_config.addresses = dict.fromkeys(moved_in, now)
                 self._machines[group.name] = known
@@ -170,7 +172,9 @@ class Groups:
         acquired: list[Acquired] = []
         news = soon = moved = False
         for name, machine in list(self._machines.items()):
-            before, of_peers, doubted = _shown(machine), self._of_peers(name), machine.copy.in_doubt
+            before = _shown(machine)
+            of_peers = self._of_peers(name)
+            doubted = machine.copy.in_doubt
             reported = view(peers, machine.group, reachable, node.config.generation, node.now)
             if machine.state in OWNING and (last := self._snapshots.get(name)) is not None:
                 soon |= bool(last.view.candidates) != bool(reported.candidates)  # [GUARD-4]
@@ -196,12 +200,14 @@ class Groups:
                 address_links=node.config.address_links(machine.group),
             )
             self._await_old_owners(machine, node, peers)
-            preparing, state = machine.preparing, machine.state
+            preparing = machine.preparing
+            state = machine.state
             guards.decide(machine, snap)
             if machine.state is not state and machine.group.is_gateway:  # the handicap depends on the role
                 snap = self._snapshots[name] = dataclasses.replace(snap, mine=self._standing(machine, reported, node))
             news |= preparing and not machine.preparing  # addresses are added only after a frame
-            old, new = self.entries.get(name), frame_builder.entry(machine, snap)
+            old = self.entries.get(name)
+            new = frame_builder.entry(machine, snap)
             self.entries[name] = new
             news |= frame_builder.is_news(old, new)
             soon |= frame_builder.is_relayed_news(old, new)
@@ -223,12 +229,11 @@ class Groups:
 
     def _standing(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
         """Return this node as a candidate, after the latest verdicts on its forwarding."""
-        group, rank = machine.group, max(0, machine.rank)
+        group = machine.group
+        rank = max(0, machine.rank)
         mine = self._health.standing(node.me, rank, group, in_sync=machine.copy.in_sync)
-        claim, gateway_health = (
-            Claim(node.me, machine.epoch, rank),
-            self._health.gateways.get(group.name, GatewayHealth()),
-        )
+        claim = Claim(node.me, machine.epoch, rank)
+        gateway_health = self._health.gateways.get(group.name, GatewayHealth())
         of_ports = self._health.damage(group, by_trust_order=reported.all_know_trust_order)
         is_doubted = any(port.is_doubted for port in self._health.ports_of(group).values())
         machine.forwarding.record_cause(
@@ -276,7 +281,8 @@ class Groups:
     def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot, reachable: Container[MemberId]) -> None:
         """Give up addresses that another group has taken over, on this node or on another one."""
         for address, moved in list(machine.relocated.items()):
-            new, snap = self._machines[moved.group], self._snapshots[moved.group]
+            new = self._machines[moved.group]
+            snap = self._snapshots[moved.group]
             here = new.state in OWNING and address.scoped in {address.scoped for address in new.wanted}
             if here or (new.state not in OWNING and moved.is_over(snap.view, reachable, node.config, node.now)):
                 machine.release_relocated(address)

@@ -162,7 +162,8 @@ class Node:
     @property
     def run_by_ms(self) -> int:
         """The deadline for this process to run again. After it, the guardian releases the addresses ([GUARD-5])."""
-        by_ms, lease_end_ms = self._schedule.last_ms + self._stall_limit_ms, self._address_plan.lease.end_ms
+        by_ms = self._schedule.last_ms + self._stall_limit_ms
+        lease_end_ms = self._address_plan.lease.end_ms
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
 
     @property
@@ -409,7 +410,8 @@ class Node:
                 self._schedule.request_reply(datagram.at_ms)
             if drop is Drop.NEVER_SENT:
                 self._ending = Ending.ROLLED_BACK
-        duplicate, settled = self._peers.duplicate, self._listening_since_ms is None
+        duplicate = self._peers.duplicate
+        settled = self._listening_since_ms is None
         if duplicate is not None and (duplicate.settled, duplicate.incarnation) > (settled, self._peers.incarnation):
             self._ending = Ending.TWIN
 
@@ -422,7 +424,8 @@ class Node:
         return at_ms - self._schedule.last_ms > half_ms and all(entry.age_ms > half_ms for entry in frame.peers)
 
     def _record_held(self, held: events.Held, now: int) -> None:
-        before, first = self._address_plan.held or frozenset(), self._address_plan.held is None
+        before = self._address_plan.held or frozenset()
+        first = self._address_plan.held is None
         self._address_plan.record(held)
         addresses = {address.scoped for address in held.addresses}
         for machine in self._groups.all:
@@ -449,7 +452,8 @@ class Node:
 
     def _configure(self, config: Config, now: int) -> None:
         before = self.config
-        self.config, self._configured_ms = config, now
+        self.config = config
+        self._configured_ms = now
         self.revision += 1
         self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
         self._address_plan.lease.outdate()
@@ -497,7 +501,8 @@ class Node:
         if self._listening_since_ms is not None:
             timed_out = now - self._listening_since_ms >= self.config.init_dead_ms
             if timed_out or self._peers.all_members_alive():
-                self._listening_since_ms, changed = None, True
+                self._listening_since_ms = None
+                changed = True
         contact_changed = self._contact.update(self.config, self._health, self._peers, now)
         self.revision += contact_changed
         if self._stall_guard.isolated(now, self.config.dead_ms):
@@ -519,7 +524,8 @@ class Node:
             if name in self._health.ports and not self._health.ports[name].is_doubted:
                 self._address_plan.repeats.begin([name], self.config, now)  # it may have lost announcements, too
         changed |= self._cut_off.update(self._groups.all, self.config, now)
-        before, self._stated_ports = self._stated_ports, (self._ports.reports, self._cut_off.is_cut_off)
+        before = self._stated_ports
+        self._stated_ports = (self._ports.reports, self._cut_off.is_cut_off)
         if self._stated_ports != before and self._ports.heard:
             self._schedule.request_reply(now)
         return changed
@@ -527,7 +533,8 @@ class Node:
     def _update_fast_takeover(self, now: int) -> bool:
         """Arm or disarm the fast takeover. Returns whether the peer must be notified at once."""
         fast = self._fast_takeover
-        consent, shown = fast.consent, (fast.state, fast.pinged)
+        consent = fast.consent
+        shown = (fast.state, fast.pinged)
         fast.update(self.config, now)
         self.revision += (fast.state, fast.pinged) != shown
         return fast.consent is not consent
@@ -663,9 +670,11 @@ class Node:
         if self._path_change.proving:  # a test frame renews nothing, because members on the old links miss it
             self._path_change.proving = False
             return ()
-        lease, failed = self._address_plan.lease, not accepted and bool(self._peers.living())
+        lease = self._address_plan.lease
+        failed = not accepted and bool(self._peers.living())
         if accepted != self._contact.accepted:
-            self._contact.accepted, self._decide_ms = accepted, now + 1
+            self._contact.accepted = accepted
+            self._decide_ms = now + 1
             self._schedule.failing_since_ms = now
         if failed:
             return self._send_failed(now)

@@ -80,10 +80,12 @@ class QuorumRule:
         self, config: Config, peers: Peers, machines: Collection[GroupMachine], now: int, *, first: bool
     ) -> None:
         """Apply a configuration. `first` means that this incarnation had none before."""
-        before, self._voters = self._voters, electorate(config)
+        before = self._voters
+        self._voters = electorate(config)
         self.votes = self._voters is not None
         if self._voters is None:
-            self.in_force, self._previous = False, None
+            self.in_force = False
+            self._previous = None
             for machine in machines:
                 machine.end_votes()
         elif first:
@@ -152,7 +154,8 @@ class QuorumRule:
 
     def _until_ms(self, machine: GroupMachine, peers: Peers, now: int) -> int:
         """Return until when this member may hold a group's addresses."""
-        authority, current = machine.authority, machine.current
+        authority = machine.authority
+        current = machine.current
         if isinstance(current, Giving) and current.move.go_ms is not None:
             return min(authority.until_ms, current.move.go_ms + GIVEN_MS)
         votes_ms = authority.votes_ms
@@ -168,7 +171,8 @@ class QuorumRule:
 
     def _supports(self, peer: Peer, machine: GroupMachine, now: int) -> bool:
         """Whether the peer's newest complete frame is a vote for this member's claim ([QUORUM-4])."""
-        entry, promises = peer.groups.get(machine.id), peer.promises
+        entry = peer.groups.get(machine.id)
+        promises = peer.promises
         if entry is None or entry.claim_owner != self._me or entry.claim_epoch == RELEASING_EPOCH:
             return False
         if promises.pledged <= machine.authority.floor:
@@ -277,7 +281,8 @@ class QuorumRule:
         if not (owned or self.witness.until_ms > now) or (not pending and self._contact_ms(peers, 0) > fresh_ms):
             return False
         if now >= self._asked_ms + gap_ms:
-            self._asked_ms, self._asked = now, 0
+            self._asked_ms = now
+            self._asked = 0
         self._asked += 1
         return self._asked <= ASKED_MAX
 
@@ -290,7 +295,8 @@ class QuorumRule:
 
     def revised(self, peers: Peers, config: Config, now: int) -> bool:
         """Update the report about the votes. Returns whether it has changed."""
-        before, self.shown = self.shown, self._report(peers, config, now)
+        before = self.shown
+        self.shown = self._report(peers, config, now)
         return self.shown != before
 
     def _report(self, peers: Peers, config: Config, now: int) -> QuorumReport | None:

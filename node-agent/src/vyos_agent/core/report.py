@@ -242,7 +242,8 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
     )
     if candidate.list_hash != mine.list_hash:
         return row
-    services, handicap = sum(check.of_service for check in group.checks), candidate.handicap
+    services = sum(check.of_service for check in group.checks)
+    handicap = candidate.handicap
     unserved = min(candidate.unserved, services)
     forwarding = len(group.forwarding_checks) - (handicap.failures or handicap.suspect)
     return msgspec.structs.replace(

@@ -56,7 +56,9 @@ _PEER = struct.Struct("!IQIHBB")
 _GROUP = struct.Struct("!I7sBBBBBHBBII7sB")
 _OPTION = struct.Struct("!BB")
 """The type of an option, and the length of the value that follows."""
-_HEADER_BYTES, _PEER_BYTES, _GROUP_BYTES = _HEADER.size, _PEER.size, _GROUP.size
+_HEADER_BYTES = _HEADER.size
+_PEER_BYTES = _PEER.size
+_GROUP_BYTES = _GROUP.size
 FRAME_MIN = _HEADER_BYTES + TAG_BYTES
 CACHED_FRAMES, CACHED_OWN_FRAMES = 512, 256
 """How many complete lists of group entries, and how many keys, are cached, because members repeat them in every frame.
@@ -70,11 +72,21 @@ LEAVE_AHEAD = 128
 """How far the sequence number of a prepared leave frame is ahead of the frame from which it was built. If the sender is
 still running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
-_LEAVING, _REPLY_REQUESTED, _COMPARES_PORTS, _CUT_OFF, _CHANGES_PATH = 1, 2, 16, 32, 64
+_LEAVING = 1
+_REPLY_REQUESTED = 2
+_COMPARES_PORTS = 16
+_CUT_OFF = 32
+_CHANGES_PATH = 64
 _KNOWS_TRUST_ORDER = 128
 _CONSENT_SHIFT = 2
 _ALIVE = 1
-_CANDIDATE, _READY, _STOPPED, _OCCUPIED, _HARD, _WITHHOLDS_ALL, _CLAIM_WITHHOLDS_ALL = 1, 2, 4, 8, 16, 32, 64
+_CANDIDATE = 1
+_READY = 2
+_STOPPED = 4
+_OCCUPIED = 8
+_HARD = 16
+_WITHHOLDS_ALL = 32
+_CLAIM_WITHHOLDS_ALL = 64
 _IN_SYNC = 128
 _WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS, _PORT, _DIGEST, _RECHECK = range(1, 11)
 """The types of options. Each value begins with the identity of a group, or with _OF_NODE."""
@@ -328,7 +340,8 @@ def _keyed(key: bytes) -> hmac.HMAC:
 
 def opens(data: bytes, key_id: int, key: bytes) -> bool:
     """Whether a datagram of valid length was sealed with this key under this id."""
-    body, tag = data[:-TAG_BYTES], data[-TAG_BYTES:]
+    body = data[:-TAG_BYTES]
+    tag = data[-TAG_BYTES:]
     return data[5] == key_id and hmac.compare_digest(_tag(key, body), tag)
 
 
@@ -480,10 +493,12 @@ def _with_node_option(node: NodeOptions, kind: int, value: bytes) -> NodeOptions
 def _unpack_port(value: bytes) -> PortReport:
     """Decode the value of an option. Neighbors with impossible values are left out."""
     port, doubt, leads, isolated, named = _PORT_VALUE.unpack_from(value)
-    replies, rest = [], value[_PORT_VALUE.size :]
+    replies = []
+    rest = value[_PORT_VALUE.size :]
     while len(rest) >= _REPLIES.size:
         asked, replied, length = _REPLIES.unpack_from(rest)
-        address, rest = rest[_REPLIES.size : _REPLIES.size + length], rest[_REPLIES.size + length :]
+        address = rest[_REPLIES.size : _REPLIES.size + length]
+        rest = rest[_REPLIES.size + length :]
         if len(address) == length and length in (4, 16):
             replies.append(Replies(address, asked, replied))
     proposed = tuple(neighbor.address for neighbor in replies[named:])
@@ -589,7 +604,8 @@ def _unpack_group(data: bytes) -> GroupEntry | None:
     fields = _GROUP.unpack(data)
     group, epoch7, state, rank, flags, checks, monitors, list_hash = fields[:8]
     handover, cause, target, claim_owner, claim_epoch7, claim_rank = fields[8:]
-    epoch, claim_epoch = int.from_bytes(epoch7, "big"), int.from_bytes(claim_epoch7, "big")
+    epoch = int.from_bytes(epoch7, "big")
+    claim_epoch = int.from_bytes(claim_epoch7, "big")
     if not group or epoch > EPOCH_MAX or claim_epoch > EPOCH_MAX:
         return None
     return GroupEntry(

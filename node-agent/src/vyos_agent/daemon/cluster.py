@@ -135,7 +135,9 @@ class Cluster:
         self.since_ms = now()
         """When this object was created."""
         self._shared = shared
-        self._on_change, self._on_crash, self._on_end = on_change, on_crash, on_end
+        self._on_change = on_change
+        self._on_crash = on_crash
+        self._on_end = on_end
         self._lock = shared.system.lock(desired.config.cluster)
         self._heartbeats = StagedHeartbeats(desired, self._new_heartbeats)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
@@ -174,7 +176,9 @@ class Cluster:
 
     async def start(self) -> None:
         """Open the sockets and begin to listen. Missing interfaces are joined when they appear."""
-        desired, state, system = self.desired, self._shared.state, self._shared.system
+        desired = self.desired
+        state = self._shared.state
+        system = self._shared.system
         # Reading the disk may take seconds, and this thread sends the heartbeats of other clusters.
         epochs = await asyncio.to_thread(state.epochs, desired.core.cluster_id)
         await self._shared.addresses.read()
@@ -222,7 +226,8 @@ class Cluster:
         self._release.close()
         self._shared.witness.forget(self.desired.uid)
         self._link_states.close()
-        components, self._components = self._components, []
+        components = self._components
+        self._components = []
         with contextlib.closing(self._lock):
             # Close concurrently, so that an error or a slow host service cannot keep the addresses in the kernel.
             closing = [*(component.close(keep=keep) for component in components), self._heartbeats.close()]
@@ -292,7 +297,8 @@ class Cluster:
         snapshot = self.status()
         if snapshot is None:
             return None
-        errors, gaps = self._heartbeats.errors, self.node.gaps()
+        errors = self._heartbeats.errors
+        gaps = self.node.gaps()
         silences = self._fast_takeover.silences()
         return counters.cluster(snapshot, self._journal.transitions, errors, gaps, silences)
 
@@ -401,7 +407,8 @@ class Cluster:
             case Persist(epochs):
                 self._shared.state.save_epochs(self.desired.core.cluster_id, self.desired.config.cluster, epochs)
             case AskWitness(request, grant_ms, generation):
-                name, uid = self.desired.config.cluster, self.desired.uid
+                name = self.desired.config.cluster
+                uid = self.desired.uid
                 question = control_protocol.WitnessQuestion(name, uid, request, grant_ms, generation)
                 self._shared.witness.ask(question, lambda answer: self.turn(WitnessAnswered(request, answer)))
             case Stopped(ending):

@@ -195,7 +195,8 @@ class Daemon:
 
     def _with_saved(self, request: DesiredClusters) -> DesiredClusters:
         """Add saved clusters to the first request if it names them without a configuration. Forget the others."""
-        saved, self._saved = self._saved, ()
+        saved = self._saved
+        self._saved = ()
         known = {entry.uid for entry in request.unchanged} | {entry.uid for entry in request.rejected}
         listed = {entry.uid for entry in request.clusters}
         for desired in (entry for entry in saved if entry.uid not in known | listed):
@@ -258,7 +259,8 @@ class Daemon:
             self._leaving |= {i: self._spawn(self._leave(i)) for i in gone - spared.keys()}
             await self._await_conflicting(wanted.values())
             await self._track(wanted.values())
-            rejected, kept = list(request.rejected), spared | unchanged
+            rejected = list(request.rejected)
+            kept = spared | unchanged
             for cluster_id, desired in wanted.items():
                 try:
                     self._object_locks.check(desired.core)
@@ -483,7 +485,8 @@ class Daemon:
         """Wait until a command's targets are ready and in sync. After a timeout, return why they are not in sync."""
         end_ms = clock.now() + PREPARE_LIMIT_MS
         while True:
-            reasons, is_early = list[str](), False
+            reasons = list[str]()
+            is_early = False
             for supervisor in self._named(cluster):
                 if (status := supervisor.query("status", Cluster.status)) is not None:
                     reasons += lacking_copies(status, supervisor.desired.core.me, command, group, override=override)

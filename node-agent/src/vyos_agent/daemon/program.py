@@ -64,7 +64,8 @@ def main(argv: Sequence[str] | None = None, plans: ReleasePlans | None = None) -
 
 def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
     try:
-        desired, file_error = _load_as_member(options), ""
+        desired = _load_as_member(options)
+        file_error = ""
     except ValueError as error:
         # The same typo is usually on all routers, and must not keep the gateway down after a power cut.
         is_typo = isinstance(error, manifest_reader.FileError) and os.path.exists(options.config)

@@ -40,7 +40,8 @@ class SelfCheck:
         periods = await asyncio.to_thread(_throttled_periods)
         while True:
             await asyncio.sleep(INTERVAL_S)
-            before, periods = periods, await asyncio.to_thread(_throttled_periods)
+            before = periods
+            periods = await asyncio.to_thread(_throttled_periods)
             if periods > before:
                 self._throttled_until_ms = now() + THROTTLED_MS
             problems = tuple(

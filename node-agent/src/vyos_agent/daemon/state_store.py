@@ -30,7 +30,10 @@ logger = logging.getLogger(__name__)
 
 TITLE = "vyos-cluster"
 VERSION = 1
-CONFIG, EPOCHS, ENDPOINTS, GROUPS = ".config", ".epochs", ".endpoints", ".groups"
+CONFIG = ".config"
+EPOCHS = ".epochs"
+ENDPOINTS = ".endpoints"
+GROUPS = ".groups"
 ADDRESSES = ".addresses"
 SOLE = ".sole"
 RETIRED = ".adopted"
@@ -122,7 +125,8 @@ class StateStore:
         """Return whether a different pod last used the directory, and record `pod` as its user. Call this once."""
         if self._directory is None:
             return False
-        path, before = self._directory / POD, ""
+        path = self._directory / POD
+        before = ""
         with contextlib.suppress(OSError, StateError):
             before = _read(path, _Pod).uid
         self._write(path, _Pod(pod))
@@ -278,7 +282,8 @@ class StateStore:
                     if self._stopping:
                         return
                     if not self._ready.wait(RETRY_S if failed else None):
-                        self._todo, failed = failed | self._todo, {}
+                        self._todo = failed | self._todo
+                        failed = {}
                 path, text = self._todo.popitem()
             try:
                 _remove(path) if text is None else _replace(path, text)

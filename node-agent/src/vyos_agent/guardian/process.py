@@ -267,5 +267,8 @@ def _set_priority() -> None:
 class SystemCalls:
     """The guardian's access to the clock, the kernel, the network and systemd. The simulator passes in a model."""
 
-    monotonic_ns, sleep = staticmethod(time.monotonic_ns), staticmethod(time.sleep)
-    remove, send, call = staticmethod(remove), staticmethod(send), staticmethod(call)
+    monotonic_ns = staticmethod(time.monotonic_ns)
+    sleep = staticmethod(time.sleep)
+    remove = staticmethod(remove)
+    send = staticmethod(send)
+    call = staticmethod(call)

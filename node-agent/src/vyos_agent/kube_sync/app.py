@@ -47,7 +47,8 @@ class KubeSync:
         self._clusters = Clusters(api, settings.node, self.shared.changed)
         activity = LoopActivity()
         idle_ms = max(STUCK_MS, 2 * settings.relist_s * 1000)
-        socket, node = settings.control_socket, settings.node
+        socket = settings.control_socket
+        node = settings.node
         self._listener = report_listener.ReportListener(self.shared, socket, activity.add("report", STUCK_MS))
         self._configurer = Configurer(self.shared, self._clusters, node, socket, activity.add("configure", STUCK_MS))
         # This key is never stored. After a restart, the operator encrypts the heartbeat keys again for the new key.
@@ -92,7 +93,8 @@ class KubeSync:
         return 200, await self._metrics.page(), CONTENT_TYPE
 
     async def _serve_metrics(self) -> None:
-        address, port = self._settings.metrics_address, self._settings.metrics_port
+        address = self._settings.metrics_address
+        port = self._settings.metrics_port
         while True:
             try:
                 await self._public.serve(port, address)
@@ -131,5 +133,6 @@ class KubeSync:
         before = self.shared.configs or {}
         if self.shared.configs is None or (configs, keys) != (before, self.shared.keys):
             self._clusters.invalidate(c for c in {*before, *configs} if before.get(c) != configs.get(c))
-            self.shared.configs, self.shared.keys = configs, keys
+            self.shared.configs = configs
+            self.shared.keys = keys
             self.shared.changed.notify()

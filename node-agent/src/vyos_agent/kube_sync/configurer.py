@@ -127,7 +127,9 @@ class Configurer:
         with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
             request = ConfigureRequest(**desired.configure_fields(entries, claims), unlisted_units=unlisted)
             reply = await session.ask(request, ConfigureAnswer, TIMEOUT_S)
-        self._instance, self._sent, self._passed_on = current.instance, sent, claims
+        self._instance = current.instance
+        self._sent = sent
+        self._passed_on = claims
         self._log_rejections(reply.refused)
         if not same:
             text = ", ".join(f"{c} (generation {i.config.generation})" for c, i in sent.items() if i.keys is not None)

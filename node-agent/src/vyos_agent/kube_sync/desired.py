@@ -116,7 +116,9 @@ def desired(
     ask: set[tuple[str, str]] = set()
     problems: dict[str, str] = {}
     for cluster in sorted({*configs, *known}):
-        config, its_keys, runs = configs.get(cluster), keys.get(cluster, ""), known.get(cluster)
+        config = configs.get(cluster)
+        its_keys = keys.get(cluster, "")
+        runs = known.get(cluster)
         if isinstance(config, PartialNodeConfig):
             entries.append(ClusterRequest(config, its_keys if isinstance(its_keys, Keys) else None))
             if not isinstance(its_keys, Keys):

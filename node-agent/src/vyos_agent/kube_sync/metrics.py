@@ -206,7 +206,8 @@ class _Snapshot(Collector):
 
 
 def _families(metrics: protocol.Metrics) -> list[Metric]:
-    process, clusters = metrics.process, metrics.clusters
+    process = metrics.process
+    clusters = metrics.clusters
     groups = [((c.cluster, g.name), g) for c in clusters for g in c.groups]
     return [
         INFO.of([((metrics.agent_version,), 1)]),

@@ -46,7 +46,8 @@ class Attempts:
     def worked(self) -> bool:
         """Record a success. Returns whether it ended an outage."""
         self._delays.worked()
-        ended, self.failing = self.failing, False
+        ended = self.failing
+        self.failing = False
         return ended
 
 

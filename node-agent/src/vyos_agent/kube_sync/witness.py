@@ -138,7 +138,8 @@ class WitnessClient:
             async with asyncio.timeout(ANSWER_MS / 1000):
                 vote, why = await self._ask(question)
         except TimeoutError:
-            vote, why = WitnessAnswer.UNKNOWN, "the request to the API server timed out"
+            vote = WitnessAnswer.UNKNOWN
+            why = "the request to the API server timed out"
         except ApiProblem as problem:
             vote, why = WitnessAnswer.UNKNOWN, str(problem)
         text = f"{vote} ({why})" if why else str(vote)
@@ -150,7 +151,8 @@ class WitnessClient:
     async def _ask(self, question: WitnessQuestion) -> tuple[WitnessAnswer, str]:
         """Try to acquire or release the Lease. Returns the result and its reason."""
         while True:
-            version, seen = self._changed.version, self._seen.get(names.witness_lease(question.cluster))
+            version = self._changed.version
+            seen = self._seen.get(names.witness_lease(question.cluster))
             if seen is None:
                 return WitnessAnswer.UNKNOWN, "no Lease is known yet"
             releases = not question.grant_ms

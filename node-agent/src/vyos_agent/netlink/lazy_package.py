@@ -18,7 +18,8 @@ def defer(package: str) -> None:
     spec = None if package in sys.modules else importlib.util.find_spec(package)
     if spec is None or spec.loader is None:
         return
-    loader, module = spec.loader, importlib.util.module_from_spec(spec)
+    loader = spec.loader
+    module = importlib.util.module_from_spec(spec)
 
     def attribute(name: str) -> object:
         """Return an attribute that the module does not have yet. The interpreter calls this function (PEP 562)."""

@@ -112,7 +112,8 @@ def _free(message: Any) -> None:
 
     Otherwise, a thousand addresses leave 15 MiB to the garbage collector, whose full collections are rare here.
     """
-    message.chain, message.parent = [], None
+    message.chain = []
+    message.parent = None
     for slot in message.get("attrs", ()):
         _free(slot.cell[1])
 
@@ -232,7 +233,8 @@ def _error(reply: NetlinkMessage) -> OSError | None:
     (error,) = _ERROR.unpack_from(reply.data)
     if not error:
         return None
-    at, text = _ERROR.size, ""
+    at = _ERROR.size
+    text = ""
     if reply.flags & _HAS_EXPLANATION:
         if reply.kind == netlink.NLMSG_ERROR:  # the request is quoted first
             quoted = HEADER.size if reply.flags & _CAPPED else HEADER.unpack_from(reply.data, at)[0]

@@ -12,7 +12,8 @@ from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, attribute, 
 
 NFTABLES = 10
 NEW_TABLE, GET_TABLE, DELETE_TABLE, NEW_CHAIN, GET_CHAIN = (NFTABLES << 8 | kind for kind in range(5))
-NEW_RULE, GET_RULE = NFTABLES << 8 | 6, NFTABLES << 8 | 7
+NEW_RULE = NFTABLES << 8 | 6
+GET_RULE = NFTABLES << 8 | 7
 GET_SET, GET_ELEMENTS, GET_GENERATION = (NFTABLES << 8 | kind for kind in (10, 13, 16))
 EVENT_GROUP = 1 << 6
 """The bit of NFNLGRP_NFTABLES."""
@@ -40,7 +41,8 @@ def pack(value: Any) -> bytes:
         return value.encode() + b"\0" if isinstance(value, str) else value
     packed = b""
     for kind, member in value.items() if isinstance(value, dict) else ((1, member) for member in value):
-        data, flag = pack(member), NLA_F_NESTED * isinstance(member, dict | list)
+        data = pack(member)
+        flag = NLA_F_NESTED * isinstance(member, dict | list)
         packed += attribute(kind | flag, data)
     return packed
 

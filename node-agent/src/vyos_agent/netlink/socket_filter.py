@@ -12,7 +12,13 @@ from collections.abc import Sequence
 
 SO_ATTACH_FILTER = 26
 """From asm-generic/socket.h."""
-LD_W, LD_H, LD_B, LD_LEN, LD_H_IND, LD_B_IND, LDX_MSH = 0x20, 0x28, 0x30, 0x80, 0x48, 0x50, 0xB1
+LD_W = 0x20
+LD_H = 0x28
+LD_B = 0x30
+LD_LEN = 0x80
+LD_H_IND = 0x48
+LD_B_IND = 0x50
+LDX_MSH = 0xB1
 JA, JEQ, JGT, JGE, RET = 0x05, 0x15, 0x25, 0x35, 0x06
 """From linux/bpf_common.h: load a word, half word, byte, the length, a half word or byte relative to X, and an IPv4
 header's length into X; jump always or on a condition; return."""
@@ -63,7 +69,8 @@ def _instruction(code: int, yes: int = 0, no: int = 0, operand: int = 0) -> byte
     return struct.pack("=HBBI", code & 0xFFFF, yes, no, operand)
 
 
-_ACCEPT, _DROP = _instruction(RET, operand=TAKE_ALL), _instruction(RET)
+_ACCEPT = _instruction(RET, operand=TAKE_ALL)
+_DROP = _instruction(RET)
 NOTHING = _DROP
 """The program for a socket that only sends."""
 

@@ -57,7 +57,8 @@ class ExternalIpController(Controller):
 
     def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
         super().__init__(queue)
-        self._allowed, self._clusters = settings.allowed_external_ips, clusters
+        self._allowed = settings.allowed_external_ips
+        self._clusters = clusters
         of_agents = functools.partial(ResourceWatch, namespace=settings.agent_namespace)
         self._parameters = cache.table(of_agents(resources.SECRETS), _parameters, lambda *_: self.enqueue_all())
         self._config_maps = cache.table(

@@ -41,7 +41,8 @@ class OwnerLabelController(Controller):
 
     def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
         super().__init__(queue)
-        self._may_write, self._clusters = settings.owner_labels, clusters
+        self._may_write = settings.owner_labels
+        self._clusters = clusters
         self._decisions: dict[str, Labels] = {}
         """The result of `wanted` for each cluster that this leader has assessed."""
         self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, self._cluster_changed)
@@ -98,7 +99,9 @@ def wanted(assessment: Assessment) -> Labels:
 
     An owner that cannot report keeps its label, as it probably still works.
     """
-    running, health, status = assessment.running, assessment.health, assessment.status
+    running = assessment.running
+    health = assessment.health
+    status = assessment.status
     if running is None or health is None or not assessment.labeled:
         return {}
     recorded = {group.name: group.owner for group in status.groups}
@@ -131,7 +134,8 @@ def changes(decisions: Mapping[str, Labels | None], present: Mapping[str, Labels
 
 def unwritable(assessment: Assessment, present: Collection[str]) -> Iterator[Problem]:
     """Yield a problem if a cluster needs labels or has some of the `present` ones, which nobody may write."""
-    reason, fix = DegradedReason.OWNER_LABELS_DISABLED, "set the chart's value operator.ownerLabels.enabled=true"
+    reason = DegradedReason.OWNER_LABELS_DISABLED
+    fix = "set the chart's value operator.ownerLabels.enabled=true"
     if assessment.labeled:
         groups = wording.names(assessment.labeled)
         yield problems.observed(reason, f"Group {groups} has labelOwner, but the operator may not label Nodes: {fix}")

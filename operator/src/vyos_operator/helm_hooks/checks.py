@@ -65,7 +65,8 @@ def agent_problems(daemon_set: Body, name: str) -> list[str]:
         return [f"daemonset {name}: its newest version has not been processed yet"]
     if not wanted:
         return [f"daemonset {name}: no node matches; check agents.nodeSelector and agents.affinity"]
-    ready, updated = status.get("numberReady", 0), status.get("updatedNumberScheduled", 0)
+    ready = status.get("numberReady", 0)
+    updated = status.get("updatedNumberScheduled", 0)
     if ready < wanted or updated < wanted:
         text = f"{ready} of {wanted} agents are ready, {updated} have the newest version"
         return [f"daemonset {name}: {text}; kubectl describe shows why"]

@@ -24,7 +24,8 @@ MESSAGE = (
 
 async def run() -> None:
     """Clear each status except for the epochs, and remove owner labels. Do nothing while the operator exists."""
-    api, kind = KubeClient(client.ApiClient(await kube_client.configuration())), resources.CLUSTERS
+    api = KubeClient(client.ApiClient(await kube_client.configuration()))
+    kind = resources.CLUSTERS
     condition = {
         "status": "Unknown",
         "reason": AvailableReason.NOT_INSTALLED,
@@ -42,7 +43,8 @@ async def run() -> None:
             present = {node["metadata"]["name"]: owner_labels.of_node(node) for node in nodes.get("items") or ()}
             await owner_labels.write(owner_labels.changes({}, present), api)
         for name in await api.versions(resources.ResourceWatch(kind, None)):
-            path, query = kind.path(name=name, sub="status"), {"fieldManager": names.OPERATOR_MANAGER}
+            path = kind.path(name=name, sub="status")
+            query = {"fieldManager": names.OPERATOR_MANAGER}
             await api.request("PATCH", path, query, what=name, body=body, content_type=kube_client.MERGE)
     except NotFound:
         if await api.serves_clusters():  # a cluster was deleted meanwhile, so fail and let the Job retry

@@ -25,8 +25,10 @@ class Table(Generic[Row]):
         on_change: Callable[[Key, Row | None, Row | None], None],
         index: Callable[[Row], str | None],
     ) -> None:
-        self.watch, self.on_change = watch, on_change
-        self._parse, self._index = parse, index
+        self.watch = watch
+        self.on_change = on_change
+        self._parse = parse
+        self._index = index
         self._rows: dict[Key, Row] = {}
         self._indexed: dict[str, dict[Key, Row]] = {}
 
@@ -45,7 +47,8 @@ class Table(Generic[Row]):
 
     def replace(self, key: Key, body: Body | None) -> tuple[Row | None, Row | None]:
         """Store an object, or remove it if `body` is None. Returns its previous and its new row."""
-        before, after = self._rows.pop(key, None), None if body is None else self._parse(body)
+        before = self._rows.pop(key, None)
+        after = None if body is None else self._parse(body)
         if before is not None and (value := self._index(before)):
             del self._indexed[value][key]
             if not self._indexed[value]:
@@ -88,7 +91,8 @@ class Cache:
 
     def put(self, kind: ResourceKind, body: Body) -> None:
         """Store an object from a watch or from the response to a write, unless that has overtaken the watch."""
-        meta, versions = body["metadata"], self._versions.setdefault(kind, {})
+        meta = body["metadata"]
+        versions = self._versions.setdefault(kind, {})
         key = meta.get("namespace") or "", meta["name"]
         if key not in versions or is_newer(version(body)[1], versions[key][1]):
             versions[key] = version(body)
@@ -97,7 +101,8 @@ class Cache:
 
     def drop(self, kind: ResourceKind, namespace: str | None, name: str, uid: str) -> None:
         """Remove an object, unless another one with the same name has replaced it."""
-        key, versions = (namespace or "", name), self._versions.get(kind, {})
+        key = (namespace or "", name)
+        versions = self._versions.get(kind, {})
         if key in versions and versions[key][0] == uid:
             del versions[key]
             self._replace(kind, key, None)

@@ -51,7 +51,8 @@ class _Lock(LeaseLock):
         if result[0]:
             self.read_s = asyncio.get_running_loop().time()
         if result[0] and self.lease_reference is not None and self.lease_reference.metadata is not None:
-            before, self._version = self._version, self.lease_reference.metadata.resource_version or ""
+            before = self._version
+            self._version = self.lease_reference.metadata.resource_version or ""
             if is_older(self._version, before):
                 restore.restart(f"the Lease {name}")
         return result
@@ -131,7 +132,8 @@ class Election:
 
         A standby checks too, because a cancelled attempt may still have acquired the Lease.
         """
-        was_leading, self._until_s = self.leading, -math.inf
+        was_leading = self.leading
+        self._until_s = -math.inf
         try:
             # In a task that is being cancelled, `asyncio.timeout` of Python 3.11.2 does not raise TimeoutError.
             await asyncio.wait_for(self._clear_holder(), ATTEMPT_S)
@@ -143,7 +145,8 @@ class Election:
 
     async def _clear_holder(self) -> None:
         """Remove this process from the Lease. A cancelled renewal can still arrive, and cause a conflict."""
-        leases, namespace = self._lock.api_instance, self._lock.namespace
+        leases = self._lock.api_instance
+        namespace = self._lock.namespace
         while True:
             lease = await leases.read_namespaced_lease(LEASE, namespace)
             if not lease.spec or lease.spec.holder_identity != self._identity:

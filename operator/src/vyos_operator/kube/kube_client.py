@@ -133,8 +133,10 @@ class KubeClient:
 
     async def patch(self, kind: ResourceKind, patch: Body, *, sub: str = "", content_type: str = MERGE) -> None:
         """Patch the object that `patch` names, and cache the result. Raises ApiError, Unreachable or NotLeading."""
-        namespace, name = patch["metadata"].get("namespace"), patch["metadata"]["name"]
-        path, query = kind.path(namespace, name, sub), {"fieldManager": names.OPERATOR_MANAGER}
+        namespace = patch["metadata"].get("namespace")
+        name = patch["metadata"]["name"]
+        path = kind.path(namespace, name, sub)
+        query = {"fieldManager": names.OPERATOR_MANAGER}
         what = f"patch of {kind.name} {'/'.join(filter(None, (namespace, name, sub)))}"
         self._cache.put(
             kind, await self.request("PATCH", path, query, body=patch, content_type=content_type, what=what)
@@ -151,7 +153,8 @@ class KubeClient:
 
     async def apply(self, body: Body) -> None:
         """Create or update an object with server-side apply, and cache the result."""
-        kind, meta = resources.WRITTEN[body["kind"]], body["metadata"]
+        kind = resources.WRITTEN[body["kind"]]
+        meta = body["metadata"]
         path = kind.path(meta["namespace"], meta["name"])
         query = {"fieldManager": names.OPERATOR_MANAGER, "force": "true"}
         what = f"{kind.name} {meta['namespace']}/{meta['name']}"
@@ -194,7 +197,8 @@ class KubeClient:
     async def send_events(self, events: Iterable[Body]) -> None:
         """Create the Events that were not sent before. An outage leaves the rest to the next reconciliation."""
         for event in events:
-            name, namespace = event["metadata"]["name"], event["metadata"]["namespace"]
+            name = event["metadata"]["name"]
+            namespace = event["metadata"]["namespace"]
             if name in self._sent:
                 continue
             try:
@@ -276,7 +280,9 @@ def _api_error(what: str, status: int, data: bytes, *, may_quote: bool) -> ApiEr
         fields = ", ".join(sorted({cause.get("field", "") for cause in causes} - {""}))
         reason, message = response.get("reason"), str(response.get("message") or "")
     except (ValueError, AttributeError):
-        reason, message, fields = None, "", ""
+        reason = None
+        message = ""
+        fields = ""
     kind = NotFound if status == HTTPStatus.NOT_FOUND else ApiError
     if status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         kind = Overloaded

@@ -59,7 +59,8 @@ class WorkQueue:
 
     def enqueue(self, name: str, *, delay_s: float = SETTLE_S) -> None:
         """Schedule a name. If a retry is already pending, move the retry forward, but keep the minimum backoff."""
-        loop, timer = asyncio.get_running_loop(), self._timers.get(name)
+        loop = asyncio.get_running_loop()
+        timer = self._timers.get(name)
         due = max(loop.time() + delay_s, self._not_before.get(name, 0.0))
         if name in self._due or (timer is not None and timer.when() <= due):
             return

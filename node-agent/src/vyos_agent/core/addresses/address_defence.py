@@ -40,7 +40,8 @@ class AddressDefence:
 
     def restart(self) -> None:
         """Forget the competing claims, because this member has acquired or released the group."""
-        self._rival, self.ack_floor = None, None
+        self._rival = None
+        self.ack_floor = None
 
     def defend(self, snap: GroupSnapshot, announcements: AnnouncementTimer, *, in_handover: bool) -> None:
         """Announce once when a competing claim begins, and `announce_count` times when it ends or lasts too long."""
@@ -65,7 +66,8 @@ class AddressDefence:
         elif self.ack_floor is None:
             self.ack_floor = snap.node.sent.newest
         elif all(s.peer.acked > self.ack_floor for s in snap.view.standings.values()):
-            self.moved_in, self.ack_floor = False, None
+            self.moved_in = False
+            self.ack_floor = None
             announcements.burst(snap.now, snap.node.config.announce_count)
 
     def due_ms(self) -> list[int]:

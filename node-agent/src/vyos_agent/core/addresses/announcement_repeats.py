@@ -38,7 +38,8 @@ class AnnouncementRepeats:
         until_ms = now + max(SPANNING_TREE_MS, config.init_dead_ms) + PORT_LATE_MS
         for interface in interfaces:
             series = self._series.setdefault(interface, _Series(now, now, until_ms))
-            series.due_ms, series.until_ms = now, until_ms
+            series.due_ms = now
+            series.until_ms = until_ms
 
     def restart(self, interfaces: Collection[LinkName | None], config: Config, now: int) -> None:
         """Begin a series with the shortest gap, for a new address whose previous holder may still reply."""

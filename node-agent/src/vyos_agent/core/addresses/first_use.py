@@ -38,8 +38,10 @@ class FirstUse:
         """Apply a configuration. Unused addresses wait for a probe only if `asks` is true (conflictPolicy: Refuse)."""
         new = frozenset(unheld)
         if new - self._unheld:
-            self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
-        self._unheld, self._asks = new, asks
+            self._ask_ms = now
+            self._wait_ms = ASK_AGAIN_MS
+        self._unheld = new
+        self._asks = asks
         self.awaited &= bool(self.withheld)
 
     def known(self, addresses: Iterable[str]) -> frozenset[str]:
@@ -48,7 +50,8 @@ class FirstUse:
 
     def begin(self, now: int, *, first: bool) -> None:
         """Schedule a conflict probe for a newly claimed group. `first` is true for a first claim."""
-        self._ask_ms, self._wait_ms = now, ASK_AGAIN_MS
+        self._ask_ms = now
+        self._wait_ms = ASK_AGAIN_MS
         self.awaited = first and bool(self.withheld)
         self.is_about_to_add = first
 

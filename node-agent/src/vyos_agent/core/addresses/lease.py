@@ -67,7 +67,9 @@ class AddressLease:
 
     def renew(self, now: int, life_ms: int, write_by_ms: int, fresh_until_ms: int) -> None:
         """Start a new lease that lasts as long as the shortest lifetime that an address got."""
-        self._expiry_ms, self.write_by_ms, self.fresh_until_ms = now + life_ms, write_by_ms, fresh_until_ms
+        self._expiry_ms = now + life_ms
+        self.write_by_ms = write_by_ms
+        self.fresh_until_ms = fresh_until_ms
         rare = life_ms == QUIET_LIFETIME_MS and fresh_until_ms > now
         self.top_up_ms = fresh_until_ms if rare else self._expiry_ms - TOP_UP_MS
 

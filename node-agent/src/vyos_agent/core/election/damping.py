@@ -54,7 +54,8 @@ class Damping:
     def assume(self) -> bool:
         """Count a check that does not run on this node as passed. Returns whether the verdict has changed."""
         changed = self.passes is not True
-        self.passes, self._streak = True, 0
+        self.passes = True
+        self._streak = 0
         return changed
 
     def _change(self, passed: bool, at_ms: int) -> None:
@@ -63,4 +64,5 @@ class Damping:
         elif not passed:
             soon = self._recovered_ms is not None and at_ms - self._recovered_ms < CALM_MS
             self._doublings = min(self._doublings + 1, self._doublings_max) if soon else 0
-        self.passes, self._streak = passed, 0
+        self.passes = passed
+        self._streak = 0

@@ -69,7 +69,8 @@ class LocalHealth:
 
     def record_mac(self, interface: LinkName, mac: bytes) -> bool:
         """Record an interface's MAC address. Returns whether the MAC address has changed."""
-        before, self._macs[interface] = self._macs.get(interface, mac), mac
+        before = self._macs.get(interface, mac)
+        self._macs[interface] = mac
         return before != mac
 
     def macs(self, config: Config) -> tuple[bytes, ...]:

@@ -120,7 +120,8 @@ class Candidate(msgspec.Struct, frozen=True):
 
     def first_difference(self, other: Candidate) -> Criterion | None:
         """Return the first criterion in which two members differ."""
-        mine, theirs = self.health, other.health
+        mine = self.health
+        theirs = other.health
         comparable = Criterion if self.list_hash == other.list_hash else (Criterion.DAMAGE, Criterion.MINOR_DAMAGE)
         return next((criterion for criterion in comparable if mine[criterion] != theirs[criterion]), None)
 

@@ -51,7 +51,8 @@ class Contact:
         works = not peers.members or (self.accepted and health.carries(config.interfaces))
         if works or peers.living():  # a living member has heard this node, whatever is known about the links
             if self._mute_since_ms is not None and now - self._mute_since_ms >= config.dead_ms:
-                self._listens_since_ms, self._met = now, False
+                self._listens_since_ms = now
+                self._met = False
             self._mute_since_ms = None
         elif self._mute_since_ms is None:
             self._mute_since_ms = now
@@ -65,14 +66,17 @@ class Contact:
     def _track_outage(self, works: bool, carriers: int, config: Config, peers: Peers, now: int) -> None:
         lost_ms = self._lost_ms
         if lost_ms is not None and any(peer.last_ms > lost_ms for peer in peers.table.values()):
-            self._lost_ms, self._wait_until_ms, self._had_peers = None, 0, False
+            self._lost_ms = None
+            self._wait_until_ms = 0
+            self._had_peers = False
         elif lost_ms is not None and ((works and not self._works) or carriers > self._carriers):
             flapping = self._wait_until_ms and now - lost_ms < config.init_dead_ms
             wait_ms = config.init_dead_ms + PORT_LATE_MS + config.keepalive_ms
             self._wait_until_ms = self._wait_until_ms if flapping else now + wait_ms
         if self._works and not works:
             self._lost_ms, self._had_peers = now, self._had_peers or bool(peers.living())
-        self._works, self._carriers = works, carriers
+        self._works = works
+        self._carriers = carriers
 
     def may_claim(self, now: int) -> bool:
         """Whether this node may claim a group that has no owner ([LINK-4], [LINK-5])."""

@@ -224,7 +224,9 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
     `reachable` are the peers that this node hears over a link that is up. `generation` is the generation of its
     configuration.
     """
-    identity, members, living = group_id(group), member_ids(group), peers.living()
+    identity = group_id(group)
+    members = member_ids(group)
+    living = peers.living()
     ranks = {p.id: rank_of(p.id, group) for p in living if p.id in members and p.generation != generation}
     standings = {
         p.id: _standing(p, e, ranks.get(p.id, e.rank), reachable)

@@ -35,4 +35,6 @@ class GapHistogram:
             gap_ms = max(0, at_ms - self._at_ms)
             self.counts[bisect.bisect_left(BOUNDS_MS, gap_ms)] += 1
             self.sum_ms += gap_ms
-        self._incarnation, self._first_sequence, self._at_ms = frame.incarnation, first_sequence, at_ms
+        self._incarnation = frame.incarnation
+        self._first_sequence = first_sequence
+        self._at_ms = at_ms

@@ -58,13 +58,16 @@ class PathChange:
         self._links = frozenset(i for i, name in enumerate(config.interfaces) if name in config.former)
         if config.former == self._previous:
             return
-        self._previous, self._generation = config.former, config.generation
+        self._previous = config.former
+        self._generation = config.generation
         self._proofs.clear()
         self._proved.clear()
         self._since_ms = self._missed_ms = now
         self._proof_ms = now - config.keepalive_ms
-        self.due_ms, self._asks = NEVER_MS, False
-        self.uses_old_links, self.over = bool(config.former), not config.former
+        self.due_ms = NEVER_MS
+        self._asks = False
+        self.uses_old_links = bool(config.former)
+        self.over = not config.former
 
     def update(self, peers: Peers, now: int) -> None:
         """Update the progress from the peers and the time."""
@@ -89,7 +92,8 @@ class PathChange:
         """Record sent frames. `proof` means that they were sent to the new links only."""
         if proof:
             self._proofs.append((first, last))
-            self._proof_ms, self.due_ms = now, NEVER_MS
+            self._proof_ms = now
+            self.due_ms = NEVER_MS
         elif self._asks and self.due_ms == NEVER_MS:
             # Test frames are more than a keepalive interval apart, so that they drift against the peers' frames.
             # Otherwise a reply to a peer could always follow at once, and peers acknowledge only the newest frame.

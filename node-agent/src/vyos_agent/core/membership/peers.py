@@ -100,7 +100,9 @@ class Peers:
                 self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
             if not peer.alive:  # the peer needs no new proof, because it may not hear this node ([FAST-7])
-                peer.alive, peer.since_ms, self.changed = True, at_ms, True
+                peer.alive = True
+                peer.since_ms = at_ms
+                self.changed = True
         else:
             if frame.incarnation == peer.incarnation and frame.sequence <= peer.newest:
                 return Drop.OLD
@@ -171,7 +173,11 @@ class Peers:
         peer.since_ms = at_ms
         peer.presumed_dead_until_ms = FOREVER_AGO
         peer.relayed_alive_ms = FOREVER_AGO
-        peer.groups, peer.named_in, peer.newer_frames, peer.links, peer.heard_on = {}, {}, {}, {}, frozenset()
+        peer.groups = {}
+        peer.named_in = {}
+        peer.newer_frames = {}
+        peer.links = {}
+        peer.heard_on = frozenset()
         peer.parts_in_order = peer.whole = peer.fit_since = 0
         peer.unproved.clear()
         peer.promises.forget()
@@ -187,11 +193,14 @@ class Peers:
         if frame.part == 0 and frame.node != peer.options:
             self.revised |= (frame.node.macs, frame.node.digest) != (peer.options.macs, peer.options.digest)
             peer.options = frame.node
-        peer.changes_path, peer.cut_off, peer.cut_off_ms = frame.changes_path, frame.cut_off, at_ms
+        peer.changes_path = frame.changes_path
+        peer.cut_off = frame.cut_off
+        peer.cut_off_ms = at_ms
         if not frame.leaving:  # the guardian's leave frame has no other flag
             peer.knows_trust_order = frame.knows_trust_order
         if frame.consent is not peer.consent:
-            peer.consent, self.changed = frame.consent, True
+            peer.consent = frame.consent
+            self.changed = True
             peer.reconnects += frame.consent is wire.Consent.BACKING_OFF  # it may have announced this node's addresses
         self.judge_ms = min(self.judge_ms, at_ms + frame.dead_ms if frame.dead_ms == peer.dead_ms else at_ms)
         self._record_part(peer, frame, acked)
@@ -202,7 +211,9 @@ class Peers:
                 self.changed = True
             peer.ack_clock = (acked, sent_ms)
         peer.newest = frame.sequence
-        peer.dead_ms, peer.keepalive_ms, peer.generation = frame.dead_ms, frame.keepalive_ms, frame.generation
+        peer.dead_ms = frame.dead_ms
+        peer.keepalive_ms = frame.keepalive_ms
+        peer.generation = frame.generation
         peer.leaving = frame.leaving
         peer.listed = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         best: dict[MemberId, wire.PeerEntry] = {}
@@ -220,7 +231,8 @@ class Peers:
     def _record_group(self, peer: Peer, entry: wire.GroupEntry, sequence: int) -> None:
         """Record a group entry that differs from the one in the peer's previous frame."""
         self.changed = True
-        before, was_listening = peer.groups.get(entry.group), peer.listening
+        before = peer.groups.get(entry.group)
+        was_listening = peer.listening
         if entry.candidate and before is not None and not before.candidate:
             peer.fit_since = sequence
         if entry.group not in self.groups_since_ms and len(peer.groups) >= GROUPS_MAX:
@@ -236,10 +248,12 @@ class Peers:
         Before that, a group entry from an earlier frame would be taken for the reply.
         """
         follows = frame.part == 0 or (frame.sequence == peer.newest + 1 and peer.parts_in_order == frame.part)
-        peer.parts_in_order, peer.parts = (frame.part + 1 if follows else 0), frame.parts
+        peer.parts_in_order = frame.part + 1 if follows else 0
+        peer.parts = frame.parts
         peer.acking = max(peer.acking, acked)
         if peer.parts_in_order == frame.parts:
-            peer.acked, peer.whole = peer.acking, frame.sequence
+            peer.acked = peer.acking
+            peer.whole = frame.sequence
             self.changed |= frame.parts > 1 and bool(peer.newer_frames)  # the peer's relayed reports now count
 
     def _record_promise(self, peer: Peer, frame: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
@@ -294,7 +308,8 @@ class Peers:
         """
         heard = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         if not peer.alive:  # a replay can only cause announcements of this node's own addresses ([PORT-8])
-            peer.cut_off, peer.cut_off_ms = frame.cut_off, at_ms
+            peer.cut_off = frame.cut_off
+            peer.cut_off_ms = at_ms
             peer.unverified_macs = frame.node.macs or peer.unverified_macs
         if peer.was_alive and frame.incarnation == peer.incarnation:
             assert peer.listed is not None

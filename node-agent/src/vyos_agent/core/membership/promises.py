@@ -56,4 +56,7 @@ class Promises:
     def forget(self) -> None:
         """Discard what the peer's previous incarnation promised. This node's promises to the peer remain valid."""
         self.previous_until_ms = self.kept_until_ms
-        self.free, self.pledged, self.pledging, self.grant_ms = False, 0, 0, 0
+        self.free = False
+        self.pledged = 0
+        self.pledging = 0
+        self.grant_ms = 0

@@ -36,5 +36,6 @@ class SendSchedule:
         """Whether an extra frame is due now. If so, it counts as sent."""
         if now < self.reply_ms:
             return False
-        self.reply_ms, self._replied_ms = NEVER_MS, now
+        self.reply_ms = NEVER_MS
+        self._replied_ms = now
         return True

@@ -27,12 +27,14 @@ class ConnectionCopy:
     def update(self, view: GroupView, now: int, *, enabled: bool, current: bool) -> None:
         """Record whether this member's conntrack entries are `current`. An owner is always in sync ([SYNC-1])."""
         if current or not enabled:
-            self.in_sync, self._lost_ms = enabled, None
+            self.in_sync = enabled
+            self._lost_ms = None
         elif self.in_sync:
             lost_ms = self._lost_ms = now if self._lost_ms is None else self._lost_ms
             owners = (view.standings.get(claim.owner) for claim in view.claims)
             if any(owner is None or owner.peer.last_ms > lost_ms for owner in owners):
-                self.in_sync, self._lost_ms = False, None
+                self.in_sync = False
+                self._lost_ms = None
 
     def claimed(self, *, first: bool) -> None:
         """Record that this member takes the group. `first` is true for a first claim."""

@@ -70,7 +70,8 @@ class Forwarding:
             self._as_owner(names, claim, list_hash, view, now)
         elif state not in OWNING:  # an owner that is giving the group away keeps its last results
             self._as_standby(view, now)
-            self.results, self.passes = {name: name not in self.failed for name in names}, False
+            self.results = {name: name not in self.failed for name in names}
+            self.passes = False
         failures = sum(result is False for result in self.results.values())
         counted = failures if state in OWNING or self._tried else 0
         has_passed_last = self._passed_last == claim.owner
@@ -116,7 +117,8 @@ class Forwarding:
         for standing in view.standings.values():
             verdict = standing.entry.verdict if standing.entry.list_hash == list_hash else None
             if verdict is not None and (verdict.owner, verdict.epoch) == (claim.owner, claim.epoch):
-                passed, failed = passed | verdict.passed, failed | verdict.failed
+                passed = passed | verdict.passed
+                failed = failed | verdict.failed
         if now < self._excused_until_ms:
             failed = 0
         self.results = {
@@ -125,14 +127,19 @@ class Forwarding:
         self.failed = frozenset(
             name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
         )
-        has_passed, self.passes = self.passes, bool(names) and all(self.results.values())
+        has_passed = self.passes
+        self.passes = bool(names) and all(self.results.values())
         if self._passed_last == claim.owner and (has_passed or self.failed):
             self._is_pass_current = False
-        self._tried, self._owner, self._recovered_ms = bool(self.failed), claim.owner, NEVER_MS
+        self._tried = bool(self.failed)
+        self._owner = claim.owner
+        self._recovered_ms = NEVER_MS
         if self.failed:
             self._cause_by_ms = now + CAUSE_MS
         if self.passes:
-            self._passed_last, self._is_pass_current, self._at_fault = claim.owner, True, False
+            self._passed_last = claim.owner
+            self._is_pass_current = True
+            self._at_fault = False
             self._also_failed.clear()
 
     def _as_standby(self, view: GroupView, now: int) -> None:
@@ -141,11 +148,14 @@ class Forwarding:
             return
         owner = view.standings[claim.owner].entry
         if claim.owner != self._owner:
-            self._owner, self._retry_ms, self._recovered_ms = claim.owner, now + RETRY_MS, NEVER_MS
+            self._owner = claim.owner
+            self._retry_ms = now + RETRY_MS
+            self._recovered_ms = NEVER_MS
         if owner.handicap.failures or (self.gateway_health.passed_late and self.gateway_health.owner == claim.owner):
             self._also_failed.add(claim.owner)
         if owner.forwards:
-            self._passed_last, self._is_pass_current = claim.owner, True
+            self._passed_last = claim.owner
+            self._is_pass_current = True
         elif owner.handicap.failures and claim.owner == self._passed_last:
             self._is_pass_current = False
         self._recovered_ms = min(self._recovered_ms, now + RECOVERY_MS) if owner.forwards else NEVER_MS
@@ -158,7 +168,9 @@ class Forwarding:
             self._also_failed.clear()
 
     def _forget(self) -> None:
-        self.failed, self._tried, self._at_fault = frozenset(), False, False
+        self.failed = frozenset()
+        self._tried = False
+        self._at_fault = False
 
 
 def _verdict(gateway_health: GatewayHealth, names: list[str], *, is_excused: bool) -> Verdict | None:

@@ -443,7 +443,8 @@ class GroupMachine:
 
     def take_decided(self) -> list[Decided]:
         """Return the decisions made since the last call."""
-        decided, self._decided = self._decided, []
+        decided = self._decided
+        self._decided = []
         return decided
 
     def _enter(self, new: states.StateData, reason: Reason, now: int, peer: str | None = None) -> None:
@@ -455,13 +456,15 @@ class GroupMachine:
             raise ImpossibleTransitionError(f"group {self.group.name}: {self.state.name} to {state.name} ({reason})")
         self._decided.append(Decided(self.group.name, self.state, state, self.epoch, reason, peer))
         if not (self.state in OWNING and state in OWNING):
-            self.reason, self.since_ms = reason, now
+            self.reason = reason
+            self.since_ms = now
             self.move_policy.restart()
             self.status_claims.restart()
             self.defence.restart()
         if state not in OWNING:
             self.authority.end()
-        self.current, self.state = new, state
+        self.current = new
+        self.state = state
 
     # -- epochs
 

@@ -175,7 +175,8 @@ class PlannedMove:
 
     def go(self, snap: GroupSnapshot) -> None:
         """Give the group to the target, from the next frame on."""
-        self.go_ms, self.ack_floor = snap.now, snap.node.sent.newest
+        self.go_ms = snap.now
+        self.ack_floor = snap.node.sent.newest
 
     def track_claim(self, epoch: int, snap: GroupSnapshot) -> bool:
         """Whether the target claims the group with a higher epoch than this owner's.
@@ -225,7 +226,8 @@ def begin(group: Group, snap: GroupSnapshot, reason: Reason, target: MemberId) -
     wait_ms = timeout_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
     reply_ms = min(wait_ms, LEAVING_REPLY_MS) if reason is Reason.LEAVING else wait_ms
     hard = reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
-    adding_ms, overlap_ms = 2 * wait_ms * slowdown(group), OVERLAP_MS * slowdown(group)
+    adding_ms = 2 * wait_ms * slowdown(group)
+    overlap_ms = OVERLAP_MS * slowdown(group)
     return PlannedMove(target, reason, hard, wait_ms, reply_ms, adding_ms, overlap_ms, snap.now, snap.node.sent.newest)
 
 

@@ -26,7 +26,8 @@ class Services:
 
     def report(self, reported: Serving, message: str) -> None:
         """Record the state that the daemon reports."""
-        self.reported, self.message = reported, message
+        self.reported = reported
+        self.message = message
 
     def await_stop(self, members: Iterable[MemberId]) -> None:
         """Set the members that must stop the services before this member starts them."""

@@ -247,7 +247,8 @@ class _Advantage(NamedTuple):
 
 def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_rechecked: bool) -> _Advantage:
     """Return the reason for a move to a healthier member, by the criterion in which it is ahead of this owner."""
-    mine, peer = snap.mine, snap.view.standings[candidate.member].peer
+    mine = snap.mine
+    peer = snap.view.standings[candidate.member].peer
     frames_ms = MONITORS_KEEPALIVES * max(snap.node.config.keepalive_ms, peer.keepalive_ms)
     soon_ms = min(frames_ms, CARRIER_MS)
     match candidate.first_difference(mine):
@@ -275,7 +276,8 @@ def _is_worth_a_move(candidate: Candidate, mine: Candidate) -> bool:
 
 def _may_be_on_lans(candidate: Candidate, snap: GroupSnapshot) -> bool:
     """Whether a member is heard on the addresses' LANs. Unicast counts too, because a LAN may drop all multicast."""
-    links, peer = snap.node.config.interfaces, snap.view.standings[candidate.member].peer
+    links = snap.node.config.interfaces
+    peer = snap.view.standings[candidate.member].peer
     return snap.on_lans(candidate.member) or (UNICAST in links and peer.is_heard_on(links.index(UNICAST)))
 
 

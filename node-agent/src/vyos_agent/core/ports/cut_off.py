@@ -47,7 +47,8 @@ class CutOff:
     def __init__(self, ports: Ports, health: LocalHealth) -> None:
         self.is_cut_off = False
         self.view = CutOffView()
-        self._ports, self._health = ports, health
+        self._ports = ports
+        self._health = health
         self._is_connected = self._is_pending = self._may_be_deaf = False
         self._cut_off_until_ms = self._same_lan_until_ms = 0
         self._overruled_since_ms: dict[MemberId, int] = {}
@@ -56,8 +57,10 @@ class CutOff:
         self._ceded_ms: dict[str, int] = {}
         """When this member last ceded a port, by group. Adding its addresses again counts as a takeover."""
         self._answers: set[Address] = set()
-        self._answer_ms, self._answered = FOREVER_AGO, 0
-        self._beacon_ms, self._beacon_gap_ms = NEVER_MS, ROUND_MS
+        self._answer_ms = FOREVER_AGO
+        self._answered = 0
+        self._beacon_ms = NEVER_MS
+        self._beacon_gap_ms = ROUND_MS
 
     @property
     def listens(self) -> bool:
@@ -66,7 +69,8 @@ class CutOff:
 
     def update(self, machines: Collection[GroupMachine], config: Config, now: int) -> bool:
         """Apply the latest review of the ports. Returns whether `is_cut_off` or `view` has changed."""
-        before, ports = (self.is_cut_off, self.view), self._ports
+        before = (self.is_cut_off, self.view)
+        ports = self._ports
         lans = ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
         surveys = [survey for name, survey in lans.items() if self._health.up(name)]
         self._is_connected = any(survey and survey.is_connected for survey in surveys)
@@ -100,14 +104,16 @@ class CutOff:
         )
         is_unheard = bool(ports.missing) or any(map(_is_alone, ports.heard))
         if not (lans and is_unheard) or now < self._same_lan_until_ms:
-            self._beacon_ms, self._beacon_gap_ms = NEVER_MS, ROUND_MS
+            self._beacon_ms = NEVER_MS
+            self._beacon_gap_ms = ROUND_MS
         elif self._beacon_ms == NEVER_MS:
             self._beacon_ms = now
         return (self.is_cut_off, self.view) != before
 
     def record(self, event: AddressUsed, config: Config, now: int) -> None:
         """Process a request or an announcement from a shared address. Only those of other members count."""
-        address, senders = event.address, self.senders(event.address, event.mac)
+        address = event.address
+        senders = self.senders(event.address, event.mac)
         if senders & self.view.overruled:
             if not self._answers:
                 self._answer_ms = max(now + ANSWER_DELAY_MS, self._answer_ms + ANSWER_GAP_MS)

@@ -10,7 +10,8 @@ from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.model import UNICAST, Config, Doubt, MemberId
 from vyos_api.states_and_reasons import LinkProblem
 
-SOME_LOST, SOME_OF = 3, 16
+SOME_LOST = 3
+SOME_OF = 16
 MANY_LOST = 10
 """Of `LOSS_WINDOW` frames. At a loss of 10 %, chance reaches this less than a thousandth of the time."""
 LINGER_MS = 5_000
@@ -71,10 +72,12 @@ class LinkLosses:
         """Count the missing frames of these living peers."""
         names = [name for name in config.interfaces if isinstance(name, str) and health.up(name)]
         self._up_ms = {name: self._up_ms.get(name, now) for name in names}
-        before, self._doubted = self._doubted, {}
+        before = self._doubted
+        self._doubted = {}
         for peer in peers:
             for name in names:
-                number, link = config.interfaces.index(name), before.get((name, peer.id)) or _DoubtedLink()
+                number = config.interfaces.index(name)
+                link = before.get((name, peer.id)) or _DoubtedLink()
                 # With unicast, a LAN may drop all multicast on purpose.
                 expected = number in peer.links or UNICAST not in config.interfaces
                 # While the heartbeats move, the peer may use other links, so only a known silence counts.

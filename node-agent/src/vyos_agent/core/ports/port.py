@@ -39,8 +39,10 @@ class Port:
         """Whether the members have never reached each other here. A provider's switch may forbid that."""
         self.is_urgent = False
         """Whether this port is among the few that may send fast rounds."""
-        self._untested_until_ms, self._doubted_until_ms = now + FIRST_REPLY_MS, 0
-        self._asked_ms, self._awaits_result = now - REST_MS, False
+        self._untested_until_ms = now + FIRST_REPLY_MS
+        self._doubted_until_ms = 0
+        self._asked_ms = now - REST_MS
+        self._awaits_result = False
         self._dull_rounds = 0
         self._situation: object = None
         self._owner: Address | None = None
@@ -54,7 +56,8 @@ class Port:
         self.isolated &= not self.has_heartbeats
         next_hops = tuple(next_hop for group in config.groups for next_hop in _next_hops(group, self.name))
         if next_hops != self.next_hops:
-            self.next_hops, self.survey = next_hops, None
+            self.next_hops = next_hops
+            self.survey = None
         addresses = [address for group in config.groups for address in group.addresses]
         ids = [wire_id(address.scoped) for address in addresses if address.interface == self.name]
         self.ids = sorted(ids)
@@ -145,11 +148,13 @@ class Port:
             self.survey = PortSurvey(mine, self.next_hops, only_next_hops=self._only_next_hops, owns=owns)
         self.survey.follow(mine, of_peers, now, me=me, owns=owns)
         if self.survey.situation != self._situation:
-            self._situation, self._dull_rounds = self.survey.situation, 0
+            self._situation = self.survey.situation
+            self._dull_rounds = 0
 
     def take_round(self, now: int) -> AskNeighbors:
         """Return the requests to send now. The next round waits for `record`."""
-        self._asked_ms, self._awaits_result = now, True
+        self._asked_ms = now
+        self._awaits_result = True
         urgent = self.is_urgent and bool(self.survey or self.contact.missed)
         if self.survey is None:
             return AskNeighbors(self.name, self.contact.address, urgent=urgent)
@@ -165,7 +170,8 @@ class Port:
                 self._dull_rounds = 0
             self.contact = self.contact.after(replied)
             if replied:
-                self.isolated, self._untested_until_ms = False, 0
+                self.isolated = False
+                self._untested_until_ms = 0
         if self.survey is not None:
             had_hosts = bool(self.survey.hosts)
             if (sample := self.survey.sample(result, self.contact.address)) is not None:

@@ -35,7 +35,9 @@ class Ports:
         self.heard: list[Peer] = []
         self.missing: list[Peer] = []
         """The other members of this node's groups, by whether their frames arrive. Those that left are in neither."""
-        self._peers, self._health, self._started_ms = peers, health, now
+        self._peers = peers
+        self._health = health
+        self._started_ms = now
         self._losses = LinkLosses()
         self._partners: list[MemberId] = []
         self._ports: dict[str, Port] = {}
@@ -68,7 +70,8 @@ class Ports:
     def configure(self, config: Config, now: int) -> None:
         """Apply a configuration. What is known about a port stays."""
         self._partners = sorted(self._peers.members & frozenset().union(*map(member_ids, config.my_groups)))
-        self._digest, ports = config.digest, []
+        self._digest = config.digest
+        ports = []
         for name in {address.interface for address in config.addresses if address.interface}:
             port = self._ports.get(name) or Port(name, config, now)
             port.configure(config)

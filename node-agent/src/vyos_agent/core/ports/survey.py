@@ -27,7 +27,8 @@ class PortSurvey:
     def __init__(self, report: PortReport, next_hops: tuple[bytes, ...], *, only_next_hops: bool, owns: bool) -> None:
         self.damage = Damage.NONE
         self._report = report
-        self._next_hops, self._only_next_hops = next_hops, only_next_hops
+        self._next_hops = next_hops
+        self._only_next_hops = only_next_hops
         self._of_peers: list[PortReport] = []
         self._leader: PortReport | None = None
         self._replies: dict[bytes, Replies] = {}
@@ -249,7 +250,9 @@ class PortSurvey:
 
     def _clear(self) -> None:
         self._verdict.assume()
-        self.damage, self._silent_rounds, self._trial_ms = Damage.NONE, 0, None
+        self.damage = Damage.NONE
+        self._silent_rounds = 0
+        self._trial_ms = None
 
     def _is_worse(self, now: int) -> bool | None:
         """Return whether this port is at fault, or None if the replies do not tell."""
@@ -291,7 +294,8 @@ class PortSurvey:
         if any(
             _is_steady(replies) and replies.asked >= 2 * ENOUGH and replies.missed <= 1 for replies in owner.replies
         ):
-            self._served_last, self._trial_ms = False, None
+            self._served_last = False
+            self._trial_ms = None
             return not self._report.isolated
         if not self.damage or any(replies.replied and not replies.fails for replies in owner.replies):
             return None

@@ -32,8 +32,11 @@ class Authority:
 
     def begin(self, floor: int, now: int) -> None:
         """Ask for votes for a new claim."""
-        self.floor, self._since_ms = floor, now
-        self.until_ms, self.pending, self._open = 0, True, False
+        self.floor = floor
+        self._since_ms = now
+        self.until_ms = 0
+        self.pending = True
+        self._open = False
         self.votes_ms = {}
 
     def vote(self, me: MemberId) -> None:
@@ -42,12 +45,15 @@ class Authority:
 
     def end(self) -> None:
         """Reset everything, because the claim or the quorum rule has ended."""
-        self.until_ms, self.pending, self._open = NEVER_MS, False, True
+        self.until_ms = NEVER_MS
+        self.pending = False
+        self._open = True
         self.votes_ms = {}
 
     def count(self, until_ms: int, now: int) -> bool:
         """Record until when a quorum supports the claim. Returns whether addresses may be added again from now on."""
-        before, self.until_ms = self._open, until_ms
+        before = self._open
+        self.until_ms = until_ms
         self._open = self.life_ms(now) >= LIFETIME_MIN_MS
         self.pending &= not self._open
         return self._open and not before

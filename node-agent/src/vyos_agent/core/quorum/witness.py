@@ -90,7 +90,8 @@ class WitnessVote:
 
     def void(self) -> None:
         """Discard the grant and any unanswered request."""
-        self.until_ms, self._question = 0, None
+        self.until_ms = 0
+        self._question = None
 
     def due_ms(self) -> int:
         """When the next request is due, if the vote is needed."""

@@ -50,7 +50,8 @@ class AddressComponent(Component):
 
     def observe(self, notice: Notice) -> None:
         if notice is Change.NODE_ADDRESSES:
-            before, event = self._occupied, self._find_occupied()
+            before = self._occupied
+            event = self._find_occupied()
             if before != self._occupied:
                 self._member.turn(event)
         elif notice is Change.REPORT:

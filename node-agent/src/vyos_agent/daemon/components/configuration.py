@@ -26,7 +26,8 @@ class ConfigurationComponent(Component):
     def observe(self, notice: Notice) -> None:
         if notice is not Change.REPORT:
             return
-        node, before = self._member.node, self._digests
+        node = self._member.node
+        before = self._digests
         stated = node.digests()
         self._digests = {name: stated.get(name) or before.get(name, 0) for name in node.config.members}
         if any(before.get(name) and before[name] != digest for name, digest in self._digests.items()):

@@ -105,7 +105,8 @@ class ConnectionComponent(Component):
         self._process.forget(self._id)
 
     def _configure_process(self) -> None:
-        desired, peers = self._member.desired, self._member.peer_addresses()
+        desired = self._member.desired
+        peers = self._member.peer_addresses()
         wanted = any(group.is_gateway for group in desired.core.groups)
         with_uplinks = (group.name for group in desired.core.groups if group.uplinks)
         self._histories = {name: self._histories.get(name, AddressHistory()) for name in with_uplinks}
@@ -126,7 +127,8 @@ class ConnectionComponent(Component):
             desired.config.ignored_chains,
         )
         self._process.configure(desired.config.cluster, sync_config)
-        before, self._lost = self._lost, frozenset(name for name, group in reports.items() if group.connections_lost)
+        before = self._lost
+        self._lost = frozenset(name for name, group in reports.items() if group.connections_lost)
         for name in self._lost - before:
             self._log(name).warning("connections may be lost, because this member was not in sync")
 
@@ -204,7 +206,8 @@ class ConnectionComponent(Component):
             self._member.turn(Listing(self._listing))
         self._end_merges()
         in_sync = frozenset(name for name in self._owners if (state := self._state(name)) and state.in_sync)
-        before, self._problems = self._problems, list(self._find_problems())
+        before = self._problems
+        self._problems = list(self._find_problems())
         if before != self._problems:
             self._member.problems_changed()
         for problem in (problem for problem in self._problems if problem not in before and problem.group):
@@ -225,7 +228,8 @@ class ConnectionComponent(Component):
 
     def _find_problems(self) -> Iterator[Problem]:
         """Yield the problems of the sync process, and those that it has observed, with their groups."""
-        core, observed = self._member.desired.core, list[tuple[str, SyncProblem]]()
+        core = self._member.desired.core
+        observed = list[tuple[str, SyncProblem]]()
         if self._owners and self._process.problem:
             ended = SyncProblem(FailoverReason.NOT_RUNNING, FailoverEffect.LOSES_CONNECTIONS, self._process.problem)
             observed.append(("", ended))

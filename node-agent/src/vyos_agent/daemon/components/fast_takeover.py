@@ -25,12 +25,15 @@ class FastTakeoverComponent(Component):
     """The pings of one cluster."""
 
     def __init__(self, member: LocalMember, links: Links, new_thread: type[PingThread]) -> None:
-        self._member, self._links, self._new_thread = member, links, new_thread
+        self._member = member
+        self._links = links
+        self._new_thread = new_thread
         self._thread: PingThread | None = None
         self._settings: tuple[str, int, tuple[str, ...]] | None = None
         """The owner, the timeout and the interfaces with which the thread was started."""
         self._logged = FastTakeoverReport(Arming.NOT_STANDBY, None, None)
-        self._counts, self._sum_ms = [0] * (len(BOUNDS_MS) + 1), 0.0
+        self._counts = [0] * (len(BOUNDS_MS) + 1)
+        self._sum_ms = 0.0
 
     def observe(self, notice: Notice) -> None:
         config = self._member.desired.config
@@ -74,7 +77,8 @@ class FastTakeoverComponent(Component):
         self._sum_ms += silence_ms
 
     def _log_changes(self, report: FastTakeoverReport) -> None:
-        before, self._logged = self._logged, report
+        before = self._logged
+        self._logged = report
         log = ClusterLogger(logger, self._member.desired.config.cluster)
         if report.false_takeover is not None and report.false_takeover != before.false_takeover:
             self._record_silence(report.false_takeover.silence_ms)

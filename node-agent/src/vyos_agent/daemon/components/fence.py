@@ -136,7 +136,8 @@ class NftablesFence:
     ) -> None:
         self.problem = ""
         """Why the fence is missing although it is configured; "" if it is not missing."""
-        self._name, self._log = name, ClusterLogger(logger, name)
+        self._name = name
+        self._log = ClusterLogger(logger, name)
         self._table = f"{OWN_TABLES}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
         self._executor = executor
         self._ruleset = ruleset
@@ -214,7 +215,8 @@ class NftablesFence:
         """Apply the latest configuration to the kernel, and retry after failures."""
         while self._wanted != self._loaded:
             self._changed.clear()
-            wanted, began_ms = self._wanted, self._clock()
+            wanted = self._wanted
+            began_ms = self._clock()
             problem = fence_rules.unquotable(wanted) or await self._load(wanted)
             if not problem:
                 self._loaded = wanted
@@ -254,14 +256,16 @@ class NftablesFence:
             self._is_loading = False
 
     def _set_problem(self, problem: str) -> None:
-        before, self.problem = self.problem, problem
+        before = self.problem
+        self.problem = problem
         if problem and problem != before:
             self._log.error("no fence: %s; trying again", problem)
         if problem or before:  # the same problem may have another effect now
             self._on_change()
 
     def _send(self, address: Address) -> None:
-        link, table = self._find_link(address.interface), self._loaded
+        link = self._find_link(address.interface)
+        table = self._loaded
         if not (link and table and address in table.addresses and (link.index, link.name) in table.links):
             return  # no rule exists yet; a new table contains the live addresses from the start
         assert self._sock is not None, "it is opened before a table is loaded"

@@ -19,7 +19,8 @@ class GatewayComponent(Component):
     """The gateways of one cluster."""
 
     def __init__(self, member: LocalMember, profile_reader: ProfileReader) -> None:
-        self._member, self._profile_reader = member, profile_reader
+        self._member = member
+        self._profile_reader = profile_reader
         self._local_gateways: dict[str, LocalGateway] = {}
         self._reported = GatewaysChecked({})
         self._problems: list[Problem] = []

@@ -46,7 +46,8 @@ class HealthComponent(Component):
         self._rechecks: Mapping[str, int] = {}
 
     def configure(self) -> list[Checked]:
-        config, targets = self._member.desired.config, self._member.desired.core.monitors
+        config = self._member.desired.config
+        targets = self._member.desired.core.monitors
         self._monitors.set(targets, interval_ms=config.keepalive_ms, dead_ms=config.monitor_dead_ms, scope=self._scope)
         if self._checks is None and any(check.periodic for group in config.groups for check in group.checks):
             self._checks = self._all_checks.open(config.cluster, self._checked)
@@ -114,7 +115,8 @@ class HealthComponent(Component):
         return FailoverEffect.BLOCKS_TAKEOVER if check.on_failure == "Release" else FailoverEffect.RANKS_LOWER
 
     def _checked(self, results: Results, problems: Problems) -> None:
-        self._results, self._problems = results, problems
+        self._results = results
+        self._problems = problems
         self._member.turn(self._all_results())
 
     def _configured(self) -> Iterator[tuple[str, Check]]:
@@ -125,7 +127,8 @@ class HealthComponent(Component):
     def _read_carriers(self) -> bool:
         """Evaluate the link checks. Returns whether a result has changed."""
         config = self._member.desired.config
-        before, self._carriers = self._carriers, {}
+        before = self._carriers
+        self._carriers = {}
         for group, check in self._configured():
             if isinstance(check.probe, LinkProbe) and check.immediate and check.runs_on(config.node):
                 problem = self._carriers[group, check.name] = probes.link(check.probe, self._links.get)

@@ -55,7 +55,8 @@ class HookComponent(Component):
             case Acquired(group) if group in self._claims:
                 self._acquire(group)
             case Prepare(offers):
-                before, self._offers = self._offers, offers
+                before = self._offers
+                self._offers = offers
                 for group, offer in before.items():
                     if group not in offers and group not in self._claims and group in self._preparations:
                         self._release(group, Offer(offer.epoch, Reason.CANCELLED, offer.peer))

@@ -43,8 +43,11 @@ class Journal(Component):
         return ClusterHistory(config.cluster, self._since_ms, tuple(sorted(groups)), self._history.report())
 
     def _decided(self, decision: Decided) -> None:
-        desired, group = self._member.desired, decision.group
-        epoch, peer, reason = decision.epoch, decision.peer, decision.reason
+        desired = self._member.desired
+        group = decision.group
+        epoch = decision.epoch
+        peer = decision.peer
+        reason = decision.reason
         log = ClusterLogger(logger, f"{desired.config.cluster}/{group}", epoch=epoch, peer=peer, reason=reason)
         details = [reason.value, f"epoch {epoch}", *([peer] if peer else [])]
         log.info("%s -> %s (%s)", decision.before, decision.after, ", ".join(details))

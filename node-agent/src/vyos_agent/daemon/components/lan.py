@@ -218,7 +218,8 @@ class LanComponent(Component):
 
 def _explain(failure: str, address: Address, core: Config) -> str:
     """Return the cause and the fix of a wrong or missing ARP or NDP reply."""
-    me, ip = core.me, address.scoped
+    me = core.me
+    ip = address.scoped
     if failure == ProbeFailure.WRONG_MAC:
         return f"a host other than the owner replies to {me} for {ip}: remove the address from it"
     if failure == ProbeFailure.TWO_MACS:

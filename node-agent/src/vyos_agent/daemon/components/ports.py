@@ -22,7 +22,8 @@ class PortComponent(Component):
     """The rounds of requests of one cluster."""
 
     def __init__(self, member: LocalMember, neighborhood: Neighborhood) -> None:
-        self._member, self._neighborhood = member, neighborhood
+        self._member = member
+        self._neighborhood = neighborhood
         self._rounds: dict[str, asyncio.Task[None]] = {}
         self._logged: dict[tuple[str, str], str] = {}
         """The message of each present problem, by its state and its interface."""
@@ -36,7 +37,8 @@ class PortComponent(Component):
     def observe(self, notice: Notice) -> None:
         if notice is not Change.REPORT:
             return
-        config, before = self._member.desired.config, self._logged
+        config = self._member.desired.config
+        before = self._logged
         problems = core_problems.of_ports(self._member.node.config, self._member.node.report())
         self._logged = {(problem.state, problem.name): problem.message for problem in problems}
         for state, interface in sorted(before.keys() - self._logged.keys()):

@@ -74,7 +74,9 @@ class RoutingComponent(Component):
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
-            self._latest, self._macvlans, self._conflicts = notice.refused, notice.without_macvlan, notice.conflicts
+            self._latest = notice.refused
+            self._macvlans = notice.without_macvlan
+            self._conflicts = notice.conflicts
             rejected = (group.name for group in self._member.desired.core.groups if self._current_errors(group))
             self._since_ms = {name: self._since_ms.get(name, now()) for name in rejected}
             if self._since_ms and self._retry_timer is None:
@@ -125,11 +127,14 @@ class RoutingComponent(Component):
         """Update the failures that are reported to the core. Returns whether they have changed."""
         if not (self._since_ms or self._failures):
             return False
-        before, self._failures = self._failures, {}
+        before = self._failures
+        self._failures = {}
         for group in self._member.desired.core.groups:
-            name, known = group.name, before.get(group.name)
+            name = group.name
+            known = before.get(group.name)
             errors = self._current_errors(group)
-            backoff, untried = self._backoffs.setdefault(name, FailureBackoff()), name not in self._latest
+            backoff = self._backoffs.setdefault(name, FailureBackoff())
+            untried = name not in self._latest
             if known and untried and not known.untried:
                 backoff.fail(now())
             if known and untried and known.circumstances == self._circumstances(group) and backoff.active(now()):

@@ -54,7 +54,8 @@ def _parser() -> argparse.ArgumentParser:
     )
     text = "host units that a group may name, as globs (ssh,openvpn@*); default: all that a node does not need"
     add("--host-services", type=_globs, default=host_units.ALL, metavar="GLOB[,GLOB]", help=text)
-    level, log_format = os.environ.get("LOG_LEVEL", "INFO"), os.environ.get("LOG_FORMAT", "text")
+    level = os.environ.get("LOG_LEVEL", "INFO")
+    log_format = os.environ.get("LOG_FORMAT", "text")
     add("--log-level", type=_one_of(logs.LEVELS), default=level, metavar="LEVEL", help=f"{', '.join(logs.LEVELS)}")
     add("--log-format", type=_one_of(logs.FORMATS), default=log_format, metavar="FORMAT", help="text or json")
     return parser

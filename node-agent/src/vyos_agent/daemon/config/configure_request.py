@@ -191,7 +191,8 @@ def without_targets(desired: DesiredCluster, shared: set[str], previous: Desired
     """
     if not desired.config.unicast:
         return desired
-    nodes, known = dict(desired.config.nodes), previous.config.nodes if previous else {}
+    nodes = dict(desired.config.nodes)
+    known = previous.config.nodes if previous else {}
     for member in desired.config.members:
         if member not in nodes or shared.intersection(nodes[member]):
             candidates = dict.fromkeys((*nodes.pop(member, ()), *known.get(member, ())))

@@ -80,7 +80,8 @@ def main() -> None:
     except FileError as error:
         json.dump({"error": str(error)}, sys.stdout)
         return
-    config, key_set = node_config.to_dict(desired.config), node_config.to_dict(desired.keys)
+    config = node_config.to_dict(desired.config)
+    key_set = node_config.to_dict(desired.keys)
     json.dump({"config": config, "keys": key_set, "warnings": warnings}, sys.stdout)
 
 

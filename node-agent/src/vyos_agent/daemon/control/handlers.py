@@ -39,7 +39,8 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         return await daemon.status(request.after, request.timeout_ms / 1000)
 
     async def history(request: protocol.HistoryRequest) -> protocol.HistoryAnswer:
-        cluster, group = request.cluster, request.group
+        cluster = request.cluster
+        group = request.group
         histories = tuple(_of_group(c, group) for c in daemon.history(cluster) if group in (None, *c.groups))
         if not histories and (cluster, group) != (None, None):
             raise RequestError(_not_a_member(daemon, cluster, group))

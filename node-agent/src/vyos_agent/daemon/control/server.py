@@ -24,7 +24,8 @@ logger = logging.getLogger(__name__)
 
 CONNECTIONS_MAX = 16
 """Maximum number of concurrent clients (docs/control-socket.md)."""
-PRIVATE, GROUP = 0o600, 0o660
+PRIVATE = 0o600
+GROUP = 0o660
 
 Handlers = Mapping[type[protocol.Request], Callable[[Any], Awaitable[protocol.Answer]]]
 """The handler function for each type of request."""

@@ -30,7 +30,8 @@ WAITS = (0.25, 0.25, 0.5)
 LATE_MS = 10_000
 """A reply that is up to this late counts for a later run. An upload can fill a modem's buffer for seconds, and another
 owner would be no faster."""
-TTL, DONT_FRAGMENT = 64, 0x4000
+TTL = 64
+DONT_FRAGMENT = 0x4000
 _ECHO = struct.Struct("!BxHHH4s8s")
 """Type, checksum, identifier, sequence number, a tag for the socket's filter, and a random token for each request."""
 _TAG = b"VYCF"
@@ -72,7 +73,8 @@ class Client:
     """Runs one forwarding check, in the event loop's thread."""
 
     def __init__(self, links: Links, addresses: NodeAddresses) -> None:
-        self._links, self._addresses = links, addresses
+        self._links = links
+        self._addresses = addresses
         self._sockets: dict[int, socket.socket] = {}
         self._identifiers = itertools.count(secrets.randbits(16))
         self._pending: dict[bytes, _Pending] = {}
@@ -93,7 +95,8 @@ class Client:
     async def _run(
         self, probe: ForwardingProbe, paths: Mapping[int, _Path], targets: list[IpAddress], timeout_s: float
     ) -> bool:
-        forwarded, owner_replies = self._forwarded, list[tuple[_Path, asyncio.Event]]()
+        forwarded = self._forwarded
+        owner_replies = list[tuple[_Path, asyncio.Event]]()
         for attempt, share in enumerate(WAITS):
             for target in targets:
                 self._send(paths[target.version], target, probe.size, forwarded)
@@ -138,7 +141,8 @@ class Client:
         return min(usable, key=lambda entry: (entry.deprecated, entry.address.startswith("fd"))).ip if usable else None
 
     def _send(self, path: _Path, target: IpAddress, size: int, replied: asyncio.Event) -> None:
-        token, ethertype = secrets.token_bytes(8), _FAMILIES[target.version].ethertype
+        token = secrets.token_bytes(8)
+        ethertype = _FAMILIES[target.version].ethertype
         self._pending[token] = _Pending(now(), replied)
         # With a new identifier, the request is a new connection, which the firewall and NAT must handle.
         packet = _request(path.source, target, next(self._identifiers) & 0xFFFF, token, size)
@@ -167,11 +171,13 @@ class Client:
 
 def _request(source: IpAddress, target: IpAddress, identifier: int, token: bytes, size: int) -> bytes:
     """Build an IP packet of `size` bytes. Its padding is zeros, which do not change the checksum."""
-    family, addresses = _FAMILIES[target.version], source.packed + target.packed
+    family = _FAMILIES[target.version]
+    addresses = source.packed + target.packed
     length = size - family.header_bytes
     if target.version == 4:
         start = struct.pack("!BxHxxHBB", 0x45, size, DONT_FRAGMENT, TTL, socket.IPPROTO_ICMP)
-        header, pseudo_header = start + checksum(start + addresses).to_bytes(2) + addresses, b""
+        header = start + checksum(start + addresses).to_bytes(2) + addresses
+        pseudo_header = b""
     else:
         header = struct.pack("!IHBB", 6 << 28, length, socket.IPPROTO_ICMPV6, TTL) + addresses
         pseudo_header = addresses + struct.pack("!II", length, socket.IPPROTO_ICMPV6)

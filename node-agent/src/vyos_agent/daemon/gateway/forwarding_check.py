@@ -29,9 +29,11 @@ class ForwardingChecks:
     """The forwarding checks with which a standby tests the current owner of one group."""
 
     def __init__(self, new_client: Callable[[], Client], on_change: Callable[[], None]) -> None:
-        self.owner, self.epoch = "", 0
+        self.owner = ""
+        self.epoch = 0
         self.running: dict[RunningCheck, asyncio.Task[None]] = {}
-        self._new_client, self._on_change = new_client, on_change
+        self._new_client = new_client
+        self._on_change = on_change
         self._settings: object = None
         self._handed_over_for: set[str] = set()
         """The failed checks that made this member hand the group over. They prove that its LAN connection works."""
@@ -46,7 +48,10 @@ class ForwardingChecks:
         if (settings := (owner, report.epoch, specs, macs)) != self._settings:
             for task in self.running.values():
                 task.cancel()
-            self._settings, self.owner, self.epoch, self.running = settings, owner, report.epoch, {}
+            self._settings = settings
+            self.owner = owner
+            self.epoch = report.epoch
+            self.running = {}
             for spec in specs:
                 running_check = RunningCheck(spec, lan_works=spec.name in self._handed_over_for)
                 runs = running_check.repeat(self._new_client(), macs, self._on_change)
@@ -101,7 +106,8 @@ class RunningCheck:
 
     async def repeat(self, client: Client, macs: Mapping[Address, bytes], on_change: Callable[[], None]) -> None:
         """Run the check through the owner's `macs` until the task is cancelled, and then close the client."""
-        loop, spec = asyncio.get_running_loop(), self.spec
+        loop = asyncio.get_running_loop()
+        spec = self.spec
         assert isinstance(spec.probe, ForwardingProbe)
         with contextlib.closing(client):
             while True:
@@ -141,4 +147,5 @@ class RunningCheck:
         self._verdict.interrupt()
         self._runs_since_pass += 1
         if self.passes is False or self._runs_since_pass >= self.spec.fall:
-            self._verdict.passes, self.why_undecided = None, why_undecided
+            self._verdict.passes = None
+            self.why_undecided = why_undecided

@@ -62,8 +62,12 @@ class LocalGateway:
         on_change: Callable[[], None],
     ) -> None:
         """`on_change` is called when `health` or `problems` may have changed, but not by `update`."""
-        self._profile_reader, self._config, self._group, self._on_change = profile_reader, config, group, on_change
-        self._served, self._codec = served, profile.Codec(group)
+        self._profile_reader = profile_reader
+        self._config = config
+        self._group = group
+        self._on_change = on_change
+        self._served = served
+        self._codec = profile.Codec(group)
         self._invitations: dict[int, bytes] = {}
         """The next hops that this owner invites its standbys to probe, as in `Profile.invitations`."""
         self._accepted: set[int] = set()
@@ -96,8 +100,11 @@ class LocalGateway:
 
     def update(self, report: CoreGroupReport, results: Mapping[str, bool | None]) -> None:
         """Apply the core's latest report, and this member's check results for the group."""
-        before, self._report, self._results = self._report, report, results
-        known, invitations = dict(self._peers), dict[int, bytes]()
+        before = self._report
+        self._report = report
+        self._results = results
+        known = dict(self._peers)
+        invitations = dict[int, bytes]()
         for name in report.profiles.keys() & self._group.members:
             if (decoded := self._codec.decode(report.profiles[name])) is not None:
                 if decoded.invitations:
@@ -242,7 +249,8 @@ class LocalGateway:
                     await self._wake.wait()
 
     async def _inspect(self) -> None:
-        failed, before = bool(self._failed) and not self._owns, self._mine
+        failed = bool(self._failed) and not self._owns
+        before = self._mine
         mine = self._mine = await self._profile_reader.inspect(self._group, self._config, self._role())
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
@@ -258,7 +266,8 @@ class LocalGateway:
                 self._repairs += 1
 
     def _role(self) -> GatewayRole:
-        report, peers = self._report, []
+        report = self._report
+        peers = []
         if report is not None:
             living = report.profiles.keys() & self._peers.keys()
             peers = [self._peers[name] for name in living if self._owns or name == report.owner]
@@ -280,7 +289,9 @@ class LocalGateway:
         """Compare this member's profile with the owner's, or with all peers' if no other member is the owner."""
         if self._mine is None or self._report is None:
             return
-        group, me, owner = self._group, self._config.node, self._report.owner
+        group = self._group
+        me = self._config.node
+        owner = self._report.owner
         problems = list(profile.own_problems(group, me, self._mine, self._config.port))
         for peer in [owner] if owner in self._peers else sorted(self._peers):
             theirs = self._peers[peer]

@@ -63,7 +63,8 @@ class _Neighbor:
     ) -> bool | None:
         """Return whether a host replies; None if a request could not be sent, or the sender has changed."""
         async with self._lock:
-            first, replied = sender(), asyncio.Event()
+            first = sender()
+            replied = asyncio.Event()
             self.listener.want([address])
             list(self.listener.receive())  # discard old frames
             self._readers = self.listener.filenos()
@@ -112,7 +113,8 @@ class NextHopTest:
         """The latest result of a test that this member could run."""
         self._state_s = self._asked_s = self._tested_s = -math.inf
         """When that result was found, when this member last asked from an address, and when it last asked at all."""
-        self._misses, self._replied_s = 0, -math.inf
+        self._misses = 0
+        self._replied_s = -math.inf
         self._ignores_probes = self._has_invited = self._needs_invitation = False
         self._invited: asyncio.Task[None] | None = None
 
@@ -187,7 +189,8 @@ class NextHopTest:
             if time.monotonic() >= self._tested_s + GAP_S:
                 self._record(0 if await self._next_hop.ask(self._address, _no_sender, PROBE_WAITS_S) else MISSES)
         elif NextHop.IGNORES_PROBES in situation.of_peers or NextHop.UNRESOLVED in situation.of_peers:
-            self._misses, self._replied_s = 0, -math.inf
+            self._misses = 0
+            self._replied_s = -math.inf
         if self._misses >= MISSES:
             return NextHop.SILENT if time.monotonic() < self._tested_s + VALID_S else NextHop.UNKNOWN
         return NextHop.REPLIES if time.monotonic() < self._replied_s + VALID_S else NextHop.UNKNOWN

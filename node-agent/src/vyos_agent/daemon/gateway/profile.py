@@ -152,8 +152,10 @@ class Codec:
         uses = interfaces(group)
         probes = (check.probe for check in group.checks if isinstance(check.probe, ForwardingProbe))
         checked = {probe.interface or group.addresses[0].interface for probe in probes} if group.addresses else set()
-        ordered, count = sorted(uses, key=lambda number: uses[number].interface not in checked), _listed_count(group)
-        self._listed, self._unlisted = ordered[:count], sorted(ordered[count:])
+        ordered = sorted(uses, key=lambda number: uses[number].interface not in checked)
+        count = _listed_count(group)
+        self._listed = ordered[:count]
+        self._unlisted = sorted(ordered[count:])
         self._unlisted_key = key(*self._unlisted)
 
     def encode(self, mine: Profile) -> bytes:
@@ -177,7 +179,8 @@ class Codec:
         more = theirs.more_interfaces
         if more is None or more.keys != self._unlisted_key:
             return theirs
-        links, mtus = dict(theirs.interfaces), dict(enumerate(more.mtus))
+        links = dict(theirs.interfaces)
+        mtus = dict(enumerate(more.mtus))
         for number, digit in zip(self._unlisted, more.settings.hex(), strict=False):
             if (settings := int(digit, 16)) != _UNKNOWN:
                 links[number] = Interface(bool(settings & _FORWARDS), mtus.get(settings & ~_FORWARDS, 0), b"")
@@ -282,9 +285,11 @@ def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profil
         if other and other.mac and use.device != use.interface and number not in mine.profile.uplinks:
             message = f"{me} lacks the uplink {use.interface}, which {peer} has: give it the same name on both"
             yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, use.interface, message)
-    my_links, their_links = mine.profile.interfaces | mine.profile.uplinks, theirs.interfaces | theirs.uplinks
+    my_links = mine.profile.interfaces | mine.profile.uplinks
+    their_links = theirs.interfaces | theirs.uplinks
     for number, use in (interfaces(group) | uplinks(group)).items():
-        own, other = my_links.get(number), their_links.get(number)
+        own = my_links.get(number)
+        other = their_links.get(number)
         if own and other and other.forwards and not own.forwards:
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
             message = f"{me} does not forward on {use.device}, as {peer} does: set {sysctl}.forwarding to 1"
@@ -296,7 +301,8 @@ def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profil
         message = f"{me} has no rule for source NAT: load the same firewall as on {peer}"
         yield problem(FailoverReason.NO_NAT, FailoverEffect.RANKS_LOWER, "", message)
     for number, state in mine.profile.next_hops.items():
-        next_hop, hint = mine.next_hops[number], f"check the cable, the switch port and the VLAN of {me}"
+        next_hop = mine.next_hops[number]
+        hint = f"check the cable, the switch port and the VLAN of {me}"
         replies_to_peer = theirs.next_hops.get(number) in (NextHop.REPLIES, NextHop.IGNORES_PROBES)
         if state in (NextHop.SILENT, NextHop.UNRESOLVED) and replies_to_peer:
             message = f"the next hop {next_hop} replies to {peer}, but not to {me}: {hint}"
@@ -325,7 +331,8 @@ def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int)
     yield from mine.link_problems
     for number, state in mine.profile.next_hops.items():
         if state == NextHop.UNRESOLVED:
-            next_hop, hint = mine.next_hops[number], "check the route's via, the interface, its VLAN and the provider"
+            next_hop = mine.next_hops[number]
+            hint = "check the route's via, the interface, its VLAN and the provider"
             message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
             yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RISKS_OUTAGE, next_hop, message)
     with_mac = {number for number, link in mine.profile.uplinks.items() if link.mac}

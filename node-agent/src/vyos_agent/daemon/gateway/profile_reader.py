@@ -51,7 +51,9 @@ class ProfileReader:
     """Inspects this node for all gateways. There is one per daemon, in the event loop's thread."""
 
     def __init__(self, links: Links, addresses: NodeAddresses, sync: SyncProcess) -> None:
-        self._links, self._addresses, self._sync = links, addresses, sync
+        self._links = links
+        self._addresses = addresses
+        self._sync = sync
         self._uplinks = Uplinks(links, addresses)
         self._worker = concurrent.futures.ThreadPoolExecutor(1, "profile_reader", realtime.use_worker_priority)
         self._query = NeighborQuery()
@@ -67,7 +69,8 @@ class ProfileReader:
         for unused in [name for name, test in self._tests.items() if time.monotonic() > test.used_s + UNUSED_S]:
             self._tests.pop(unused).close()
         reading = await self._sync.firewall(config.ignored_chains)
-        ruleset, routes = reading.firewall, profile.tested_routes(group)
+        ruleset = reading.firewall
+        routes = profile.tested_routes(group)
         results = await asyncio.gather(*(self._next_hop(group, route, role) for route in routes.values()))
         mine = Profile(
             interfaces={
@@ -181,7 +184,8 @@ class ProfileReader:
 
 
 def _is_in_subnet(address: IpAddress, shared: Address) -> bool:
-    ip, host_bits = ip_address(shared.ip), address.max_prefixlen - shared.prefix
+    ip = ip_address(shared.ip)
+    host_bits = address.max_prefixlen - shared.prefix
     return ip.version == address.version and not ip.is_link_local and int(ip) >> host_bits == int(address) >> host_bits
 
 

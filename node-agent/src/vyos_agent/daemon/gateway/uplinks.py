@@ -21,7 +21,8 @@ class Uplinks:
     """Looks up this node's uplinks in the daemon's tables of links and addresses. No method blocks."""
 
     def __init__(self, links: Links, addresses: NodeAddresses) -> None:
-        self._links, self._addresses = links, addresses
+        self._links = links
+        self._addresses = addresses
 
     def addresses(self, group: Group) -> UplinkAddresses:
         """Return the addresses that this node has on the uplinks of a group."""
@@ -53,7 +54,9 @@ class Uplinks:
                 message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
                 yield problem(FailoverReason.UPLINK_OVERLAPS, FailoverEffect.RISKS_OUTAGE, uplink.interface, message)
         for uplink in group.uplinks:
-            name, link, device = uplink.interface, self._links.get(uplink.interface), self.device(uplink)
+            name = uplink.interface
+            link = self._links.get(uplink.interface)
+            device = self.device(uplink)
             # Without a virtual MAC, a disabled interface is normal, because the DHCP or PPP client may enable it.
             if link and link.type == ARPHRD_ETHER and not link.up and (link.details.enabled or uplink.mac):
                 message = f"the uplink {name} of {me} is down: set it up, and check its cable"

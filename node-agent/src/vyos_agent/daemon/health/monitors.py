@@ -100,7 +100,9 @@ class ClusterMonitors:
 
     def set(self, addresses: Iterable[str], *, interval_ms: int, dead_ms: int, scope: Callable[[], int]) -> None:
         """Monitor exactly these addresses. `scope()` returns the interface of the link-local ones."""
-        self.interval_ms, self.dead_ms, self.scope = interval_ms, dead_ms, scope
+        self.interval_ms = interval_ms
+        self.dead_ms = dead_ms
+        self.scope = scope
         self._monitors.set(self, dict.fromkeys(addresses))
 
     def close(self) -> None:

@@ -50,7 +50,9 @@ class OwnerPings:
 
     def __init__(self, links: EchoLinks, timeout_ms: int, record_silence: Callable[[float], None]) -> None:
         """`record_silence` gets the milliseconds from each ping to the next reply on any link."""
-        self._links, self._timeout_ms, self._record_silence = links, timeout_ms, record_silence
+        self._links = links
+        self._timeout_ms = timeout_ms
+        self._record_silence = record_silence
         self._devices: Mapping[str, Set[object]] = {}
         self._replied_at: dict[str, int] = {}
         """The number of the last ping to which each link has replied."""
@@ -59,13 +61,15 @@ class OwnerPings:
         """Ping forever. The full rate is used only while two independent links reply."""
         reported = None
         while True:
-            self._devices, self._replied_at = self._links.reopen(), {}
+            self._devices = self._links.reopen()
+            self._replied_at = {}
             for link in self._devices:
                 self._links.send(link)
             yield self._timeout_ms / PINGS_PER_TIMEOUT
             self._read(self._devices, 0)
             if (problem := self._problem()) is None:
-                problem, reported = (yield from self._at_full_rate()), None
+                problem = yield from self._at_full_rate()
+                reported = None
             if problem is not reported:
                 yield EchoesChanged(reported := problem)
             yield DISARMED_GAP_MS

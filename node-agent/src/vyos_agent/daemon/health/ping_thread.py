@@ -134,7 +134,8 @@ class PingThread:
             self._sockets.close()
 
     def _open(self, index: int, source: str, owner: str) -> _Link:
-        version, secret = 6 if ":" in owner else 4, secrets.token_bytes(8)
+        version = 6 if ":" in owner else 4
+        secret = secrets.token_bytes(8)
         if version == 4:
             sender = self._socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
         else:

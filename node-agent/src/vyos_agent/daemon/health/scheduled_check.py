@@ -52,7 +52,8 @@ class ScheduledCheck:
         """Run the check periodically, first after `first_s`. A check that has run before keeps its verdict."""
         self.stop()
         self.spec = spec
-        self._verdict.fall, self._verdict.rise = spec.fall, spec.rise
+        self._verdict.fall = spec.fall
+        self._verdict.rise = spec.rise
         if spec.when == "Owner" and not self._owned.is_set() and self.passes is None:
             self._verdict.assume()
         self._task = asyncio.get_running_loop().create_task(self._repeat(probe, first_s), name=f"check {spec.name}")
@@ -139,14 +140,16 @@ class ScheduledCheck:
         """Record the result of a run. A failing check reports a new error only after it has occurred twice in a row."""
         if problem is None:
             return
-        repeated, self._latest_result = problem == self._latest_result, problem
+        repeated = problem == self._latest_result
+        self._latest_result = problem
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
         if self._verdict.record(not problem, now()) or self._relent() or new_cause:
             self._set_problem(problem)
 
     def _set_problem(self, problem: str) -> None:
-        before, self.problem = self.problem, problem
+        before = self.problem
+        self.problem = problem
         if problem:
             self._log.warning("check %s fails: %s", self.spec.name, problem)
         elif before:

@@ -32,7 +32,8 @@ STALL_MS = 600
 """How late a renewal may be. Half of this time allows for a busy machine, and the other half for a slow systemd."""
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
-SLEEP, NOTHING = ["/bin/sleep", "2147483647"], ["/bin/true"]
+SLEEP = ["/bin/sleep", "2147483647"]
+NOTHING = ["/bin/true"]
 USEC_PER_MS = 1000
 TRIES = 3
 STOPPER_PREFIX = "vyos-cluster-stop-"
@@ -73,11 +74,14 @@ class ServiceLease:
             return
         try:
             await self.disarm()
-            self._units, self._life_ms = units, life
+            self._units = units
+            self._life_ms = life
             lease = f"vyos-cluster-lease-{self._name}-{_digest(*units, str(life))}.service"
             await self.sweep(but=lease)
             await self._make(lease, units, life)
-            self._armed, self._armed_ms, self._logged = lease, at_ms, False
+            self._armed = lease
+            self._armed_ms = at_ms
+            self._logged = False
         except SystemdError as error:
             if not self._logged:
                 self._logged = True
@@ -99,7 +103,8 @@ class ServiceLease:
         """End the lease without stopping the services. Raises SystemdUnreachable."""
         if self._renewal is not None:
             await asyncio.gather(self._renewal, return_exceptions=True)
-        lease, self._armed = self._armed, None
+        lease = self._armed
+        self._armed = None
         if lease is not None:
             await self._end(lease)
 

@@ -222,7 +222,8 @@ class HostServices:
     ) -> None:
         """`allowed` are the units that clusters may use. The other parameters are for tests."""
         self._allowed = allowed or HostUnits()
-        self._address, self._client = address, client
+        self._address = address
+        self._client = client
         self._times = times
         self._systemd: Systemd | None = None
         self._clusters: list[ClusterServices] = []

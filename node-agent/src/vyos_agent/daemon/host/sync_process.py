@@ -37,7 +37,8 @@ HUNG_S = 90.0
 """How long an unresponsive process gets before it is killed. It may only be waiting for a processor."""
 END_S = 10.0
 """How long the process may clean up conntrack entries before it exits. 200,000 entries take several seconds."""
-RETRY_MS, RETRY_MAX_MS = 1_000, 30_000
+RETRY_MS = 1_000
+RETRY_MAX_MS = 30_000
 
 
 class SyncProcess:
@@ -114,8 +115,13 @@ class SyncProcess:
             self._ending.add(self._task)
             self._task.add_done_callback(self._ended)
             self._task.cancel()
-            self._task, self.states, self.problem, self._firewalls = None, {}, "", {}
-            self._listing, self._announced, self._has_copies = 0, 0, False
+            self._task = None
+            self.states = {}
+            self.problem = ""
+            self._firewalls = {}
+            self._listing = 0
+            self._announced = 0
+            self._has_copies = False
             asyncio.get_running_loop().call_soon(self._notify)
         self._changed.set()
 
@@ -124,7 +130,8 @@ class SyncProcess:
         self._notify()
 
     async def _keep(self) -> None:
-        backoff, loop = Backoff(RETRY_MS, RETRY_MAX_MS), asyncio.get_running_loop()
+        backoff = Backoff(RETRY_MS, RETRY_MAX_MS)
+        loop = asyncio.get_running_loop()
         while True:
             began_s = loop.time()
             try:
@@ -133,7 +140,9 @@ class SyncProcess:
                 outcome = f"cannot be started ({error.strerror})"
             logger.error("the sync process %s; starting it again", outcome)
             self._errors += collections.Counter([SyncError.ENDED]) + collections.Counter(self._reported_errors)
-            self._reported_errors, self._listing, self._announced = {}, 0, 0
+            self._reported_errors = {}
+            self._listing = 0
+            self._announced = 0
             self._update({}, f"its sync process {outcome}: see the log of the agent")
             if loop.time() - began_s > RETRY_MAX_MS / 1000:
                 backoff.worked()
@@ -141,7 +150,8 @@ class SyncProcess:
 
     async def _run(self) -> str:
         """Run one process, and return how it has ended. Raises OSError."""
-        loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(LINE_MAX)
+        loop = asyncio.get_running_loop()
+        reader = asyncio.StreamReader(LINE_MAX)
         # Starting a process blocks. If this task is cancelled meanwhile, the closed pipes make the process exit.
         process = await asyncio.to_thread(_start)
         reading, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), process.stdout)
@@ -183,8 +193,10 @@ class SyncProcess:
             if not line.endswith(b"\n"):
                 self._update({}, "its sync process has ended: see the log of the agent")
                 return False
-            report, limit_s = msgspec.json.decode(line, type=SyncReport), LATE_S
-            self._reported_errors, self._listing = report.errors, report.listing
+            report = msgspec.json.decode(line, type=SyncReport)
+            limit_s = LATE_S
+            self._reported_errors = report.errors
+            self._listing = report.listing
             if report.firewalls is not None:
                 self._firewalls = {reading.ignored_chains: reading for reading in report.firewalls}
             for sysctl, wanted_bytes in report.capped_buffers.items():
@@ -198,7 +210,8 @@ class SyncProcess:
                 asyncio.get_running_loop().call_soon(self._apply)  # `_apply` may cancel this task
 
     def _update(self, states: dict[GroupKey, GroupState], problem: str) -> None:
-        self.states, self.problem = states, problem
+        self.states = states
+        self.problem = problem
         self._notify()
 
     def _notify(self) -> None:

@@ -25,8 +25,11 @@ from vyos_api.runtime.backoff import Backoff
 SYSTEM_BUS = "unix:path=/run/dbus/system_bus_socket"
 """The host's D-Bus socket, unless DBUS_SYSTEM_BUS_ADDRESS is set (dbus-daemon(1)). The chart mounts its directory, so
 that a new socket is found after a restart of dbus."""
-BUS, BUS_PATH = "org.freedesktop.DBus", "/org/freedesktop/DBus"
-SYSTEMD, PATH, MANAGER = "org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"
+BUS = "org.freedesktop.DBus"
+BUS_PATH = "/org/freedesktop/DBus"
+SYSTEMD = "org.freedesktop.systemd1"
+PATH = "/org/freedesktop/systemd1"
+MANAGER = "org.freedesktop.systemd1.Manager"
 PROPERTIES = "org.freedesktop.DBus.Properties"
 UNITS = "org.freedesktop.systemd1.Unit"
 CALL_S = 10.0
@@ -177,7 +180,8 @@ class Systemd:
         if state.load == NOT_FOUND.load:
             return AffectedUnits(frozenset({unit, state.id} - {""}))
         first = await self._properties(state.path)
-        stopped, waiting = set(_listed(first, "Conflicts")), set(_listed(first, *STOPPED_WITH))
+        stopped = set(_listed(first, "Conflicts"))
+        waiting = set(_listed(first, *STOPPED_WITH))
         while waiting - stopped and len(stopped) < AFFECTED_MAX:
             other = min(waiting - stopped)
             stopped.add(other)

@@ -158,7 +158,9 @@ class UnitGroup:
             self._ran = {unit: since_s for unit, since_s in self._ran.items() if unit in wanted}
             self.started.intersection_update(wanted)
             self._finished_oneshots.intersection_update(wanted)
-        self._wanted, self._units, self._life_ms = wanted, known, life_ms
+        self._wanted = wanted
+        self._units = known
+        self._life_ms = life_ms
         self._changed.set()
         self.check_soon()
 
@@ -205,7 +207,8 @@ class UnitGroup:
     async def _round(self) -> None:
         """Apply the wanted state once, and then wait for a change, a signal or the next periodic check."""
         assert self._wanted is not None
-        seen, self._acted = self._signals, False
+        seen = self._signals
+        self._acted = False
         self._report(*await self._pass(self._wanted))
         self._backoff.worked()
         if self._acted:

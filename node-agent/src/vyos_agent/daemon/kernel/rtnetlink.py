@@ -37,7 +37,8 @@ do not store it. There, a restarted daemon cannot recognize the addresses of its
 READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
 RTEXT_FILTER_SKIP_STATS = 8
-ARPHRD_ETHER, ARPHRD_LOOPBACK = 1, 772
+ARPHRD_ETHER = 1
+ARPHRD_LOOPBACK = 772
 IFADDRMSG = struct.Struct("=BBBBI")
 """struct ifaddrmsg: family, prefix length, flags, scope, interface index."""
 _PEER_ADDRESS, _LOCAL_ADDRESS, _BROADCAST, _LIFETIMES, _ADDRESS_FLAGS, _ADDRESS_PROTOCOL = 1, 2, 4, 6, 8, 11

@@ -50,7 +50,9 @@ class AddressChecks:
         `on_mac_conflict()` is called each time that another node sends from a virtual MAC address of this one.
         The other functions are those of `ClusterProbes`."""
         self._prober = prober
-        self._on_conflict, self._on_mac_conflict, self._on_used = on_conflict, on_mac_conflict, on_used
+        self._on_conflict = on_conflict
+        self._on_mac_conflict = on_mac_conflict
+        self._on_used = on_used
         self._asking: set[asyncio.Task[None]] = set()
         """The checks of the LAN that are in progress."""
         self._announce = announce

@@ -22,11 +22,15 @@ from vyos_api.agent.node_config import Address, Macvlan
 
 logger = logging.getLogger(__name__)
 
-ETH_P_ARP, ETH_P_RARP, ETH_P_IPV6 = 0x0806, 0x8035, 0x86DD
+ETH_P_ARP = 0x0806
+ETH_P_RARP = 0x8035
+ETH_P_IPV6 = 0x86DD
 BROADCAST = b"\xff" * 6
 ARP = struct.Struct("!HHBBH6s4s6s4s")
 """An ARP packet (RFC 826): hardware and protocol types, their lengths, operation, sender and target."""
-ARP_REQUEST, ARP_REPLY, RARP_REQUEST = 1, 2, 3
+ARP_REQUEST = 1
+ARP_REPLY = 2
+RARP_REQUEST = 3
 ALL_NODES = ipaddress.IPv6Address("ff02::1")
 ALL_NODES_MAC = b"\x33\x33\x00\x00\x00\x01"
 """Ethernet address of all IPv6 nodes (RFC 2464 section 7)."""
@@ -67,7 +71,8 @@ class Announcer:
 
     def announce(self, address: Address, *, with_reply: bool = True) -> bool:
         """Announce an address once, unless its interface is down. Returns whether a frame was sent."""
-        link, virtual = self._link_named(address.interface), address.macvlan
+        link = self._link_named(address.interface)
+        virtual = address.macvlan
         if link is None or not link.on_ethernet:
             return False
         source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac)) if virtual else link
@@ -84,7 +89,8 @@ class Announcer:
 
     def teach_switches(self, macvlan: Macvlan) -> None:
         """Broadcast a reverse ARP frame from a virtual MAC, as QEMU does. Switches learn the MAC; hosts ignore it."""
-        link, mac = self._link_named(macvlan.interface), packed(macvlan.mac)
+        link = self._link_named(macvlan.interface)
+        mac = packed(macvlan.mac)
         if link is not None and link.on_ethernet:
             body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, RARP_REQUEST, mac, bytes(4), mac, bytes(4))
             self._send(link, BROADCAST + mac + struct.pack("!H", ETH_P_RARP) + body)

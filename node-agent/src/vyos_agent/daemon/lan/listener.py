@@ -33,9 +33,14 @@ SOLICITED_NODE = ipaddress.IPv6Address("ff02::1:ff00:0")
 ETHERNET = 14
 GROUP_BIT = 1
 """Set in the first byte of a broadcast or multicast MAC address."""
-ARP_OPERATION, ARP_SENDER_IP = ETHERNET + 7, ETHERNET + 14
-IPV6_NEXT, IPV6_SOURCE, IPV6_DESTINATION, IPV6_BODY = ETHERNET + 6, ETHERNET + 8, ETHERNET + 24, ETHERNET + 40
-NA_TARGET, NA_OPTIONS = IPV6_BODY + 8, IPV6_BODY + 24
+ARP_OPERATION = ETHERNET + 7
+ARP_SENDER_IP = ETHERNET + 14
+IPV6_NEXT = ETHERNET + 6
+IPV6_SOURCE = ETHERNET + 8
+IPV6_DESTINATION = ETHERNET + 24
+IPV6_BODY = ETHERNET + 40
+NA_TARGET = IPV6_BODY + 8
+NA_OPTIONS = IPV6_BODY + 24
 KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
 """The EtherType of the replies for each IP version."""
 HOST_PREFIX = 32
@@ -90,7 +95,8 @@ class NeighborListener:
 
     def want(self, ips: Collection[IpAddress]) -> None:
         """Listen for these addresses only; the kernel drops other packets. After an OSError, close the listener."""
-        before, self._wanted = self._wanted, frozenset(ips)
+        before = self._wanted
+        self._wanted = frozenset(ips)
         for kind in {KINDS[ip.version] for ip in before ^ self._wanted}:
             socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
 
@@ -193,7 +199,8 @@ def _arp(data: bytes) -> NeighborReply | None:
 def _na(data: bytes) -> NeighborReply | None:
     if len(data) < NA_OPTIONS:
         return None
-    ip, mac = ipaddress.IPv6Address(data[NA_TARGET:NA_OPTIONS]), data[6:12]
+    ip = ipaddress.IPv6Address(data[NA_TARGET:NA_OPTIONS])
+    mac = data[6:12]
     option = data[NA_OPTIONS : NA_OPTIONS + 8]
     if len(option) == 8 and option[:2] == bytes([announcer.TARGET_LINK_LAYER_ADDRESS, 1]):
         mac = option[2:]

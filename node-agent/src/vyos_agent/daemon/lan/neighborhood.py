@@ -118,7 +118,9 @@ class Neighborhood:
 
     def __init__(self, links: Links, addresses: NodeAddresses, announcer: Announcer, prober: Prober) -> None:
         self._prober = prober
-        self._links, self._addresses, self._budget = links, addresses, announcer.budget
+        self._links = links
+        self._addresses = addresses
+        self._budget = announcer.budget
         self._query = NeighborQuery()
         self._ports: dict[str, _Port] = {}
 

@@ -153,7 +153,8 @@ class AddressProbe:
         only_owner = bool(self.heard or self.owner_macs) and self.heard <= owner_macs
         dropped = self.mac is not None and not self.reached and only_owner
         if dropped or not self.heard:
-            self.misses, self.passes = self.misses + 1, 0
+            self.misses = self.misses + 1
+            self.passes = 0
             missing = ProbeFailure.VIRTUAL_MAC_DROPPED if dropped else ProbeFailure.NO_ANSWER
             return missing if self.misses >= MISSES else self.verdict
         self.misses, self.passes = 0, self.passes + 1
@@ -228,7 +229,8 @@ class Prober:
         self, link_named: Callable[[str | None], Link | None], own_addresses: Callable[[int], Iterable[KernelAddress]]
     ) -> None:
         """`link_named(name)` returns an interface, or None. `own_addresses(index)` returns its own addresses."""
-        self._link_named, self._own_addresses = link_named, own_addresses
+        self._link_named = link_named
+        self._own_addresses = own_addresses
         self._loop = asyncio.get_running_loop()
         self._query = NeighborQuery()
         self._probes: list[AddressProbe] = []
@@ -264,7 +266,9 @@ class Prober:
             probe = cluster.probes.get(address) or AddressProbe(address, cluster)
             if probe.role != role or address not in cluster.probes:
                 cluster.probes[address] = probe
-                probe.role, probe.since_ms, probe.begun_ms = role, at_ms, None
+                probe.role = role
+                probe.since_ms = at_ms
+                probe.begun_ms = None
                 probe.verdict = None
                 probe.misses = probe.passes = 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
@@ -327,7 +331,8 @@ class Prober:
             silent: dict[Address, bytes] = {}
             for attempt in range(2 * PROBES if known else PROBES):
                 if attempt == PROBES:
-                    silent, known = {address: known[address] for address in known.keys() - duplicates.keys()}, {}
+                    silent = {address: known[address] for address in known.keys() - duplicates.keys()}
+                    known = {}
                     if not silent:
                         break
                 sent = False
@@ -448,7 +453,11 @@ class Prober:
             self._query.ask(ip, link, sender)
 
     def _begin(self, probe: AddressProbe, at_ms: int) -> None:
-        probe.begun_ms, probe.asked, probe.heard, probe.owner_macs, probe.peer_ip = at_ms, 0, set(), set(), None
+        probe.begun_ms = at_ms
+        probe.asked = 0
+        probe.heard = set()
+        probe.owner_macs = set()
+        probe.peer_ip = None
         if not probe.role.mine and probe.role.owner is not None:
             text = probe.cluster.peer_ip(probe.role.owner, probe.interface)
             probe.peer_ip = ipaddress.ip_address(text) if text is not None else None
@@ -457,7 +466,8 @@ class Prober:
         if verdict is probe.verdict:
             return False
         probe.verdict = verdict
-        name, address = probe.cluster.name, probe.address.ip
+        name = probe.cluster.name
+        address = probe.address.ip
         if verdict is None:
             ClusterLogger(logger, name).info("%s: the replies on the LAN are correct again", address)
         else:

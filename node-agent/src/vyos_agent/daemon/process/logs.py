@@ -49,7 +49,8 @@ class Queued(logging.handlers.QueueHandler):
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
         """Format the message now, because its arguments may change before it is written."""
-        record.msg, record.args = record.getMessage(), None
+        record.msg = record.getMessage()
+        record.args = None
         return record
 
     def enqueue(self, record: logging.LogRecord) -> None:

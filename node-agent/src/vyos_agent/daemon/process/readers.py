@@ -16,9 +16,11 @@ class BatchingReader:
 
     def __init__(self, descriptor: int, read: Callable[[], bool]) -> None:
         """`read()` returns whether it has left packets in the socket."""
-        self._descriptor, self._read = descriptor, read
+        self._descriptor = descriptor
+        self._read = read
         self._loop = asyncio.get_running_loop()
-        self._window_end_s, self._wakeups = 0.0, 0
+        self._window_end_s = 0.0
+        self._wakeups = 0
         self._pause: asyncio.TimerHandle | None = None
         self._is_closed = False
         self._listen()
@@ -36,11 +38,13 @@ class BatchingReader:
         self._loop.add_reader(self._descriptor, self._readable)
 
     def _readable(self) -> None:
-        has_backlog, now_s = self._read(), self._loop.time()
+        has_backlog = self._read()
+        now_s = self._loop.time()
         if now_s >= self._window_end_s:
             # A flood that still fills every pause begins the next window with a pause, too.
             is_flooded = self._wakeups > WAKEUPS_MAX + WINDOW_S / PAUSE_S / 2 and now_s < self._window_end_s + WINDOW_S
-            self._window_end_s, self._wakeups = now_s + WINDOW_S, WAKEUPS_MAX * is_flooded
+            self._window_end_s = now_s + WINDOW_S
+            self._wakeups = WAKEUPS_MAX * is_flooded
         self._wakeups += 1
         if self._wakeups > WAKEUPS_MAX and not (has_backlog or self._is_closed):
             self._loop.remove_reader(self._descriptor)

@@ -50,13 +50,15 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
 
 def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
     """Yield the links that lose frames, the ports that are at fault, and the commands that override such verdicts."""
-    me, without_multicast = core.me, _heard_by_unicast_only(report)
+    me = core.me
+    without_multicast = _heard_by_unicast_only(report)
     senders: dict[tuple[str, LinkProblem], list[str]] = {}
     for (interface, peer), state in sorted(report.link_problems.items()):
         if state is not LinkProblem.SILENT or peer not in without_multicast:  # that is a problem of its own
             senders.setdefault((interface, state), []).append(peer)
     for (interface, state), peers in senders.items():
-        names, hint = ", ".join(peers), "check the cables, switch ports, VLANs and firewalls at both ends"
+        names = ", ".join(peers)
+        hint = "check the cables, switch ports, VLANs and firewalls at both ends"
         lossy_link = Problem(
             kind=ProblemKind.LINK,
             name=interface,
@@ -156,9 +158,11 @@ def _of_quorum(me: str, report: NodeReport, witness: str | None) -> Iterator[Pro
         )
     elif quorum.spare < 1:
         missed = ", ".join(peer.name for peer in report.peers if peer.state is not Liveness.ALIVE)
-        cause, hint = f" without {missed}", "start it, or restore the network to it"
+        cause = f" without {missed}"
+        hint = "start it, or restore the network to it"
         if not missed:
-            cause, hint = f" for {me}", "let it exchange heartbeats with all members, add one, or change spec.quorum"
+            cause = f" for {me}"
+            hint = "let it exchange heartbeats with all members, add one, or change spec.quorum"
         yield Problem(
             kind=ProblemKind.VOTES,
             name="",

@@ -124,7 +124,8 @@ class History:
         """Record a change of state."""
         if decision.before is decision.after:
             return
-        before, after = decision.before in OWNING, decision.after in OWNING
+        before = decision.before in OWNING
+        after = decision.after in OWNING
         if after and not before:
             self._taken(decision, context)
         elif before and not after:
@@ -188,7 +189,8 @@ class History:
             self._moves.append(move)
         elif decision.before in _UNDER_WAY and move is not None:
             # A handover that was only requested has changed nothing, so it is not recorded as a move.
-            move.kind, move.outcome = MoveKind.KEPT, decision.reason
+            move.kind = MoveKind.KEPT
+            move.outcome = decision.reason
             self._close(decision.group, Step.KEPT, context.at_ms)
 
     def _released(self, decision: Decided, context: MoveContext) -> None:
@@ -204,7 +206,8 @@ class History:
         move.record(Step.LET_GO, context.at_ms)
 
     def _begin(self, kind: MoveKind, decision: Decided, context: MoveContext) -> MoveRecord:
-        group, when = decision.group, (context.at_ms, context.wall_ms)
+        group = decision.group
+        when = (context.at_ms, context.wall_ms)
         addresses = frozenset(context.addresses)
         move = MoveRecord(group, kind, decision.reason, decision.peer, decision.epoch, *when, addresses)
         self._open[group] = move

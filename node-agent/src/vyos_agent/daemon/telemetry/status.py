@@ -37,7 +37,8 @@ def cluster(
     connections: Mapping[str, GroupState],
 ) -> protocol.ClusterStatus:
     """Return the status of one cluster from its report, `reported`, and the core's report."""
-    written, known = {group.name: group for group in config.groups}, {group.name: group for group in report.groups}
+    written = {group.name: group for group in config.groups}
+    known = {group.name: group for group in report.groups}
     return protocol.ClusterStatus(
         cluster=config.cluster,
         generation=report.generation,
@@ -121,7 +122,8 @@ def _of_standbys(
         yield problem("", FailoverReason.NO_STANDBY, FailoverEffect.RISKS_OUTAGE, message)
     unhealthy = FailoverReason.STANDBY_UNHEALTHY
     for standby in standbys:
-        name, hint = standby.name, "vyos-cluster status there has the details"
+        name = standby.name
+        hint = "vyos-cluster status there has the details"
         if name == me:
             continue
         if not standby.candidate:

@@ -70,13 +70,15 @@ class DatagramReader:
         It takes one datagram from each socket in turn, so that a flood on one interface does not block the others.
         """
         wall_ns = self._clock.time_ns()
-        before_ns, self._offset_ns = self._offset_ns, wall_ns - self._clock.monotonic_ns()
+        before_ns = self._offset_ns
+        self._offset_ns = wall_ns - self._clock.monotonic_ns()
         stepped = abs(self._offset_ns - before_ns) > STEP_NS
         floor = now if stepped or self._drained_ms is None else self._drained_ms
         self._drained_ms = now
         frames: dict[tuple[int, bytes], Datagram] = {}
         copies: collections.Counter[tuple[int, bytes]] = collections.Counter()
-        frames_left, copies_left = FRAMES_MAX, COPIES_MAX
+        frames_left = FRAMES_MAX
+        copies_left = COPIES_MAX
         while copies_left > 0 and (ready := self._poll.poll(0)[:frames_left]):
             for descriptor, _ in ready:
                 link, sock = self._sockets[descriptor]

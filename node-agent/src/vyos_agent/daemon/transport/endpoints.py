@@ -72,7 +72,8 @@ class Endpoints:
 
 def endpoints_of(desired: DesiredCluster) -> Endpoints:
     """Return the endpoints and the key of a configuration."""
-    config, key = desired.config, desired.keys.send
+    config = desired.config
+    key = desired.keys.send
     group = str(ipaddress.ip_address(config.mcast_group))
     path = (group, config.port, config.ttl, config.interfaces, config.nodes, config.unicast)
     return Endpoints(*path, key.id, key.secret, config.unicast_addresses)

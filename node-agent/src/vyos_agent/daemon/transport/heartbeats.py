@@ -76,7 +76,8 @@ class Heartbeats:
 
     async def apply(self, desired: DesiredCluster, endpoints: Endpoints) -> None:
         """Open the sockets of these endpoints. Sockets that are no longer needed remain open until `settle`."""
-        self._desired, self.endpoints = desired, endpoints
+        self._desired = desired
+        self.endpoints = endpoints
         await self._open_sockets()
         self._unicast.configure(endpoints.port, endpoints.targets(desired.core.me))
         self._choose_sources()
@@ -178,7 +179,8 @@ class Heartbeats:
         self._silences = {name: (since_ms, 0) for name, (since_ms, _) in self._silences.items()}
 
     def _choose_sources(self) -> None:
-        core, multicast = self._desired.core, self._multicast
+        core = self._desired.core
+        multicast = self._multicast
         self._sources.update(
             self._addresses.entries,
             indexes={link.index for name in self.endpoints.interfaces if (link := self._links.get(name))},
@@ -192,7 +194,8 @@ class Heartbeats:
         """Return the source address for a member's address on a link, and the index of the link's interface."""
         if not isinstance(name, str):
             return (source, 0) if (source := self.source_for(None, address)) else None
-        link, source = self._links.get(name), self.source_for(name, address)
+        link = self._links.get(name)
+        source = self.source_for(name, address)
         return (source, link.index) if link and source else None
 
     def _rejoin_if_silent(self, at_ms: int) -> None:

@@ -17,7 +17,8 @@ def link_problem(
         return interface_down(me, name, exists=link is not None)
     version = 6 if ":" in group else 4
     if families is not None and version not in families:
-        lacks, has = f"IPv{version}", "IPv6" if version == 4 else "IPv4"
+        lacks = f"IPv{version}"
+        has = "IPv6" if version == 4 else "IPv4"
         hint = f"give it one, or set spec.mcastGroup to an {has} group"
         return _problem(name, "NoAddress", f"{name} on {me} has no {lacks} address for mcastGroup {group}: {hint}")
     if error is not None:

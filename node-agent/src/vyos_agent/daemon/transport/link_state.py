@@ -38,14 +38,16 @@ class LinkStates:
 
     def events(self, desired: DesiredCluster) -> list[LinkChanged]:
         """Return the state of every link that this member uses."""
-        self._desired, self._unsure = desired, True
+        self._desired = desired
+        self._unsure = True
         names = dict.fromkeys([*interfaces(desired), *self._heartbeats.core.interfaces])
         self._reported = {name: self._state(name, desired) for name in names}
         return [event for event, _ in self._reported.values()]
 
     def update(self) -> None:
         """Report every link whose state has changed."""
-        self._soon, self._unsure = False, True
+        self._soon = False
+        self._unsure = True
         desired = self._desired
         if desired is None:
             return
@@ -57,7 +59,8 @@ class LinkStates:
 
     def sent(self) -> None:
         """Review the links after a frame, unless multicast sockets accepted both this frame and the previous one."""
-        before, self._unsure = self._unsure, not self._heartbeats.only_multicast_accepted
+        before = self._unsure
+        self._unsure = not self._heartbeats.only_multicast_accepted
         if before or self._unsure:
             self.review()
 
@@ -89,7 +92,8 @@ class LinkStates:
     def _problem(self, me: str, name: LinkName, interface: str) -> Problem | None:
         link = self._links.get(interface)
         heartbeats = self._heartbeats.over(name)
-        group, error = heartbeats.endpoints.group, heartbeats.send_error(interface)
+        group = heartbeats.endpoints.group
+        error = heartbeats.send_error(interface)
         if link is None or interface not in heartbeats.endpoints.addresses:
             families = self._addresses.families(link.index) if link else None
             return link_problem(me, interface, link, group=group, families=families, error=error)

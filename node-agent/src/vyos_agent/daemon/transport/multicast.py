@@ -119,7 +119,8 @@ class Multicast:
 
     def send(self, frames: Mapping[LinkName, Sequence[bytes]]) -> bool:
         """Send a frame's parts on each interface. Returns whether at least one interface accepted all parts."""
-        target, accepted = (self.endpoints.group, self.endpoints.port), False
+        target = (self.endpoints.group, self.endpoints.port)
+        accepted = False
         for link, parts in frames.items():
             accepted |= isinstance(link, str) and self._send(link, parts, target)
         return accepted

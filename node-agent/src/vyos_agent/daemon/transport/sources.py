@@ -37,7 +37,8 @@ class Sources:
         numbered = {(e.index, e.ip.version) for e in present}
         lost = [e for e in self._entries if e.index in indexes and (e.index, e.ip.version) not in numbered]
         self._entries = [e for e in (*present, *lost) if e.address not in shared]
-        self._indexes, self._named = indexes, named
+        self._indexes = indexes
+        self._named = named
 
     def for_group(self, group: str, index: int) -> str | None:
         """Return the source for a multicast group on an interface; None if the node has no suitable address."""

@@ -65,7 +65,8 @@ class OldEndpoints:
         label = self.label(frame.interface)
         if label not in core.interfaces or not (self.sealed(frame.data) or self._rotated(frame.data, core.keyring)):
             return None
-        link, key_id = frame.data[LINK], core.keyring.send_id
+        link = frame.data[LINK]
+        key_id = core.keyring.send_id
         here = self.endpoints.links.index(frame.interface) if frame.interface in self.endpoints.links else NO_LINK
         number = core.interfaces.index(label) if link == here else NO_LINK
         data = wire.reseal(frame.data, number, key_id, core.keyring.keys[key_id])
@@ -116,7 +117,8 @@ class StagedHeartbeats:
         """
         new = endpoints_of(desired)
         if new.reaches(self._endpoints, desired.core.keyring):
-            current, old = self.current, list(self._old)
+            current = self.current
+            old = list(self._old)
         else:
             current = self._new_heartbeats(desired, new)
             old = [self._new_old(self._endpoints, self.current), *self._old]
@@ -136,7 +138,10 @@ class StagedHeartbeats:
                 await stage.heartbeats.apply(desired, stage.endpoints)
         finally:
             self._opening = False
-        self._desired, self._endpoints, self.current, self._old = desired, endpoints, current, old
+        self._desired = desired
+        self._endpoints = endpoints
+        self.current = current
+        self._old = old
         if self._listening:
             self.listen()
         self._update_core()
@@ -259,7 +264,8 @@ class StagedHeartbeats:
         return OldEndpoints(endpoints, self._count, heartbeats)
 
     def _update_core(self) -> None:
-        core, old = self._desired.core, self.old_links
+        core = self._desired.core
+        old = self.old_links
         self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *old), former=old)
 
     def _is_current(self, frame: Datagram, old: OldEndpoints) -> bool:

@@ -62,7 +62,9 @@ class UnicastPort:
 
     def configure(self, port: int, targets: Mapping[LinkName, tuple[str, ...]]) -> None:
         """Set the port and the other members' addresses on each link; without addresses, unicast is not used."""
-        self.port, self.targets, self._ancillary = port, targets, {}
+        self.port = port
+        self.targets = targets
+        self._ancillary = {}
         self._links = {address: link for link, ips in targets.items() for address in ips}
         self._failing = {address: error for address, error in self._failing.items() if address in self._links}
         if not self.used:

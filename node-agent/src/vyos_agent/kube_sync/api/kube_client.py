@@ -159,7 +159,8 @@ class Api:
 
         # Renewals keep their connection open, to avoid a TLS handshake each time. Other requests usually follow a fault
         # that may have broken an idle connection, so their connections expire quickly.
-        self._client, self._renewals = client(idle_s=5), client(idle_s=limits.AGENT_LEASE_S)
+        self._client = client(idle_s=5)
+        self._renewals = client(idle_s=limits.AGENT_LEASE_S)
         self._watched: dict[WatchedKind, tuple[Any, Any]] = {
             WatchedKind.CONFIG_MAP: (ConfigMap, {names.LABEL_NODE: names.short(node)}),
             WatchedKind.LEASE: (
@@ -277,7 +278,8 @@ def _object(resource: Any) -> WatchedObject:
 
 
 def _lease(resource: Any) -> Lease:
-    meta, spec = resource.metadata, resource.spec
+    meta = resource.metadata
+    spec = resource.spec
     generation = (meta.annotations or {}).get(names.ANNOTATION_GENERATION, "")
     return Lease(
         name=meta.name,

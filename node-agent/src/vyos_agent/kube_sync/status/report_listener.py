@@ -55,6 +55,7 @@ class ReportListener:
         if not shared.connected:
             logger.info("connected to the daemon on %s (version %s)", newest.node, newest.agent_version)
         changed = newest != shared.report or not shared.connected
-        shared.report, shared.connected = newest, True
+        shared.report = newest
+        shared.connected = True
         if changed:
             shared.changed.notify()

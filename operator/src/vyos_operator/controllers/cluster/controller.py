@@ -103,7 +103,8 @@ class ClusterController(Controller):
 
     def _favored(self, name: str) -> dict[str, tuple[str, ...]]:
         """Return the Ready members by group, for groups that serve a Service and have a member that is not Ready."""
-        spec, ready = self.watches.histories[name].rendering.spec, self.watches.node_facts.ready
+        spec = self.watches.histories[name].rendering.spec
+        ready = self.watches.node_facts.ready
         groups = [group for group in spec.groups if not ready.issuperset(group.members)] if spec else []
         if not groups:
             return {}

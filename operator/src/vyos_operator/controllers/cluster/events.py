@@ -100,7 +100,8 @@ def _verdict_events(world: World, verdict: ValidationResult, status: Status) -> 
 def _secret_events(world: World, verdict: ValidationResult) -> Iterator[Body]:
     """Yield a warning about a weak secret. It is repeated each hour, because the API server keeps Events that long."""
     if verdict.applied and (text := secret_strength.warning(verdict.secret)):
-        identity, note = ("secret", f"{world.now:%F %H}"), f"spec.preSharedSecret: {text}."
+        identity = ("secret", f"{world.now:%F %H}")
+        note = f"spec.preSharedSecret: {text}."
         yield manifests.event(world, *identity, reason=WEAK_SECRET, note=note, warning=True)
 
 
@@ -108,7 +109,8 @@ def _pause_events(world: World, fields: Body, status: Status) -> Iterator[Body]:
     """Yield an Event for each generation that is not applied because of `spec.paused`."""
     before = {(condition.reason, condition.observed_generation) for condition in status.conditions}
     for condition in fields["conditions"]:
-        reason, note = condition["reason"], condition["message"]
+        reason = condition["reason"]
+        note = condition["message"]
         is_paused = condition["type"] == ConditionType.PROGRAMMED and reason == ProgrammedReason.PAUSED
         if is_paused and (reason, condition["observedGeneration"]) not in before:
             identity = ("paused", str(condition["observedGeneration"]))
@@ -126,7 +128,8 @@ def _witness_events(world: World) -> Iterator[Body]:
 def _false_takeover_events(world: World, status: Status) -> Iterator[Body]:
     """Yield an Event for the last false takeover of each member, identified by its time."""
     for entry in status.nodes:
-        fast, reason = entry.fast_takeover, Reason.FALSE_TAKEOVER
+        fast = entry.fast_takeover
+        reason = Reason.FALSE_TAKEOVER
         if fast is not None and fast.last_false_takeover and _is_recent(world, fast.last_false_takeover):
             identity = ("false takeover", entry.name, fast.last_false_takeover)
             note = (
@@ -188,7 +191,8 @@ def _problem_events(world: World, running: NodeConfig, status: Status) -> Iterat
 
 def _describe_move(world: World, group: GroupRecord, status: Status) -> str:
     """Return a sentence that says why a group has its owner. It begins with the cause."""
-    owner, name = group.owner, f"group {group.name}"
+    owner = group.owner
+    name = f"group {group.name}"
     previous = world.previous_owners.get(group.name)
     other = previous if previous and previous != owner else ""
     who = other or "the previous owner"

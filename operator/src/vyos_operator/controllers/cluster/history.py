@@ -43,7 +43,8 @@ class ClusterHistory:
         self._body = body
         self.witness.observe(body, now)
         for entry in (body.get("status") or {}).get("groups") or ():
-            group, epoch = entry["name"], entry["epoch"]
+            group = entry["name"]
+            epoch = entry["epoch"]
             before = self._owners.get(group)
             if before is None or epoch != before.epoch:
                 # Each new owner adds 1 to the epoch. A larger step means that an intermediate owner was not recorded.

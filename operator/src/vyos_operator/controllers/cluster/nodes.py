@@ -60,7 +60,8 @@ class AgentPod(NamedTuple):
     @classmethod
     def parse(cls, body: Body) -> AgentPod | None:
         """Read a pod; None if it has no Node yet."""
-        node, created = (body.get("spec") or {}).get("nodeName"), body["metadata"].get("creationTimestamp", "")
+        node = (body.get("spec") or {}).get("nodeName")
+        created = body["metadata"].get("creationTimestamp", "")
         return cls(node, created, agent_pods.half(body), agent_pods.of_pod(body)) if node else None
 
 

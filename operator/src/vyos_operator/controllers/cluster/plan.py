@@ -78,7 +78,9 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
 
     `observed` are the problems of the other controllers. `denials` are the errors of writing this plan's objects.
     """
-    world, verdict, status = assessment.world, assessment.verdict, assessment.status
+    world = assessment.world
+    verdict = assessment.verdict
+    status = assessment.status
     meta = world.cluster["metadata"]
     if "deletionTimestamp" in meta:
         return Plan()
@@ -173,7 +175,8 @@ def _just_left(world: World, status: Status) -> set[str]:
 
 
 def _health(world: World, running: NodeConfig, status: Status, unreadable: Collection[str]) -> Health:
-    absent, left = agent_pods.absences(running.members, world), _just_left(world, status)
+    absent = agent_pods.absences(running.members, world)
+    left = _just_left(world, status)
     # Take the field paths from the spec, because `running` may list the members in a different order.
     groups = [group.members for group in (world.rendered().spec or running).groups]
     for member, absence in absent.items():
@@ -220,7 +223,8 @@ def _rotation(world: World, verdict: ValidationResult, status: Status, state: He
     """Return the keys that the members should use now; None while the spec is not applied."""
     if not verdict.applied or state is None:
         return None
-    name, uid = world.cluster["metadata"]["name"], world.cluster["metadata"]["uid"]
+    name = world.cluster["metadata"]["name"]
+    uid = world.cluster["metadata"]["uid"]
     entries = {entry.name: entry for entry in status.nodes}
     # Wait also for a member that only Kubernetes reports as missing: its peers may still receive its heartbeats
     members = {member: entries.get(member) for member in state.members if member not in state.unheard}
@@ -235,7 +239,9 @@ def _children(
     The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it. If the spec
     is not applied, the existing ConfigMaps are kept, except for `last_known.updated` and a restarted agent's keys.
     """
-    world, verdict, labeled = assessment.world, assessment.verdict, assessment.labeled
+    world = assessment.world
+    verdict = assessment.verdict
+    labeled = assessment.labeled
     wanted: list[tuple[Body, Body | None]] = []
     if verdict.configs and verdict.configs[0].quorum == "Witness":
         wanted.append((manifests.witness_lease(verdict.configs[0], world.agent_namespace), world.witness))

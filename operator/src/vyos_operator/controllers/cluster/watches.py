@@ -40,7 +40,8 @@ class ClusterWatches:
     """The VyosClusters, and all objects that their plans depend on."""
 
     def __init__(self, settings: Settings, cache: Cache, enqueue: Callable[[str], None]) -> None:
-        self._settings, self._enqueue = settings, enqueue
+        self._settings = settings
+        self._enqueue = enqueue
         self.histories: dict[str, ClusterHistory] = {}
         self.agent_leases = AgentLeases()
         self._claims = Claims()
@@ -78,10 +79,13 @@ class ClusterWatches:
 
     def world(self, name: str, now: datetime.datetime) -> World | None:
         """Return everything that these watches show about a cluster; None if it does not exist."""
-        body, claim = self.clusters.get(name), self._claims.of(name)
+        body = self.clusters.get(name)
+        claim = self._claims.of(name)
         if body is None or claim is None:
             return None
-        settings, history, facts = self._settings, self.histories[name], self.node_facts
+        settings = self._settings
+        history = self.histories[name]
+        facts = self.node_facts
         reported_ips = (ip for member in history.rendering.members for ip in facts.addresses.get(member, ()))
         all_holders = collections.ChainMap(self._claims.holders, self._uplink_holders(name))
         holders = sorted({holder for ip in reported_ips for holder in all_holders.get(ip, ())})
@@ -210,7 +214,8 @@ class ClusterWatches:
                 self._enqueue_reported_by(node)
 
     def _pod_changed(self, key: Key, before: AgentPod | None, after: AgentPod | None) -> None:
-        had_any, previous = bool(self._agents), self._agents
+        had_any = bool(self._agents)
+        previous = self._agents
         self._agents = dict(previous)  # a copy, because a World must not change
         for node in {pod.node for pod in (before, after) if pod is not None}:
             self._agents.pop(node, None)
@@ -229,11 +234,13 @@ class ClusterWatches:
 
     def _claim(self, name: str) -> None:
         """Update the claim of a cluster, and enqueue the clusters that share its addresses."""
-        body, config_maps = self.clusters.get(name), self._config_maps.of(name)
+        body = self.clusters.get(name)
+        config_maps = self._config_maps.of(name)
         held = frozenset().union(*(row.held for row in config_maps))
         claim = None
         if body is not None:
-            history, created = self.histories[name], body["metadata"].get("creationTimestamp", "")
+            history = self.histories[name]
+            created = body["metadata"].get("creationTimestamp", "")
             claim = AddressRequest(name, created, history.requested, held | history.reserved)
         elif held:  # deleted, but agents may hold its addresses until its ConfigMaps are gone
             orphans = tuple(sorted(row.body["metadata"]["name"] for row in config_maps))

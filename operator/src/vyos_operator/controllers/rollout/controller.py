@@ -34,7 +34,8 @@ class RolloutController(Controller):
 
     def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
         super().__init__(queue)
-        self._is_enabled, self._clusters = settings.protect_last_member, clusters
+        self._is_enabled = settings.protect_last_member
+        self._clusters = clusters
         self._agents: dict[str, ObservedAgent] = {}
         """The agent on each Node."""
         self._decisions: dict[str, Decision] = {}
@@ -115,7 +116,8 @@ class RolloutController(Controller):
 
     def _update(self, nodes: Iterable[str]) -> None:
         for name in nodes:
-            before, node = self._agents.pop(name, None), self._nodes.get(name)
+            before = self._agents.pop(name, None)
+            node = self._nodes.get(name)
             if node and (agent := pod_protection.of_node(node, self._pods.of(name), self._revisions.values())):
                 self._agents[name] = agent
             if self._is_enabled and self._agents.get(name) != before:

@@ -125,10 +125,14 @@ class _Rollout:
     def __init__(
         self, assessment: Assessment, agents: Mapping[str, ObservedAgent], of_other_clusters: Collection[Mismatch]
     ) -> None:
-        running, health, status = assessment.running, assessment.health, assessment.status
+        running = assessment.running
+        health = assessment.health
+        status = assessment.status
         assert running is not None
         assert health is not None
-        self._running, self._health, self._now = running, health, assessment.world.now
+        self._running = running
+        self._health = health
+        self._now = assessment.world.now
         self.pods = {member: agents[member] for member in running.members if member in agents}
         self.moves = {g.name: datetime.datetime.fromisoformat(g.since) for g in status.groups if g.since}
         self._down = {member: _because(why) for member in running.members if (why := self._why_down(member))}
@@ -159,7 +163,8 @@ class _Rollout:
         for group in self._running.groups:
             if not set(group.members) <= set(group.maintenance):
                 yield self._of_group(group)
-        members, quorum = self._running.members, Quorum(self._running.quorum)
+        members = self._running.members
+        quorum = Quorum(self._running.quorum)
         witness = has_witness(quorum, len(members))
         needed = votes_needed(len(members), witness=witness)
         if witness:
@@ -224,7 +229,8 @@ class _Rollout:
 
     def _own_faults(self, group: Group, owners: Collection[str]) -> dict[str, list[Problem]]:
         """Return the problems that make a member worse than the owner, or that make the owner give the group away."""
-        counted, reported = self._counted(group), self._problems[group.name]
+        counted = self._counted(group)
+        reported = self._problems[group.name]
         # The owner keeps the group despite these, so a standby that has them is no worse.
         of_owner = [p for p in reported if p.member in owners and p.effect not in _MOVES_THE_GROUP]
         tolerated = set(map(self._identity, of_owner))

@@ -52,7 +52,8 @@ class ServiceController(Controller):
 
     def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
         super().__init__(queue)
-        self._settings, self._clusters = settings, clusters
+        self._settings = settings
+        self._clusters = clusters
         if not settings.services:
             return
         self._services = cache.table(
@@ -84,7 +85,8 @@ class ServiceController(Controller):
 
     async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> None:
         """Write the status of each Service, replacing any addresses that another controller wrote."""
-        plan, errors = self.plan(now), list[ApiError]()
+        plan = self.plan(now)
+        errors = list[ApiError]()
         for assignment in plan.writes:
             service = assignment.service
             # With the uid, the patch is rejected if another Service has replaced this one.

@@ -162,14 +162,16 @@ def local_services(assignments: Iterable[Assignment]) -> dict[str, tuple[LocalSe
     by_group: dict[str, tuple[LocalService, ...]] = {}
     for service, addresses in ((a.service, a.addresses) for a in assignments):
         if service.health_port and addresses:
-            group, version = service.group.partition("/")[2], ipaddress.ip_address(addresses[0]).version
+            group = service.group.partition("/")[2]
+            version = ipaddress.ip_address(addresses[0]).version
             by_group[group] = (*by_group.get(group, ()), LocalService(service.path, service.health_port, version))
     return by_group
 
 
 def of_body(body: Body) -> Service | None:
     """Read a Service; None if another load balancer is responsible for it."""
-    meta, spec = body["metadata"], body.get("spec") or {}
+    meta = body["metadata"]
+    spec = body.get("spec") or {}
     if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass") != names.LOAD_BALANCER_CLASS:
         return None
     annotations = meta.get("annotations") or {}
@@ -206,7 +208,8 @@ def groups(config: NodeConfig) -> Groups:
 def _event(service: Service, rejection: ServiceRejection, now: datetime.datetime, instance: str) -> Body:
     """Build the Event for a rejected Service. It is repeated hourly, because Events expire after an hour."""
     subject = {**resources.SERVICES.type_meta, "namespace": service.namespace, "name": service.name, "uid": service.uid}
-    reason, note = rejection.reason, rejection.message
+    reason = rejection.reason
+    note = rejection.message
     identity = (reason, note, now.strftime("%Y-%m-%dT%H"))
     return manifests.event_about(subject, *identity, now=now, instance=instance, reason=reason, note=note, warning=True)
 

@@ -97,11 +97,13 @@ def place(
     foreign = _by(lambda entry: entry.index, (entry for entry in existing if not _ours(entry, own)))
     forms = _by(lambda entry: (entry.index, entry.address), existing)
     for address in wanted:
-        link, real = snapshot.links.get(address.device or ""), snapshot.links.get(address.interface or "")
+        link = snapshot.links.get(address.device or "")
+        real = snapshot.links.get(address.interface or "")
         if link is None or real is None:
             failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
             continue
-        same, others = forms[link.index, address.ip], foreign[link.index]
+        same = forms[link.index, address.ip]
+        others = foreign[link.index]
         ours = [entry for entry in same if _ours(entry, own)]
         # A subnet route stays on the parent interface, but each interface needs its own for link-local addresses.
         beside = others if is_link_local(address.ip) else foreign[real.index]

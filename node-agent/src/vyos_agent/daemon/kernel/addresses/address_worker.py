@@ -140,7 +140,10 @@ class AddressWorker(threading.Thread):
         """Set the configured addresses, macvlans, routes and rules, so that leftovers of a killed daemon are found."""
         with self._lock:
             more = not named <= scope.named or (macvlans, objects) != (scope.named_macvlans, scope.named_objects)
-            scope.named, scope.named_macvlans, scope.named_objects, scope.verify = named, macvlans, objects, True
+            scope.named = named
+            scope.named_macvlans = macvlans
+            scope.named_objects = objects
+            scope.verify = True
             if more:
                 self._wake(scope)
 
@@ -159,14 +162,16 @@ class AddressWorker(threading.Thread):
             if scope.wanted is None or not same or objects != scope.wanted_objects:
                 scope.revision += 1
                 scope.reported = None
-            scope.wanted, scope.wanted_objects = wanted, objects
+            scope.wanted = wanted
+            scope.wanted_objects = objects
             self._wake(scope)
 
     def hold_uplinks(self, scope: AddressScope, uplinks: Mapping[Macvlan, bool]) -> None:
         """Set the macvlans of uplinks up (True), or leave them as they are (False). All others are set down."""
         with self._lock:
             if uplinks != scope.uplinks:
-                scope.uplinks, scope.verify = uplinks, True
+                scope.uplinks = uplinks
+                scope.verify = True
                 self._wake(scope)
 
     def check(self, index: int | None) -> None:
@@ -181,7 +186,8 @@ class AddressWorker(threading.Thread):
     def protect(self, scope: AddressScope, paths: frozenset[MemberPath]) -> None:
         """Set the paths to the other members that routes and rules must not divert."""
         with self._lock:
-            before, scope.protected = scope.protected, paths
+            before = scope.protected
+            scope.protected = paths
         if paths != before:
             self.check_objects()
 
@@ -198,8 +204,10 @@ class AddressWorker(threading.Thread):
         with self._lock:
             self._scopes.remove(scope)
             scope.closed = scope.verify = True
-            scope.named_macvlans, scope.uplinks = frozenset(), {}
-            scope.wanted, scope.wanted_objects = None if keep else {}, {}
+            scope.named_macvlans = frozenset()
+            scope.uplinks = {}
+            scope.wanted = None if keep else {}
+            scope.wanted_objects = {}
             self._wake(scope)
 
     def stop(self) -> None:
@@ -214,7 +222,8 @@ class AddressWorker(threading.Thread):
         self._wakeups.put(None)
 
     def _wake(self, scope: AddressScope) -> None:
-        first, self._dirty[scope] = not self._dirty, None
+        first = not self._dirty
+        self._dirty[scope] = None
         if first:  # wake the thread only after updating `_dirty`, which the thread reads without the lock
             self.wake_thread()
 
@@ -256,8 +265,14 @@ class AddressWorker(threading.Thread):
         with self._lock:
             scope = next(iter(self._dirty))
             del self._dirty[scope]
-            wanted, named, revision, verify = scope.wanted, scope.named, scope.revision, scope.verify
-            objects, uplinks, protected, scope.verify = scope.wanted_objects, scope.uplinks, scope.protected, False
+            wanted = scope.wanted
+            named = scope.named
+            revision = scope.revision
+            verify = scope.verify
+            objects = scope.wanted_objects
+            uplinks = scope.uplinks
+            protected = scope.protected
+            scope.verify = False
         if wanted is None:
             return
         renews = scope.applied == revision and not verify
@@ -293,7 +308,8 @@ class AddressWorker(threading.Thread):
             for address, entry in scope.placed.items()
             if entry.marked and entry.left_s
         }
-        added, scope.added = frozenset(scope.added), set()
+        added = frozenset(scope.added)
+        scope.added = set()
         conflicts = scope.objects.conflicts(kernel, scope.named_objects)
         held = Held(frozenset(scope.placed), failed, left_ms, added, errors or {}, scope.macvlans.errors, conflicts)
         self._call_in_loop(self._deliver, scope, revision, held)
@@ -378,12 +394,14 @@ class AddressWorker(threading.Thread):
         self, kernel: Kernel, scope: AddressScope, diff: AddressDiff, snapshot: KernelSnapshot
     ) -> None:
         """Move the absent addresses that conflict with another interface to `diff.failed`. Raises OSError."""
-        entries_of, surplus = functools.cache(kernel.addresses), set(diff.surplus)
+        entries_of = functools.cache(kernel.addresses)
+        surplus = set(diff.surplus)
         routable = (address for address in diff.absent if address.scoped == address.ip)
         routes = {address: route for address in routable if (route := kernel.route(address.ip))}
         existing = without_harmless_copies(kernel.addresses()) if any(route.local for route in routes.values()) else []
         for address, route in routes.items():
-            new, link = diff.absent[address], snapshot.links[address.interface or ""]
+            new = diff.absent[address]
+            link = snapshot.links[address.interface or ""]
             others: Collection[KernelAddress] = ()
             if route.local:
                 others = existing
@@ -426,11 +444,14 @@ class AddressWorker(threading.Thread):
         with self._lock:  # the grants from before a slow read may have expired
             if scope.wanted is not None and scope.wanted.keys() == wanted.keys():
                 wanted = scope.wanted
-        at_ms, releases, added = self._clock(), scope.release.count, []
+        at_ms = self._clock()
+        releases = scope.release.count
+        added = []
         puts: dict[Address, Put] = {}
         for address, grant in wanted.items():
             new = address in absent
-            entry, life_s = absent[address] if new else scope.placed.get(address), grant.seconds(at_ms)
+            entry = absent[address] if new else scope.placed.get(address)
+            life_s = grant.seconds(at_ms)
             if entry is not None and life_s and (grant.due or new or address in outdated):
                 puts[address] = address_diff.put(address, entry, life_s, new=new)
         if not puts or not scope.gate(at_ms):
@@ -523,7 +544,8 @@ class AddressWorker(threading.Thread):
         held = dataclasses.replace(held, left_ms=left_ms, added=scope.unreported & held.addresses)
         if held == scope.reported:
             return
-        scope.first, scope.unreported = False, frozenset()
+        scope.first = False
+        scope.unreported = frozenset()
         for address, text in held.failed.items():
             if scope.reported is None or scope.reported.failed.get(address) != text:
                 scope.log.warning("cannot hold %s: %s", address.text, text)

@@ -34,7 +34,9 @@ class NodeAddresses:
     ) -> None:
         self.listeners: set[Callable[[], None]] = set()
         """Called after each change."""
-        self._links, self._open_kernel, self._name_of = links, open_kernel, name_of
+        self._links = links
+        self._open_kernel = open_kernel
+        self._name_of = name_of
         self._entries: tuple[KernelAddress, ...] | None = None
         self._by_index: dict[int, list[KernelAddress]] = {}
         self._ips: frozenset[str] = frozenset()
@@ -53,7 +55,8 @@ class NodeAddresses:
             if not self._closed and self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
             return
-        before, self._entries = self._entries, entries
+        before = self._entries
+        self._entries = entries
         self._by_index, self._ips = {}, frozenset(entry.address for entry in entries)
         for entry in entries:
             self._by_index.setdefault(entry.index, []).append(entry)

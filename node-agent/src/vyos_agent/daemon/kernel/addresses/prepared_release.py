@@ -76,7 +76,8 @@ class PreparedRelease:
         """Replace the plan. The guardian will send `datagrams`, remove all addresses except `kept`, stop host services
         with `calls`, and remove the routes and rules of `groups`."""
         with self._lock:
-            self._datagrams, self._calls = tuple(datagrams), calls
+            self._datagrams = tuple(datagrams)
+            self._calls = calls
             self._choose(self._entries, frozenset(kept), self._objects, groups)
             self._write()
 
@@ -122,7 +123,8 @@ class PreparedRelease:
         """
         with self._lock:
             if (parents, restorations) != (self._macvlans, self._restorations):
-                self._macvlans, self._restorations = parents, restorations
+                self._macvlans = parents
+                self._restorations = restorations
                 self._encode()
                 self._write()
 
@@ -136,7 +138,10 @@ class PreparedRelease:
         """Store the arguments, and encode the removal requests again if they have changed. Returns True if so."""
         if (entries, kept, objects, groups) == (self._entries, self._kept, self._objects, self._groups):
             return False
-        self._entries, self._kept, self._objects, self._groups = entries, kept, objects, groups
+        self._entries = entries
+        self._kept = kept
+        self._objects = objects
+        self._groups = groups
         self._encode()
         return True
 

@@ -39,7 +39,9 @@ ADDRESS = struct.Struct("=19xBI")
 """Scope and index in a message about an address (struct ifaddrmsg)."""
 SETTING = struct.Struct("=24xi")
 """Index in a message about a sysctl (NETCONFA_IFINDEX, the first attribute). It is negative for `all` and `default`."""
-RTM_NEWNETCONF, RTM_DELNETCONF, SCOPE_LINK = 80, 81, 253
+RTM_NEWNETCONF = 80
+RTM_DELNETCONF = 81
+SCOPE_LINK = 253
 OUR_RULE = attribute(21, bytes([PROTOCOL]))
 """The attribute FRA_PROTOCOL of the rules that a daemon has added."""
 MARKED = struct.pack("=HHB3x", 5, 11, MARK)
@@ -212,7 +214,8 @@ class Links:
         self._refresh_soon(self._wanted)
 
     def _event(self, message: NetlinkMessage) -> None:
-        kind, data = message.kind, message.data
+        kind = message.kind
+        data = message.data
         if kind in (rtnl.RTM_NEWLINK, rtnl.RTM_DELLINK):
             self._link_event(message)
         elif kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
@@ -302,6 +305,7 @@ class Links:
             self._changed[name] = link
 
     def _report(self) -> None:
-        changed, self._changed = self._changed, {}
+        changed = self._changed
+        self._changed = {}
         if changed:
             self._on_links(changed)

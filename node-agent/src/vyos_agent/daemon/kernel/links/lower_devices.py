@@ -34,7 +34,8 @@ def _below(netlink: NetlinkSocket, reply: bytes) -> set[Device]:
     _, index, _, _ = IFINFOMSG.unpack_from(reply, HEADER.size)
     attributes = dict(nested(reply, HEADER.size + IFINFOMSG.size))
     driver = dict(nested(attributes.get(LinkAttribute.LINK_INFO, b"")))
-    kind, parent = driver.get(INFO_KIND, b"").rstrip(b"\0").decode(), number(attributes.get(LinkAttribute.LINK))
+    kind = driver.get(INFO_KIND, b"").rstrip(b"\0").decode()
+    parent = number(attributes.get(LinkAttribute.LINK))
     if kind == "vxlan":
         parent = number(dict(nested(driver[INFO_DATA])).get(_VXLAN_LINK))
     if kind in _WITH_PARENT and parent:

@@ -97,7 +97,8 @@ class Macvlans:
         Returns the interface that gets the addresses of each macvlan, by the macvlan's name. That is the macvlan
         itself, its parent if the macvlan is rejected, or None if the parent is missing.
         """
-        self._wanted, self.errors = {macvlan.name for macvlan in wanted}, {}
+        self._wanted = {macvlan.name for macvlan in wanted}
+        self.errors = {}
         if not (wanted or self._links):
             return {}
         devices: dict[str, Link | None] = {}
@@ -217,7 +218,8 @@ class Macvlans:
     def _prepare(
         self, kernel: Kernel, wanted: Macvlan, parent: Link, siblings: list[Link], of_all: Callable[[str], int]
     ) -> Link:
-        mac, link = rtnetlink.packed(wanted.mac), self._links.get(wanted.name)
+        mac = rtnetlink.packed(wanted.mac)
+        link = self._links.get(wanted.name)
         for other in (parent, *(other for other in siblings if other.details.enabled and other.name != wanted.name)):
             if other.mac == mac and _mark(other) is None:
                 problem = f"{other.name} has this MAC address, and does not belong to VyosCluster"

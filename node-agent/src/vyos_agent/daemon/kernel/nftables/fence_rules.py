@@ -117,7 +117,8 @@ def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -
 
 def _mac_rules(hook: str, index: int, life: int) -> list[str]:
     field = "ether saddr" if hook == "egress" else "ether daddr"
-    fenced, live = f"@fencedmac_{index}", f"@livemac_{index}"
+    fenced = f"@fencedmac_{index}"
+    live = f"@livemac_{index}"
     renewal = f"meta mark {MARK:#x} {field} {fenced} update {live} {{ {field} timeout {life}ms }}"
     # Another group may have the same MAC address in a VLAN, whose frames pass this interface with a tag.
     drop = f"ether type {{ ip, ip6, arp }} {field} {fenced} {field} != {live} drop"

@@ -44,11 +44,21 @@ PAUSE_S = 0.05
 READS_MAX = 64
 """The limit of events discarded at a time. It exceeds what the socket's buffer can hold."""
 
-_BATCH_BEGIN, _BATCH_END = 16, 17
-_PREROUTING, _OUTPUT, _RAW_PRIORITY = 0, 3, -300
-_REGISTER, _L4PROTO, _TRANSPORT_HEADER, _ADDRESS_TYPE, _OF_DESTINATION, _UNICAST = 1, 16, 2, 3, 2, 1
-_EQUAL, _UNEQUAL = 0, 1
-_NAME, _HANDLE = 1, 4
+_BATCH_BEGIN = 16
+_BATCH_END = 17
+_PREROUTING = 0
+_OUTPUT = 3
+_RAW_PRIORITY = -300
+_REGISTER = 1
+_L4PROTO = 16
+_TRANSPORT_HEADER = 2
+_ADDRESS_TYPE = 3
+_OF_DESTINATION = 2
+_UNICAST = 1
+_EQUAL = 0
+_UNEQUAL = 1
+_NAME = 1
+_HANDLE = 4
 
 
 class TableState(NamedTuple):
@@ -90,7 +100,8 @@ class Ruleset:
 
     async def untrack(self, ports: Iterable[int]) -> None:
         """Exempt the heartbeats on exactly these UDP ports from connection tracking."""
-        before, self._ports = self._ports, frozenset(ports)
+        before = self._ports
+        self._ports = frozenset(ports)
         if self._ports != before:
             await self._apply(before - self._ports)
 
@@ -152,7 +163,8 @@ class Ruleset:
         return self._socket
 
     def _read(self) -> Tables:
-        dump, tables = self._netlink().dump, {}
+        dump = self._netlink().dump
+        tables = {}
         for table in [dict(unpack(reply)) for reply in dump(message(nft.GET_TABLE, NLM_F_DUMP, family=0))]:
             name = table[_NAME].rstrip(b"\0").decode(errors="replace")
             if name.startswith(OWN_TABLES):

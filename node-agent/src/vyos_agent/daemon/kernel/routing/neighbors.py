@@ -28,7 +28,8 @@ from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded, encode, ne
 
 _STATE = struct.Struct("=24xH2x")
 """The state in struct ndmsg, after the 16 bytes of the header. pyroute2 would need 0.1 ms for each of thousands."""
-_NDA_DST, _NDA_LLADDR = 1, 2
+_NDA_DST = 1
+_NDA_LLADDR = 2
 
 
 class Neighbor(NamedTuple):

@@ -74,11 +74,13 @@ class GroupObjects:
 
         `shared` are the cluster's addresses on this node.
         """
-        new, self._protected = protected - self._protected, protected
+        new = protected - self._protected
+        self._protected = protected
         # Objects that may divert the traffic to a newly known member are removed, so that `_add` checks them again.
         detours = [peer for peer in new if self._present and not _is_direct(kernel, peer)]
         self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
-        subnets, self._added = SharedSubnets(shared), []
+        subnets = SharedSubnets(shared)
+        self._added = []
         errors = {
             group: {obj: error for obj in objects if (error := self._add(kernel, obj, protected, subnets))}
             for group, objects in wanted.items()

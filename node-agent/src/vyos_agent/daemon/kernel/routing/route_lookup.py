@@ -37,7 +37,8 @@ def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
         route = routes.decode(netlink.get(routes.lookup_request(address)))
     except OSError:  # the address is unreachable
         return RouteMatch()
-    interface, next_hop = "", b""
+    interface = ""
+    next_hop = b""
     if not route.multipath:
         next_hop = routes.packed(route.via)
         with contextlib.suppress(OSError):  # the interface is gone

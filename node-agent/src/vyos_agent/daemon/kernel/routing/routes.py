@@ -22,7 +22,9 @@ _KIND_AT, _PREFIX_AT, PROTOCOL_AT, _TYPE_AT = 4, 17, 21, 23
 """The positions of nlmsg_type, rtm_dst_len, rtm_protocol and rtm_type in a message."""
 _ADDED, _REMOVED = (((LD_H, _KIND_AT), (JEQ, socket.htons(kind))) for kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE))
 _NEITHER_DEFAULT_NOR_OURS = ((LD_B, _PREFIX_AT), (JNE, 0), (LD_B, PROTOCOL_AT), (JNE, PROTOCOL))
-_KERNEL, _UNICAST, _LOCAL = rtnl.rt_proto["kernel"], rtnl.rt_type["unicast"], rtnl.rt_type["local"]
+_KERNEL = rtnl.rt_proto["kernel"]
+_UNICAST = rtnl.rt_type["unicast"]
+_LOCAL = rtnl.rt_type["local"]
 _RTMSG = struct.Struct("=BBBxxBBBI")
 """struct rtmsg: family, the prefix lengths of destination and source, protocol, scope, type, flags."""
 _TO, _FROM, _INTERFACE, _VIA, _METRIC, _SOURCE, _NEXT_HOPS, _TABLE = 1, 2, 4, 5, 6, 7, 9, 15
@@ -180,7 +182,8 @@ def lookup_request(address: bytes) -> bytes:
 
 def path_request(address: str, source: str | None, index: int | None = None) -> bytes:
     """Encode a lookup of the path to an address, like `ip route get`."""
-    destination, origin = packed(address), packed(source)
+    destination = packed(address)
+    origin = packed(source)
     head = _RTMSG.pack(_family(address), 8 * len(destination), 8 * len(origin), 0, 0, 0, 0)
     return request(rtnl.RTM_GETROUTE, 0, head, {_TO: destination, _FROM: origin or None, _INTERFACE: index})
 
@@ -220,7 +223,8 @@ def decode(reply: bytes) -> InstalledRoute:
     """Decode the kernel's message about a route."""
     family, prefix, _, protocol, _, kind, _ = _RTMSG.unpack_from(reply, HEADER.size)
     attributes = dict(nested(reply, HEADER.size + _RTMSG.size))
-    via, index = attributes.get(_VIA), number(attributes.get(_INTERFACE))
+    via = attributes.get(_VIA)
+    index = number(attributes.get(_INTERFACE))
     if next_hops := attributes.get(_NEXT_HOPS):
         length, index = _NEXT_HOP.unpack_from(next_hops)
         via = dict(nested(next_hops[:length], _NEXT_HOP.size)).get(_VIA)

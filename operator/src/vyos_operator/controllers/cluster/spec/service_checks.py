@@ -15,7 +15,8 @@ import msgspec
 from vyos_api import limits, service_checks
 from vyos_api.agent.node_config import Check, HttpProbe, NodeConfig
 
-INTERVAL_MS, TIMEOUT_MS = 1_000, 1_000
+INTERVAL_MS = 1_000
+TIMEOUT_MS = 1_000
 FALL, RISE = 2, 2
 """With these values, a group moves to a node with a ready pod within 5 s and two keepalive intervals. A pod that
 restarts faster does not move it."""

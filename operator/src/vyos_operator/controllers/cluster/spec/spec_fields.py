@@ -46,7 +46,8 @@ def monitors(spec: Spec) -> dict[str, str]:
 
 def of_problem(spec: Spec, problem: Problem) -> str:
     """Return the paths of the fields that a problem is about; "" if it is about none."""
-    group, name = problem.group, problem.name
+    group = problem.group
+    name = problem.name
     match problem.kind:
         case ProblemKind.INTERFACE | ProblemKind.HEARTBEAT:
             paths = [f"spec.interfaces[{i}]" for i, text in enumerate(spec.interfaces) if text == name]

@@ -110,11 +110,13 @@ def conflicts_with_clusters(world: World, rendering: Rendering, cluster: VyosClu
     lost = {(conflict.place.node, conflict.place.text) for conflict in conflicts}
     for (i, kind, j), item in cluster.spec.kernel_objects():
         if any((member, item.text) in lost for member in cluster.spec.groups[i].members):
-            fields[item.text], hints[item.text] = f"spec.groups[{i}].{kind}[{j}]", item.HINT
+            fields[item.text] = f"spec.groups[{i}].{kind}[{j}]"
+            hints[item.text] = item.HINT
     orphans = {claim.cluster: claim.orphans for claim in world.other_claims}
     parts = []
     for (address, winner, held), nodes in by_winner.items():
-        relation, hint = "held by the" if held else "claimed by the older", hints[address]
+        relation = "held by the" if held else "claimed by the older"
+        hint = hints[address]
         if orphans[winner]:
             delete = f"kubectl --namespace {world.agent_namespace} delete configmap {' '.join(orphans[winner])}"
             relation = "held by the ConfigMaps of the deleted"

@@ -59,11 +59,13 @@ class AgentLeases:
         earliest_s = time.monotonic() + GRACE_S
         for lease in self._leases.values():
             if lease.expires_s < earliest_s:
-                lease.expires_s, lease.state = earliest_s, LeaseState.UNDECIDED
+                lease.expires_s = earliest_s
+                lease.state = LeaseState.UNDECIDED
 
     def expire(self) -> list[str]:
         """Return the nodes whose Lease has expired since the last call."""
-        now_s, nodes = time.monotonic(), []
+        now_s = time.monotonic()
+        nodes = []
         for node, lease in self._leases.items():
             if lease.state is not LeaseState.EXPIRED and lease.expires_s <= now_s:
                 lease.state = LeaseState.EXPIRED

@@ -37,7 +37,8 @@ from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import failover, fast_takeover, problems, readiness, wording
 from vyos_operator.controllers.cluster.status.health import Health
 
-UNKNOWN_OWNER, NO_OWNER = "<unknown>", "<none>"
+UNKNOWN_OWNER = "<unknown>"
+NO_OWNER = "<none>"
 NOTHING_RUNS = "No member runs this cluster yet: see the Programmed condition."
 OVERRIDE = "If this lasts, fix the cause, run helm rollback, or set the chart value agents.protectLastMember=false."
 SEE_PROGRAMMED = "if this lasts, see the Programmed condition."
@@ -168,7 +169,8 @@ def programmed(
     status: Status,
 ) -> Result:
     """Return the condition Programmed: whether all members run the newest generation."""
-    kind, reasons = ConditionType.PROGRAMMED, ProgrammedReason
+    kind = ConditionType.PROGRAMMED
+    reasons = ProgrammedReason
     kept = f"The members keep generation {running.generation}." if running else "No member runs this cluster yet."
     if verdict.paused:
         message = f"Generation {generation} is not applied, because spec.paused is true. {kept}"
@@ -216,7 +218,8 @@ def programmed(
 
 def available(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
     """Return the condition Available: whether every group has exactly one owner, seen by every live member."""
-    kind, reasons = ConditionType.AVAILABLE, AvailableReason
+    kind = ConditionType.AVAILABLE
+    reasons = AvailableReason
     if running is None or health is None:
         return Result(kind, "False", reasons.PENDING, NOTHING_RUNS)
     if health.no_agents:
@@ -262,7 +265,8 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
 
     Agents check this every 30 seconds.
     """
-    kind, reasons = ConditionType.VERIFIED, VerifiedReason
+    kind = ConditionType.VERIFIED
+    reasons = VerifiedReason
     if running is None or health is None:
         return Result(kind, "Unknown", reasons.NOT_CHECKED, NOTHING_RUNS)
     failures = [problem for problem in health.problems if problem.kind == ProblemKind.ANSWER]

@@ -36,7 +36,8 @@ class WitnessChanges:
     def observe(self, cluster: Mapping[str, Any], now: datetime.datetime) -> None:
         """Record the vote changes in a status. A member's first state is skipped, so that restarts repeat no Event."""
         entries = (cluster.get("status") or {}).get("nodes") or ()
-        before, self._states = self._states, {e["name"]: (e.get("quorum") or {}).get("witness") for e in entries}
+        before = self._states
+        self._states = {e["name"]: (e.get("quorum") or {}).get("witness") for e in entries}
         self.latest = {key: change for key, change in self.latest.items() if change.member in self._states}
         for member, state in self._states.items():
             if state not in WITNESS_TEXTS or state in (WitnessState.UNUSED, before.get(member, state)):
