@@ -61,7 +61,7 @@ LEASE = (
     Mutant(
         "resumes-behind-a-blocked-port",
         "a former owner whose only link has come back adds no address until it hears a member",
-        "Contact.may_resume",
+        "Reachability.may_resume",
         "return ...",
         "return True",
         _P + "test_replugged_owner_resumes_late_if_a_member_may_have_taken_over",
@@ -69,7 +69,7 @@ LEASE = (
     Mutant(
         "carrier-is-connectivity",
         "a member whose only link has come back claims nothing until it hears a member",
-        "Contact.may_claim",
+        "Reachability.may_claim",
         "return ...",
         "return True",
         _P + "test_replugged_standby_claims_only_after_the_initial_dead_interval",

@@ -244,7 +244,7 @@ MEMBERSHIP = (
     Mutant(
         "claims-without-a-link",
         "a member makes no first claim while no heartbeat link can carry a frame",
-        "Contact.may_claim_first",
+        "Reachability.may_claim_first",
         "not self.mute",
         "True",
         _F + "test_no_first_claim_without_a_working_heartbeat_link",
@@ -252,7 +252,7 @@ MEMBERSHIP = (
     Mutant(
         "claims-as-soon-as-a-link-works",
         "after all links were unusable, a first claim waits for initDeadInterval again",
-        "Contact.update",
+        "Reachability.update",
         "now - self._mute_since_ms >= config.dead_ms",
         "False",
         "core/test_first_claim.py::test_one_member_on_a_link_that_came_up_does_not_end_the_listening",

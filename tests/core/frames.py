@@ -10,6 +10,7 @@ from msgspec import structs
 
 from vyos_agent.core import wire
 from vyos_agent.core.election import ranking
+from vyos_agent.core.health import Health
 from vyos_agent.core.model import Cause, GroupId, Keyring, MemberId, wire_id
 from vyos_api.states_and_reasons import State
 
@@ -69,8 +70,7 @@ EXAMPLE = a_frame(
             state=State.GIVING,
             rank=0,
             candidate=False,
-            checks=1,
-            monitors=2,
+            health=Health(checks=1, monitors=2),
             list_hash=ranking.list_hash(("192.0.2.1", "192.0.2.2"), ("web",)),
             handover=wire.Handover.GO,
             cause=Cause.CORDON,

@@ -15,6 +15,7 @@ from typing import Any
 from msgspec import structs
 
 from vyos_agent.core import effects, events, wire
+from vyos_agent.core.health import Health
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, GroupId, Keyring, MemberId, group_id, wire_id
 from vyos_agent.core.node import Node
@@ -104,7 +105,10 @@ class ScriptedPeer:
             candidate=state in (State.STANDBY, State.LISTENING),
             ready=state in (State.STANDBY, State.OWNER),
         )
-        plain |= dict(services_stopped=True, monitors=len(spec.monitors))
+        fields.setdefault("monitors", len(spec.monitors))
+        of_health = {field: fields.pop(field) for field in Health.__struct_fields__ if field in fields}
+        fields["health"] = Health(**of_health)
+        plain |= dict(services_stopped=True)
         self.groups[group_id(spec)] = wire.GroupEntry(group=group_id(spec), state=state, **{**plain, **fields})
         return self
 

@@ -11,6 +11,7 @@ from core.lab import INIT, SHARED, D, K, Lab, config, group, owner, owning
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Configured, Hint, Hinted, LinkChanged, Monitored, Served, Stopping
+from vyos_agent.core.health import Health
 from vyos_agent.core.model import MemberId
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason, Serving, State
@@ -118,7 +119,7 @@ RANKED = [
 @pytest.mark.parametrize(("one", "other", "first"), RANKED)
 def test_order_of_two_candidates(one: tuple[int, int, int], other: tuple[int, int, int], first: bool) -> None:
     x, y = (
-        ranking.Candidate(MemberId(i), rank, monitors, list_)
+        ranking.Candidate(MemberId(i), rank, Health(monitors=monitors), list_)
         for i, (monitors, list_, rank) in enumerate((one, other), 1)
     )
     assert (x.comes_before(y), y.comes_before(x)) == (first, not first)
@@ -188,13 +189,13 @@ def test_candidate_with_another_generation_is_ranked_by_the_own_configuration() 
 def test_undecided_monitor_counts_as_reachable() -> None:
     lab = abc(monitors=("192.0.2.1", "192.0.2.2"))
     lab.run(1)
-    assert lab.entry().monitors == 2
+    assert lab.entry().health.monitors == 2
     lab.feed(Monitored({"192.0.2.1": False}))
     lab.run(K)
-    assert lab.entry().monitors == 1
+    assert lab.entry().health.monitors == 1
     lab.feed(Monitored({"192.0.2.1": False, "192.0.2.2": False}))
     lab.run(K)
-    assert lab.entry().monitors == 0
+    assert lab.entry().health.monitors == 0
     fresh = abc(monitors=("192.0.2.1", "192.0.2.2"))
     peers = [
         fresh.scripted_peer(n).set_state(State.STANDBY, monitors=2, list_hash=fresh.entry().list_hash) for n in "bc"

@@ -117,4 +117,4 @@ def test_damage_is_minor_only_if_all_members_rank_it_so(knows_trust_order: bool,
     lab, peer = owner(lab=Lab(config(groups=[group(addresses=(SHARED, Address("10.3.0.1", 24, "eth2")))])))
     peer.send_frame(knows_trust_order=knows_trust_order)
     lab.feed(LinkChanged("eth2", up=False))
-    assert (lab.entry().handicap.damage, lab.entry().minor_damage) == (4, minor_damage)
+    assert (lab.entry().health.damage, lab.entry().health.minor_damage) == (4, minor_damage)

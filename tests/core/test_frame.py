@@ -14,6 +14,7 @@ from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer, patched, 
 from core.lab import CLUSTER_ID, KEY, K, Lab, config, group, member
 from daemon.support import values
 from vyos_agent.core import wire
+from vyos_agent.core.health import Health
 from vyos_agent.core.model import Cause, Drop, GroupId, Keyring, MemberId, wire_id
 from vyos_agent.daemon.config import resolve as configs
 from vyos_api.agent.node_config import ConfigError
@@ -116,9 +117,7 @@ def test_documented_example_frame() -> None:
                         occupied=True,
                         hard=True,
                         withheld=2**SERVICES - 1,
-                        checks=15,
-                        unserved=15,
-                        monitors=255,
+                        health=Health(checks=15, unserved=15, monitors=255),
                         list_hash=2**16 - 1,
                         target=MemberId(2**32 - 1),
                         claim_owner=MemberId(2**32 - 1),

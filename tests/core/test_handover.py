@@ -32,7 +32,7 @@ def test_every_planned_move_is_a_handover(how: str) -> None:
     assert lab.entry().handover is Handover.ASK
     entry = next(iter(peer.groups.values()))
     kept: dict[str, Any] = {
-        "monitors": entry.monitors,
+        "monitors": entry.health.monitors,
         "list_hash": entry.list_hash,
         "rank": entry.rank,
         "epoch": entry.epoch,

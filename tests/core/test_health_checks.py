@@ -51,9 +51,9 @@ def passing(check: Check, **fields: Any) -> tuple[Lab, ScriptedPeer]:
 def test_checks_and_monitors_are_counted_separately() -> None:
     lab, _ = owning(config_=checked(WEB, DNS))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, False)))
-    assert (lab.entry().checks, lab.entry().monitors, lab.entry().list_hash) == (2, 0, LIST)
+    assert (lab.entry().health.checks, lab.entry().health.monitors, lab.entry().list_hash) == (2, 0, LIST)
     report(lab, web=True, dns=False)
-    assert (lab.entry().checks, lab.entry().monitors) == (1, 0)
+    assert (lab.entry().health.checks, lab.entry().health.monitors) == (1, 0)
     assert ranking.list_hash(ADDRESSES, ()) == ranking.list_hash(ADDRESSES) != LIST
 
 
@@ -62,7 +62,7 @@ def test_check_without_a_result_counts_as_passed_but_not_ready() -> None:
     lab, _ = owner(lab=Lab(checked(WEB, DNS)))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
     report(lab, web=True)
-    assert lab.entry().checks == 2
+    assert lab.entry().health.checks == 2
     assert lab.entry().candidate
     assert not lab.entry().ready
     report(lab, web=True, dns=False)
@@ -146,7 +146,7 @@ def test_service_moves_a_group_only_to_a_member_that_is_as_healthy(checks: int, 
     lab, (peer,) = owning(config_=checked(WEB, DNS, SERVICE))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
     lab.feed(Checked({"g": {"web": True, "dns": True, SERVICE.name: False}}))
-    assert (lab.entry().checks, lab.entry().unserved, lab.entry().list_hash) == (2, 1, LIST)
+    assert (lab.entry().health.checks, lab.entry().health.unserved, lab.entry().list_hash) == (2, 1, LIST)
     reaches(peer, checks, monitors).send_frame()
     asked = False
     for _ in range(100):
@@ -162,7 +162,7 @@ def test_group_moves_to_a_favored_member_that_is_as_healthy(favored: str, monito
     groups = (msgspec.structs.replace(base.groups[0], favored=tuple(favored)),)
     lab, (peer,) = owning(config_=dataclasses.replace(base, groups=groups))
     report(lab, web=True, dns=True).feed(Monitored(dict.fromkeys(ADDRESSES, True)))
-    assert (lab.entry().favored, lab.entry().list_hash) == ("a" in favored, LIST)
+    assert (lab.entry().health.favored, lab.entry().list_hash) == ("a" in favored, LIST)
     peer.set_state(State.STANDBY, checks=2, monitors=monitors, list_hash=LIST, favored=True).send_frame()
     asked_ms = []
     for elapsed_ms in range(100, 7_000, 100):

@@ -187,7 +187,7 @@ def test_owner_with_a_failed_service_keeps_the_group_without_a_candidate() -> No
 
 
 def test_backoff_is_reset_after_an_hour() -> None:
-    from vyos_agent.core.ownership.backoff import FailureBackoff
+    from vyos_agent.core.backoff import FailureBackoff
 
     backoff = FailureBackoff()
     for expected in (30_000, 60_000, 120_000):

@@ -6,8 +6,8 @@ import pytest
 
 from core.lab import SHARED
 from vyos_agent.core.addresses.lease import Adoption, left_behind
+from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.membership.sent_log import KEPT_MS, SPARE, SentLog
-from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_api.agent.node_config import Address

@@ -8,21 +8,26 @@ import pytest
 
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
+from vyos_agent.core.health import Health
 from vyos_agent.core.model import MemberId
 
 A, B, C = MemberId(1), MemberId(2), MemberId(3)
 
 
+def candidate(member: MemberId, rank: int, monitors: int, list_hash: int) -> Candidate:
+    return Candidate(member, rank, Health(monitors=monitors), list_hash)
+
+
 @pytest.mark.parametrize(
     ("one", "other", "more", "outranks"),
     [
-        pytest.param(Candidate(A, 0, 2, 9), Candidate(B, 1, 1, 9), True, False, id="better in both: for its monitors"),
-        pytest.param(Candidate(B, 1, 2, 9), Candidate(A, 0, 1, 9), True, False, id="more monitors, worse rank"),
-        pytest.param(Candidate(A, 0, 1, 9), Candidate(B, 1, 2, 9), False, False, id="fewer monitors, better rank"),
-        pytest.param(Candidate(A, 0, 2, 9), Candidate(B, 1, 2, 9), False, True, id="as many, better rank"),
-        pytest.param(Candidate(A, 0, 1, 9), Candidate(B, 1, 2, 8), False, True, id="other monitors, better rank"),
-        pytest.param(Candidate(A, 0, 1, 9), Candidate(B, 0, 1, 9), False, False, id="a tie moves nothing"),
-        pytest.param(Candidate(B, 0, 0, 9), Candidate(A, 0, 0, 9), False, False, id="none against none neither"),
+        pytest.param(candidate(A, 0, 2, 9), candidate(B, 1, 1, 9), True, False, id="better in both: for its monitors"),
+        pytest.param(candidate(B, 1, 2, 9), candidate(A, 0, 1, 9), True, False, id="more monitors, worse rank"),
+        pytest.param(candidate(A, 0, 1, 9), candidate(B, 1, 2, 9), False, False, id="fewer monitors, better rank"),
+        pytest.param(candidate(A, 0, 2, 9), candidate(B, 1, 2, 9), False, True, id="as many, better rank"),
+        pytest.param(candidate(A, 0, 1, 9), candidate(B, 1, 2, 8), False, True, id="other monitors, better rank"),
+        pytest.param(candidate(A, 0, 1, 9), candidate(B, 0, 1, 9), False, False, id="a tie moves nothing"),
+        pytest.param(candidate(B, 0, 0, 9), candidate(A, 0, 0, 9), False, False, id="none against none neither"),
     ],
 )
 def test_comparison_of_candidates(one: Candidate, other: Candidate, more: bool, outranks: bool) -> None:
@@ -30,7 +35,7 @@ def test_comparison_of_candidates(one: Candidate, other: Candidate, more: bool, 
 
 
 def test_every_candidate_has_a_unique_position() -> None:
-    candidates = [Candidate(A, 0, 1, 9), Candidate(B, 1, 3, 9), Candidate(C, 2, 3, 9)]
+    candidates = [candidate(A, 0, 1, 9), candidate(B, 1, 3, 9), candidate(C, 2, 3, 9)]
     for order in itertools.permutations(candidates):
         assert {c.member: ranking.position(order, c) for c in order} == {B: 0, C: 1, A: 2}
     assert [ranking.wait_ms(i, 1000) for i in range(3)] == [0, 1050, 2100]

@@ -353,7 +353,7 @@ async def test_closed_cluster_reports_nothing(desk: Desk) -> None:
 
 async def test_check_that_runs_only_on_the_owner(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     """A check of the owner passes on the other members. After a failure, it passes again only after a backoff."""
-    monkeypatch.setattr("vyos_agent.core.ownership.backoff.BACKOFF_MS", 400)
+    monkeypatch.setattr("vyos_agent.core.backoff.BACKOFF_MS", 400)
     requests: list[float] = []
 
     async def count(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from vyos_agent.core import wire
-from vyos_agent.core.model import GroupId, Handicap, Keyring, MemberId, Verdict
+from vyos_agent.core.health import Health
+from vyos_agent.core.model import GroupId, Keyring, MemberId, Verdict
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import Interface, Profile, RulesetDigest
 from vyos_agent.firewall_summary import Firewall
@@ -83,11 +84,10 @@ def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, ro
         0,
         candidate=True,
         ready=True,
-        favored=True,
         keeping=not is_owner,
         withheld=((1 << addresses) - 1) * is_owner,
         verdict=None if is_owner else Verdict(MemberId(1), 1, 1, 1),
-        handicap=Handicap(1),
+        health=Health(damage=1, favored=True),
         profile=profile.Codec(group).encode(mine),
     )
     frame = wire.Frame(MemberId(1), 1, 1, 3_000, 500, 1, False, False, 0, (), (entry,))

@@ -100,7 +100,7 @@ def test_frame_is_accepted_with_the_same_name_and_secret(samples: Path) -> None:
     assert isinstance(frame, wire.Frame)
     (group,) = frame.groups
     assert (frame.sender, frame.dead_ms, frame.generation) == (wire_id("r1"), 1_500, 1)
-    assert (group.state, group.epoch, group.monitors, group.in_sync) == (State.OWNER, 1, 1, True)
+    assert (group.state, group.epoch, group.health.monitors, group.in_sync) == (State.OWNER, 1, 1, True)
 
 
 def test_clients_read_every_field_of_the_answers(samples: Path) -> None:

@@ -20,7 +20,7 @@ from testbed.lan.mistakes import FAR, REPORT_S, await_green, await_report, examp
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
-from vyos_agent.core.ownership.backoff import BACKOFF_MS
+from vyos_agent.core.backoff import BACKOFF_MS
 from vyos_agent.daemon.lan.announcer import ARP, ARP_REQUEST, ETH_P_ARP
 from vyos_agent.daemon.lan.listener import ETHERNET
 

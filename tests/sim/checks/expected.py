@@ -59,7 +59,7 @@ def reached(host: Host, group: Group) -> tuple[int, int]:
 
 
 def handicap(host: Host, group: Group) -> tuple[int, ...]:
-    """Return the host's own `Handicap`, because only the daemon knows which failure it still remembers."""
+    """Return the host's own handicap, because only the daemon knows which failure it still remembers."""
     reports = host.node.report().groups if host.node is not None and group.is_gateway else ()
     return next((c.handicap for g in reports if g.name == group.name for c in g.candidates if c.name == host.name), ())
 

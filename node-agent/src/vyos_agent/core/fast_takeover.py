@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import dataclasses
 
+from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, MemberId
-from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.wire import Consent
 from vyos_api.states_and_reasons import OWNING, Arming, Quorum, Reason, State
@@ -30,7 +30,7 @@ _REFUSALS = {
 
 
 @dataclasses.dataclass(slots=True)
-class _OpenVerdict:
+class _Presumption:
     """A fast takeover from an owner that may still turn out to be alive."""
 
     peer: Peer
@@ -72,30 +72,30 @@ class FastTakeover:
         self._backoff = FailureBackoff()
         self._asked_ms: int | None = None
         """When this node asked the owner for a frame because echo replies were missing; None after disarming."""
-        self._verdict: _OpenVerdict | None = None
+        self._presumption: _Presumption | None = None
 
     @property
     def unsettled(self) -> bool:
         """Whether the previous owner may be alive without knowing of the fast takeover."""
-        return self._verdict is not None
+        return self._presumption is not None
 
     @property
     def presumed_dead(self) -> frozenset[MemberId]:
         """The member that was declared dead only for missing echo replies. Its host services may run ([FAST-8])."""
-        verdict = self._verdict
-        return frozenset(() if verdict is None or verdict.wrong else (verdict.peer.id,))
+        presumption = self._presumption
+        return frozenset(() if presumption is None or presumption.wrong else (presumption.peer.id,))
 
     @property
     def barred(self) -> frozenset[str]:
         """The groups that this member must neither claim nor keep, because its own link may explain the silence."""
-        if self._verdict is None:
+        if self._presumption is None:
             return frozenset()
         return frozenset(machine.group.name for machine in self._groups.all if not self._health.linked(machine.group))
 
     def due_ms(self) -> list[int]:
         """When `review` and `update` must be called if no event comes before."""
         due = [self._backoff.until_ms] if self.consent is Consent.BACKING_OFF else []
-        return due if self._verdict is None else [*due, self._verdict.until_ms]
+        return due if self._presumption is None else [*due, self._presumption.until_ms]
 
     def doubt(self, now: int, *, first: bool) -> bool:
         """Record that echo replies are missing. Returns whether a frame must ask the owner for a reply."""
@@ -108,43 +108,43 @@ class FastTakeover:
         peer = None if self.pinged is None else self._peers.table.get(self.pinged)
         if peer is not None and self._asked_ms is not None and peer.last_ms < self._asked_ms:
             self._peers.presume_dead(peer, now)
-            self._verdict = _OpenVerdict(peer, peer.incarnation, now, peer.presumed_dead_until_ms)
+            self._presumption = _Presumption(peer, peer.incarnation, now, peer.presumed_dead_until_ms)
         self.echoes = Arming.NO_ECHO_REPLY
 
     def review(self, config: Config, now: int) -> bool:
         """Detect and undo a false takeover. Returns whether a decision may depend on the result."""
-        verdict = self._verdict
-        if verdict is None:
+        presumption = self._presumption
+        if presumption is None:
             return False
-        peer = verdict.peer
-        if peer.alive and peer.incarnation == verdict.incarnation and not verdict.wrong:
+        peer = presumption.peer
+        if peer.alive and peer.incarnation == presumption.incarnation and not presumption.wrong:
             count = self.false_takeover.count if self.false_takeover else 0
-            self.false_takeover = FalseTakeover(count + 1, now, now - verdict.at_ms + config.fast_takeover_ms)
+            self.false_takeover = FalseTakeover(count + 1, now, now - presumption.at_ms + config.fast_takeover_ms)
             self._backoff.fail(now)
-            verdict.wrong = True
-            verdict.until_ms = now + peer.dead_ms
-        if peer.sent_ms >= verdict.at_ms + CLAIM_GAP_MS and not verdict.missed:
-            verdict.missed = True
-            verdict.until_ms = now + ACK_WAIT_MS
-        if peer.incarnation != verdict.incarnation or peer.acked > peer.ack_floor:
-            self._verdict = None  # the ordinary rules settle the two claims
+            presumption.wrong = True
+            presumption.until_ms = now + peer.dead_ms
+        if peer.sent_ms >= presumption.at_ms + CLAIM_GAP_MS and not presumption.missed:
+            presumption.missed = True
+            presumption.until_ms = now + ACK_WAIT_MS
+        if peer.incarnation != presumption.incarnation or peer.acked > peer.ack_floor:
+            self._presumption = None  # the ordinary rules settle the two claims
             return True
-        over = now >= verdict.until_ms
-        mistaken = [machine for machine in self._groups.all if self._must_return(machine, verdict, over=over)]
+        over = now >= presumption.until_ms
+        mistaken = [machine for machine in self._groups.all if self._must_return(machine, presumption, over=over)]
         for machine in mistaken:
-            machine.release(Reason.FALSE_TAKEOVER if verdict.wrong else Reason.LINK_LOST, now)
+            machine.release(Reason.FALSE_TAKEOVER if presumption.wrong else Reason.LINK_LOST, now)
         if mistaken and not self._backoff.active(now):
             self._backoff.fail(now)
         if over:
-            self._verdict = None
+            self._presumption = None
         return over or bool(mistaken)
 
-    def _must_return(self, machine: GroupMachine, verdict: _OpenVerdict, *, over: bool) -> bool:
+    def _must_return(self, machine: GroupMachine, presumption: _Presumption, *, over: bool) -> bool:
         """Whether this member has taken the group from an owner that cannot learn of the takeover ([FAST-9])."""
-        if machine.state is not State.OWNER or machine.since_ms < verdict.at_ms:
+        if machine.state is not State.OWNER or machine.since_ms < presumption.at_ms:
             return False
-        entry = verdict.peer.groups.get(machine.id)
-        owner_is_deaf = over and verdict.missed and entry is not None and entry.state in OWNING
+        entry = presumption.peer.groups.get(machine.id)
+        owner_is_deaf = over and presumption.missed and entry is not None and entry.state in OWNING
         return owner_is_deaf or machine.group.name in self.barred
 
     def update(self, config: Config, now: int) -> None:
@@ -175,7 +175,7 @@ class FastTakeover:
         if self.echoes is not Arming.ARMED:
             return self.echoes
         takeable = [(machine, snap) for machine, snap in standby if machine.can_hold(snap)]
-        if not takeable or any(snap.mine.handicap.unfit or snap.down or snap.damaged for _, snap in takeable):
+        if not takeable or any(snap.mine.health.unfit or snap.down or snap.damaged for _, snap in takeable):
             return Arming.STANDBY_UNHEALTHY
         if any(machine.group.connection_sync and not machine.copy.in_sync for machine, _ in takeable):
             return Arming.NOT_IN_SYNC

@@ -83,10 +83,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         services_stopped=machine.services.stopped(machine.group.units),
         occupied=snap.occupied,
         in_sync=snap.mine.in_sync or (machine.state in OWNING and machine.group.connection_sync is not None),
-        checks=snap.mine.checks,
-        favored=snap.mine.favored,
-        unserved=snap.mine.unserved,
-        monitors=snap.mine.monitors,
+        health=snap.mine.health,
         list_hash=snap.mine.list_hash,
         handover=machine.signal.kind,
         cause=machine.signal.cause or (Cause.OVERRIDE if machine.is_overridden else Cause.NONE),
@@ -102,8 +99,6 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         recheck=machine.move_policy.recheck.number if machine.state in OWNING else recheck.reply(snap),
         verdict=machine.forwarding.verdict,
         forwards=machine.forwarding.passes,
-        handicap=snap.mine.handicap,
-        minor_damage=snap.mine.minor_damage,
         profile=machine.forwarding.gateway_health.profile,
     )
 

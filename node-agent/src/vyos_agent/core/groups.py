@@ -185,7 +185,7 @@ class Groups:
             snap = self._snapshots[name] = GroupSnapshot(
                 node=node,
                 view=reported,
-                mine=self._standing(machine, reported, node),
+                mine=self._own_candidate(machine, reported, node),
                 judged=self._health.judged(machine.group),
                 healthy=self._health.checks.healthy(machine.group),
                 prepared=name not in self._health.unprepared,
@@ -203,8 +203,10 @@ class Groups:
             preparing = machine.preparing
             state = machine.state
             guards.decide(machine, snap)
-            if machine.state is not state and machine.group.is_gateway:  # the handicap depends on the role
-                snap = self._snapshots[name] = dataclasses.replace(snap, mine=self._standing(machine, reported, node))
+            if machine.state is not state and machine.group.is_gateway:  # health depends on the role
+                snap = self._snapshots[name] = dataclasses.replace(
+                    snap, mine=self._own_candidate(machine, reported, node)
+                )
             news |= preparing and not machine.preparing  # addresses are added only after a frame
             old = self.entries.get(name)
             new = frame_builder.entry(machine, snap)
@@ -227,11 +229,11 @@ class Groups:
         self.summarize()
         return Decisions(tuple(decided), tuple(acquired), news, soon, moved)
 
-    def _standing(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
+    def _own_candidate(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
         """Return this node as a candidate, after the latest verdicts on its forwarding."""
         group = machine.group
         rank = max(0, machine.rank)
-        mine = self._health.standing(node.me, rank, group, in_sync=machine.copy.in_sync)
+        mine = self._health.candidate(node.me, rank, group, in_sync=machine.copy.in_sync)
         claim = Claim(node.me, machine.epoch, rank)
         gateway_health = self._health.gateways.get(group.name, GatewayHealth())
         of_ports = self._health.damage(group, by_trust_order=reported.all_know_trust_order)
@@ -240,9 +242,18 @@ class Groups:
             group, node.now, is_present=bool(of_ports.total) or is_doubted or gateway_health.unfit
         )
         machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, gateway_health)
-        handicap = machine.forwarding.handicap
-        damage = min(of_ports.total + handicap.damage, Damage.USELESS)
-        return msgspec.structs.replace(mine, handicap=handicap._replace(damage=damage), minor_damage=of_ports.minor)
+
+        forwarding = machine.forwarding.health
+        health = msgspec.structs.replace(
+            mine.health,
+            damage=min(of_ports.total + forwarding.damage, Damage.USELESS),
+            minor_damage=of_ports.minor,
+            failures=forwarding.failures,
+            not_last=forwarding.not_last,
+            suspect=forwarding.suspect,
+            unfit=forwarding.unfit,
+        )
+        return msgspec.structs.replace(mine, health=health)
 
     def _of_peers(self, name: str) -> object:
         """Return the peers' statements about a group whose change is a change of the report."""
@@ -329,7 +340,7 @@ class Groups:
 
 def _shown(machine: GroupMachine) -> object:
     """Return the parts of a group's report that can change without a decision."""
-    forwarding = machine.forwarding.results, machine.forwarding.handicap
+    forwarding = machine.forwarding.results, machine.forwarding.health
     addresses = machine.first_use.withheld, machine.held_by_peer
     owner = machine.owner_tracker.owner, machine.is_overridden
     return owner, machine.services.shown, machine.copy.in_sync, forwarding, addresses

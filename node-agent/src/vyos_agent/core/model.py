@@ -199,7 +199,11 @@ class Config:
 
 
 class Damage(enum.IntEnum):
-    """What is known to be broken on a member. Its frames state the sum for each group ([PORT-4])."""
+    """The weight of one known fault of a member ([PORT-4]).
+
+    `Health.damage` is the sum of these weights. The sum of all ports is capped below OUTDONE, so the size of a sum
+    still shows the worst kind of fault in it. `Health` has a property for each such comparison.
+    """
 
     NONE = 0
     PARTIAL = 1
@@ -277,20 +281,6 @@ class PortReport(NamedTuple):
     replies: tuple[Replies, ...] = ()
     proposed: tuple[bytes, ...] = ()
     """Other neighbors that the member knows, if those in `replies` reply to nobody."""
-
-
-class Handicap(NamedTuple):
-    """A member's forwarding problems, for ranking. The lower tuple is better; facts outweigh failed checks."""
-
-    damage: int = Damage.NONE
-    failures: int = 0
-    """How many forwarding checks the member has failed in the present outage."""
-    not_last: bool = False
-    """The member has failed in the present outage, and was not the last owner to pass the forwarding checks."""
-    suspect: bool = False
-    """The member has failed a forwarding check at some time, and has not passed it since."""
-    unfit: bool = False
-    """The member lacks NAT, IP forwarding or a reachable next hop, while another member does not."""
 
 
 class Verdict(NamedTuple):

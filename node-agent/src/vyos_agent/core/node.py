@@ -15,9 +15,10 @@ from typing import assert_never
 from vyos_agent.core import events, frame_builder, guardian_plan, wire
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
+from vyos_agent.core.cut_off import CutOff
 from vyos_agent.core.effects import AnnounceAgain, AskLan, Effect, Hold, Send, Serve, Stopped
 from vyos_agent.core.election.local_health import LocalHealth
-from vyos_agent.core.election.reachability import Contact
+from vyos_agent.core.election.reachability import Reachability
 from vyos_agent.core.election.snapshot import NodeSnapshot
 from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeover
 from vyos_agent.core.groups import Groups
@@ -43,7 +44,6 @@ from vyos_agent.core.model import (
     wire_id,
 )
 from vyos_agent.core.ownership.handover import RESEND_MS
-from vyos_agent.core.ports.cut_off import CutOff
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
@@ -70,7 +70,7 @@ class Node:
         # What this node knows about itself and its peers.
         self._health = LocalHealth()
         self._peers = Peers(self._me, incarnation)
-        self._contact = Contact(now)
+        self._reachability = Reachability(now)
         self._ports = Ports(self._peers, self._health, now)
         self._cut_off = CutOff(self._ports, self._health)
 
@@ -254,7 +254,7 @@ class Node:
             damaged_ports={group.name: self._damaged_ports(group) for group in self.config.my_groups},
             unstable_ports=frozenset(name for name, port in self._health.ports.items() if name and port.is_unstable),
             cut_off=self._cut_off.is_cut_off,
-            mute=self._contact.mute,
+            mute=self._reachability.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
             checks={g.name: self._checks(g) for g in self.config.my_groups if g.checks or g.has_objects},
             quorum=self._quorum.shown,
@@ -313,7 +313,7 @@ class Node:
             case events.EchoesMissed():
                 return False
             case events.EchoesStopped():
-                if self._stall_guard.awake and self._contact.accepted:
+                if self._stall_guard.awake and self._reachability.accepted:
                     self._fast_takeover.judge_silence(now)
             case events.EchoesChanged(state):
                 self._fast_takeover.echoes = state
@@ -328,7 +328,7 @@ class Node:
                 if up and not self._health.up(interface):
                     self._address_plan.repeats.begin([interface], self.config, now)
                 if up != self._health.up(interface) and interface_of(interface):
-                    self._contact.forget_restart()
+                    self._reachability.forget_restart()
                 self._health.record_link(interface, up=up, carries=carries)
                 self._ports.review_soon()
                 self._record_carrier(now)
@@ -363,7 +363,7 @@ class Node:
                     if group in (None, machine.group.name):
                         machine.force(command, now, self.config.keepalive_ms, override=override)
             case events.Restarted(groups):
-                self._contact.record_restart(groups, now + self.config.dead_ms)
+                self._reachability.record_restart(groups, now + self.config.dead_ms)
             case events.Configured(config):
                 self._configure(config, now)
                 self._record_carrier(now)
@@ -483,7 +483,7 @@ class Node:
         released = isinstance(event, events.Woke) and event.released
         if not (released or self._address_plan.lapsed(self._groups.all, now + slept_ms)):
             return None
-        return Reason.SLEPT if self._contact.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
+        return Reason.SLEPT if self._reachability.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
 
     def _suspend(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
         """Suspend all groups and listen again. `spare_linked` skips owners whose address links have a carrier."""
@@ -503,7 +503,7 @@ class Node:
             if timed_out or self._peers.all_members_alive():
                 self._listening_since_ms = None
                 changed = True
-        contact_changed = self._contact.update(self.config, self._health, self._peers, now)
+        contact_changed = self._reachability.update(self.config, self._health, self._peers, now)
         self.revision += contact_changed
         if self._stall_guard.isolated(now, self.config.dead_ms):
             changed |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
@@ -572,9 +572,9 @@ class Node:
             heard=bool(heard),
             acknowledged=all(p.alive or any(life.acked for life in p.unproved.values()) for p in heard),
             configured_ms=self._configured_ms,
-            may_claim_first=self._contact.may_claim_first(self.config.init_dead_ms, now),
-            may_claim=self._contact.may_claim(now),
-            may_resume=self._contact.may_resume(now),
+            may_claim_first=self._reachability.may_claim_first(self.config.init_dead_ms, now),
+            may_claim=self._reachability.may_claim(now),
+            may_resume=self._reachability.may_resume(now),
             same_generation=all(p.generation >= self.config.generation for p in living),
             dead=frozenset(p.id for p in self._peers.table.values() if not p.alive and not p.leaving),
             left=frozenset(p.id for p in self._peers.table.values() if p.leaving),
@@ -582,9 +582,9 @@ class Node:
             held=self._address_plan.held or frozenset(),
             maybe_held=self._address_plan.maybe_held,
             relocated=self.relocated,
-            mute=self._contact.mute,
+            mute=self._reachability.mute,
             presumed_dead=self._fast_takeover.presumed_dead,
-            reclaimable=self._contact.reclaimable(now) if may_reclaim else frozenset(),
+            reclaimable=self._reachability.reclaimable(now) if may_reclaim else frozenset(),
             barred=self._fast_takeover.barred,
             cut_off=self._cut_off.view,
             voting=self._quorum.votes,
@@ -613,7 +613,7 @@ class Node:
         asked = self._groups.ask_lan(now)
         out.extend([AskLan(asked)] if asked else [])
         self._decide_ms = self._groups.deadline_ms()
-        self._decide_ms = min([self._decide_ms, *self._contact.due_ms(self.config.init_dead_ms, now)])
+        self._decide_ms = min([self._decide_ms, *self._reachability.due_ms(self.config.init_dead_ms, now)])
         out += self._groups.changed_epochs()
         return outcome.news
 
@@ -672,8 +672,8 @@ class Node:
             return ()
         lease = self._address_plan.lease
         failed = not accepted and bool(self._peers.living())
-        if accepted != self._contact.accepted:
-            self._contact.accepted = accepted
+        if accepted != self._reachability.accepted:
+            self._reachability.accepted = accepted
             self._decide_ms = now + 1
             self._schedule.failing_since_ms = now
         if failed:

@@ -171,7 +171,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         held_by_peer=machine.held_by_peer,
         in_sync=machine.copy.in_sync if syncs and machine.state not in OWNING else None,
         connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
-        favored=snap.mine.favored,
+        favored=snap.mine.health.favored,
         failed_forwarding=machine.forwarding.failed,
         owner_forwarding=_owner_forwarding(machine, snap),
         overridden=machine.is_overridden or any(s.entry.is_overridden for s in snap.view.standings.values()),
@@ -242,17 +242,23 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
     )
     if candidate.list_hash != mine.list_hash:
         return row
-    services = sum(check.of_service for check in group.checks)
-    handicap = candidate.handicap
-    unserved = min(candidate.unserved, services)
-    forwarding = len(group.forwarding_checks) - (handicap.failures or handicap.suspect)
+
+    # The report has one number for all passed checks, while `Health` counts three kinds separately.
+    health = candidate.health
+    service_checks = [check for check in group.checks if check.of_service]
+    unserved = min(health.unserved, len(service_checks))
+    passed_services = len(service_checks) - unserved
+    failed_forwarding = health.failures
+    if health.suspect and not health.failures:
+        failed_forwarding = 1  # frames do not state how many checks failed in an earlier outage
+    passed_forwarding = len(group.forwarding_checks) - failed_forwarding
     return msgspec.structs.replace(
         row,
-        monitors=candidate.monitors,
-        checks=candidate.checks + services - unserved + forwarding,
+        monitors=health.monitors,
+        checks=health.checks + passed_services + passed_forwarding,
         unserved=unserved,
-        favored=candidate.favored,
-        handicap=tuple(map(int, handicap)) if any(handicap) else (),
+        favored=health.favored,
+        handicap=health.to_handicap(),
     )
 
 

@@ -23,12 +23,12 @@ import struct
 
 import msgspec
 
+from vyos_agent.core.health import Health
 from vyos_agent.core.model import (
     NOBODY,
     Cause,
     Drop,
     GroupId,
-    Handicap,
     Keyring,
     MemberId,
     PortReport,
@@ -95,8 +95,8 @@ _DIGEST_BYTES = 4
 _RECHECK_BYTES = 4
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
-"""`GroupEntry.forwards`, and `GroupEntry.handicap` without its damage. That follows, except in frames of 0.2. Then
-comes `GroupEntry.minor_damage`, unless it is 0."""
+"""`GroupEntry.forwards`, and `failures`, `not_last`, `suspect` and `unfit` of `Health`. A byte for `damage` follows,
+except in frames of 0.2. Then comes one for `minor_damage`, unless that is 0."""
 _PORT_VALUE, _REPLIES = struct.Struct("!IB??B"), struct.Struct("!BHB")
 """The beginning of a `PortReport`, and the number of its `replies`. For each of them, and then for each proposed
 neighbor: `asked`, `replied`, and the length of the address."""
@@ -174,12 +174,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     """Whether one of the group's addresses is permanently configured on the sender ([ELECT-15])."""
     in_sync: bool = False
     """Whether the sender has the group's conntrack entries ([SYNC-1])."""
-    checks: int = 0
-    unserved: int = 0
-    """How many Services lack a pod on the sender ([CHECK-9]). At most 15, because it shares a byte with `checks`."""
-    favored: bool = False
-    """Whether the sender's Node is Ready while another member's is not ([FAVOR-1]). Sent as an option."""
-    monitors: int = 0
+    health: Health = Health()
+    """`checks` and `unserved` share a byte, so each is at most 15. `monitors` has one. The rest is sent as options."""
     list_hash: int = 0
     handover: Handover = Handover.NONE
     cause: Cause = Cause.NONE
@@ -200,9 +196,6 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     """A standby's results of the forwarding checks through the owner ([GATEWAY-1]). Sent as an option."""
     forwards: bool = False
     """Whether the sender is the owner, and passes all forwarding checks."""
-    handicap: Handicap = Handicap()
-    minor_damage: int = 0
-    """The part of `handicap.damage` that weighs less than checks and monitors ([PORT-10])."""
     profile: bytes = b""
     keeping: bool = False
     """Whether a standby still holds addresses of a group that was removed and added again ([SKEW-12])."""
@@ -522,15 +515,11 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
     if kind == _VERDICT and len(value) >= _VERDICT_VALUE.size:
         return msgspec.structs.replace(entry, verdict=Verdict(*_VERDICT_VALUE.unpack_from(value)))
     if kind == _RECORD and len(value) >= _RECORD_VALUE.size:
-        forwards, *handicap = _RECORD_VALUE.unpack_from(value)
-        damage, minor_damage, *_ = value[_RECORD_VALUE.size :].ljust(2, b"\0")
-        return msgspec.structs.replace(
-            entry, forwards=forwards, handicap=Handicap(damage, *handicap), minor_damage=minor_damage
-        )
+        return _with_record(entry, value)
     if kind == _PROFILE:
         return msgspec.structs.replace(entry, profile=entry.profile + value)
     if kind == _FAVORED:
-        return msgspec.structs.replace(entry, favored=True)
+        return msgspec.structs.replace(entry, health=msgspec.structs.replace(entry.health, favored=True))
     if kind == _KEEPING:
         return msgspec.structs.replace(entry, keeping=True)
     if kind == _RECHECK and len(value) >= _RECHECK_BYTES:
@@ -540,11 +529,35 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
     return entry
 
 
+def _with_record(entry: GroupEntry, value: bytes) -> GroupEntry:
+    forwards, failures, not_last, suspect, unfit = _RECORD_VALUE.unpack_from(value)
+    damage, minor_damage, *_ = value[_RECORD_VALUE.size :].ljust(2, b"\0")  # a missing byte means 0
+    health = msgspec.structs.replace(
+        entry.health,
+        damage=damage,
+        minor_damage=minor_damage,
+        failures=failures,
+        not_last=not_last,
+        suspect=suspect,
+        unfit=unfit,
+    )
+    return msgspec.structs.replace(entry, forwards=forwards, health=health)
+
+
+def _pack_record(entry: GroupEntry) -> bytes:
+    health = entry.health
+    value = _RECORD_VALUE.pack(entry.forwards, health.failures, health.not_last, health.suspect, health.unfit)
+    value += bytes([health.damage])
+    if health.minor_damage:
+        value += bytes([health.minor_damage])
+    return value
+
+
 def _pack_options(g: GroupEntry) -> list[bytes]:
     options = [(_PROFILE, g.profile[at : at + _VALUE_MAX]) for at in range(0, len(g.profile), _VALUE_MAX)]
     if g.withheld:
         options.append((_WITHHELD, g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")))
-    if g.favored:
+    if g.health.favored:
         options.append((_FAVORED, b""))
     if g.keeping:
         options.append((_KEEPING, b""))
@@ -552,10 +565,8 @@ def _pack_options(g: GroupEntry) -> list[bytes]:
         options.append((_RECHECK, g.recheck.to_bytes(_RECHECK_BYTES, "big")))
     if g.verdict is not None:
         options.append((_VERDICT, _VERDICT_VALUE.pack(*g.verdict)))
-    if g.forwards or any(g.handicap):
-        damage, *handicap = g.handicap
-        damages = [damage, g.minor_damage] if g.minor_damage else [damage]
-        options.append((_RECORD, _RECORD_VALUE.pack(g.forwards, *handicap) + bytes(damages)))
+    if g.forwards or g.health.has_handicap:
+        options.append((_RECORD, _pack_record(g)))
     return [_pack_option(kind, g.group, value) for kind, value in options]
 
 
@@ -588,8 +599,8 @@ def _pack_group(g: GroupEntry) -> bytes:
         _STATE_NUMBERS[g.state],
         g.rank,
         flags,
-        g.unserved << 4 | g.checks,
-        g.monitors,
+        g.health.unserved << 4 | g.health.checks,
+        g.health.monitors,
         g.list_hash,
         g.handover,
         g.cause,
@@ -619,9 +630,7 @@ def _unpack_group(data: bytes) -> GroupEntry | None:
         services_stopped=bool(flags & _STOPPED),
         occupied=bool(flags & _OCCUPIED),
         in_sync=bool(flags & _IN_SYNC),
-        checks=checks & 15,
-        unserved=checks >> 4,
-        monitors=monitors,
+        health=Health(checks=checks & 0x0F, unserved=checks >> 4, monitors=monitors),
         list_hash=list_hash,
         handover=_HANDOVERS.get(handover, Handover.UNKNOWN),
         cause=_CAUSES.get(cause, Cause.NONE),

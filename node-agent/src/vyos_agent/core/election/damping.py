@@ -1,4 +1,4 @@
-"""Turn the results of single runs into a verdict, so that neither one failure nor flapping moves a group."""
+"""Turn the results of single runs into a steady state, so that neither one failure nor flapping moves a group."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ DOUBLINGS_MAX = 5
 
 
 class Damping:
-    """Whether a check or a port passes. There is no verdict before the first success, or `fall` failures in a row."""
+    """Whether a check or a port passes. The state is None before the first success, or `fall` failures in a row."""
 
     def __init__(self, fall: int, rise: int, *, doubles: bool = True) -> None:
         """`doubles` is false where the cause of flapping may be outside this node, such as the provider."""
@@ -17,19 +17,19 @@ class Damping:
         self.rise = rise
         self.passes: bool | None = None
         self._streak = 0
-        """The number of consecutive results that contradict the verdict."""
+        """The number of consecutive results that contradict the state."""
         self._recovered_ms: int | None = None
         self._doublings = 0
 
     @property
     def needed(self) -> int:
-        """The number of results in a row that change the verdict."""
+        """The number of results in a row that change the state."""
         if self.passes is False:
             return self.rise << self._doublings
         return self.fall
 
     def record(self, passed: bool, at_ms: int) -> bool:
-        """Process a result. Returns whether the verdict has changed."""
+        """Process a result. Returns whether the state has changed."""
         if passed is self.passes:
             self._streak = 0
             return False
@@ -41,18 +41,18 @@ class Damping:
         return True
 
     def relent(self, at_ms: int) -> bool:
-        """Pass now if only the doubling of `rise` prevents that. Returns whether the verdict has changed."""
+        """Pass now if only the doubling of `rise` prevents that. Returns whether the state has changed."""
         if self.passes is not False or self._streak < self.rise:
             return False
         self._change(True, at_ms)
         return True
 
     def interrupt(self) -> None:
-        """Process a run without a result. The verdict stays."""
+        """Process a run without a result. The state stays."""
         self._streak = 0
 
     def assume(self) -> bool:
-        """Count a check that does not run on this node as passed. Returns whether the verdict has changed."""
+        """Count a check that does not run on this node as passed. Returns whether the state has changed."""
         changed = self.passes is not True
         self.passes = True
         self._streak = 0

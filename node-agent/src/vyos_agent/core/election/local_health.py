@@ -8,6 +8,7 @@ from typing import NamedTuple
 from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
 from vyos_agent.core.events import GatewayHealth
+from vyos_agent.core.health import Health
 from vyos_agent.core.model import Config, Damage, LinkName, MemberId, wire_id
 from vyos_agent.core.wire import MAC_BYTES, MACS_MAX
 from vyos_api.agent.node_config import Group
@@ -146,14 +147,17 @@ class LocalHealth:
         """Return the numbers of the heartbeat links that have a carrier."""
         return frozenset(i for i, name in enumerate(interfaces) if self.up(name))
 
-    def standing(self, me: MemberId, rank: int, group: Group, *, in_sync: bool) -> Candidate:
-        """Return this node as a candidate. A monitor without a result counts as reachable ([ELECT-8])."""
-        reachable = sum(self.monitors.get(address) is not False for address in group.monitors)
-        lists = list_hash(group.monitors, (*self.checks.own(group), *(check.name for check in group.forwarding_checks)))
-        favored = me in map(wire_id, group.favored)
-        return Candidate(
-            me, rank, reachable, lists, self.checks.passed(group), in_sync, self.checks.unserved(group), favored
+    def candidate(self, me: MemberId, rank: int, group: Group, *, in_sync: bool) -> Candidate:
+        """Return this node as a candidate. The caller must add damage and forwarding, which depend on the peers."""
+        reached = [address for address in group.monitors if self.monitors.get(address) is not False]  # [ELECT-8]
+        health = Health(
+            checks=self.checks.passed(group),
+            monitors=len(reached),
+            unserved=self.checks.unserved(group),
+            favored=me in map(wire_id, group.favored),
         )
+        check_names = (*self.checks.own(group), *(check.name for check in group.forwarding_checks))
+        return Candidate(me, rank, health, list_hash(group.monitors, check_names), in_sync)
 
     def judged(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a result, and a gateway has been examined."""

@@ -8,15 +8,14 @@ and failback alike (docs/protocol.md, sections 9 and 10).
 from __future__ import annotations
 
 import dataclasses
-import enum
 import functools
 import hashlib
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
 
 import msgspec
 
-from vyos_agent.core.model import NAMES_MAX, Handicap, MemberId
+from vyos_agent.core.health import Criterion, Health
+from vyos_agent.core.model import NAMES_MAX, MemberId
 from vyos_api.states_and_reasons import RankingCriterion
 
 STAGGER_MS = 50
@@ -40,90 +39,36 @@ class Claim:
         return (not self.withholds_all, self.epoch, -self.rank, -self.owner)
 
 
-class Criterion(enum.IntEnum):
-    """The fields of `Health`, in their order."""
-
-    DAMAGE, FORWARDING, CHECKS, MONITORS, MINOR_DAMAGE, SERVICES = range(6)
-
-
-class Health(NamedTuple):
-    """All that the detectors say about one member (docs/concepts.md). Lower is better.
-
-    The order follows what clients lose. A member without its uplink serves nobody, whatever its checks say. One that
-    lacks the guests' VLAN serves everybody else, so it is better than one whose proxy has died. Each member splits its
-    own damage into these two parts. That keeps the ranking an order among any number of members.
-    """
-
-    damage: int
-    """The sum of the `Damage` of the settings, the uplinks and the main LAN."""
-    forwarding: tuple[int, ...]
-    """The failed forwarding checks, which may also be the provider's fault."""
-    checks: int
-    monitors: int
-    """The numbers of checks and monitors that pass, negated."""
-    minor_damage: int
-    """The sum of the `Damage` of the other LANs, and of ports that are only unstable."""
-    services: tuple[int, bool]
-    """The number of Kubernetes Services without a pod here, and whether this member is not favored."""
-
-
 class Candidate(msgspec.Struct, frozen=True):
     """The ranking criteria of one member, as that member reports them."""
 
     member: MemberId
     rank: int
-    monitors: int = 0
-    """The number of monitors that the member reaches. An undecided monitor counts as reachable ([ELECT-8])."""
+    """The member's place in the group's order of preference. The primary has 0."""
+    health: Health = Health()
     list_hash: int = 0
     """The hash of the member's monitors and checks. Two members' counts are comparable only if their hashes match."""
-    checks: int = 0
-    """The number of checks that the member passes. A check without a result counts as passed ([CHECK-2])."""
     in_sync: bool = False
     """Whether the member has the group's conntrack entries. This breaks ties, but never causes a move."""
-    unserved: int = 0
-    """The number of Kubernetes Services that need a pod on the member, and have none."""
-    favored: bool = False
-    """Whether the member's Node is Ready while another member's is not ([FAVOR-1])."""
-    handicap: Handicap = Handicap()
-    minor_damage: int = 0
-    """The part of `handicap.damage` that weighs less than checks and monitors ([PORT-10])."""
 
-    @property
-    def major_damage(self) -> int:
-        """The part of `handicap.damage` that outweighs checks and monitors."""
-        return self.handicap.damage - self.minor_damage
-
-    @property
-    def health(self) -> Health:
-        """The criteria that can move a group."""
-        return Health(
-            damage=self.major_damage,
-            forwarding=self.handicap[1:],
-            checks=-self.checks,
-            monitors=-self.monitors,
-            minor_damage=self.minor_damage,
-            services=(self.unserved, not self.favored),
-        )
+    def first_difference(self, other: Candidate) -> Criterion | None:
+        """Return the first criterion in which two members differ. With different `list_hash`es, only damage counts."""
+        if self.health == other.health:
+            return None
+        comparable = Criterion if self.list_hash == other.list_hash else (Criterion.DAMAGE, Criterion.MINOR_DAMAGE)
+        for criterion in comparable:
+            if self.health.penalty(criterion) != other.health.penalty(criterion):
+                return criterion
+        return None
 
     def is_healthier(self, other: Candidate) -> bool:
-        """Whether this member is healthier. If their lists of checks and monitors differ, only damage counts."""
-        if self.list_hash != other.list_hash:
-            return self._has_less_damage(other)
-        return self.health < other.health
+        """Whether this member is better in the first criterion in which the two differ."""
+        criterion = self.first_difference(other)
+        return criterion is not None and self.health.penalty(criterion) < other.health.penalty(criterion)
 
     def is_sounder(self, other: Candidate) -> bool:
         """Whether this member has less damage, and no failed check or monitor outweighs that."""
-        return self._has_less_damage(other) and self.is_healthier(other)
-
-    def _has_less_damage(self, other: Candidate) -> bool:
-        return (self.major_damage, self.minor_damage) < (other.major_damage, other.minor_damage)
-
-    def first_difference(self, other: Candidate) -> Criterion | None:
-        """Return the first criterion in which two members differ."""
-        mine = self.health
-        theirs = other.health
-        comparable = Criterion if self.list_hash == other.list_hash else (Criterion.DAMAGE, Criterion.MINOR_DAMAGE)
-        return next((criterion for criterion in comparable if mine[criterion] != theirs[criterion]), None)
+        return self.health.has_less_damage(other.health) and self.is_healthier(other)
 
     def worse_in(self, better: Candidate) -> RankingCriterion:
         """Return the criterion that ranks this member below another one, as `comes_before` compares them."""
@@ -131,7 +76,7 @@ class Candidate(msgspec.Struct, frozen=True):
             return RankingCriterion.IN_SYNC if better.in_sync and not self.in_sync else RankingCriterion.PREFERENCE
         criterion = self.first_difference(better)
         assert criterion is not None
-        if criterion is Criterion.SERVICES and self.unserved == better.unserved:
+        if criterion is Criterion.SERVICES and self.health.unserved == better.health.unserved:
             return RankingCriterion.NODE_READY
         if criterion is Criterion.MINOR_DAMAGE:
             return RankingCriterion.DAMAGE
@@ -139,11 +84,11 @@ class Candidate(msgspec.Struct, frozen=True):
 
     def outranks(self, other: Candidate) -> bool:
         """Whether this member is as healthy as the other, and has a better rank."""
-        return not other.is_healthier(self) and not self.is_healthier(other) and self.rank < other.rank
+        return self.first_difference(other) is None and self.rank < other.rank
 
     def comes_before(self, other: Candidate) -> bool:
         """Whether this member is ranked first. Members that are otherwise equal are ranked by identity."""
-        if self.is_healthier(other) or other.is_healthier(self):
+        if self.first_difference(other) is not None:
             return self.is_healthier(other)
         return (not self.in_sync, self.rank, self.member) < (not other.in_sync, other.rank, other.member)
 
@@ -155,7 +100,7 @@ def strongest(claims: Iterable[Claim]) -> Claim | None:
 
 def position(candidates: Sequence[Candidate], me: Candidate) -> int:
     """Return how many other candidates are ranked before this one."""
-    return sum(c.comes_before(me) for c in candidates if c.member != me.member)
+    return len([other for other in candidates if other.member != me.member and other.comes_before(me)])
 
 
 def wait_ms(place: int, keepalive_ms: int) -> int:

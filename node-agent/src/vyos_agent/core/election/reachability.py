@@ -15,7 +15,7 @@ PORT_LATE_MS = 2_000
 """The margin for a spanning tree port to open after its two forward delays. A Linux bridge needs 0.5 s."""
 
 
-class Contact:
+class Reachability:
     """Since when this node has been able to send frames, and whether it has heard a member since."""
 
     def __init__(self, now: int) -> None:

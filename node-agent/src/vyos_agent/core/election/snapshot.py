@@ -142,7 +142,7 @@ class GroupSnapshot:
         if not owners:
             return any(other.is_sounder(self.mine) for other in self.view.candidates)
         # An owner whose host service has failed is no candidate. Like a failed check, that outweighs minor damage.
-        rivals = [owner.candidate for owner in owners if owner.entry.candidate or self.mine.major_damage]
+        rivals = [owner.candidate for owner in owners if owner.entry.candidate or self.mine.health.major_damage]
         return any(rival.is_sounder(self.mine) for rival in rivals)
 
     def may_claim_first(self, group: Group) -> bool:
@@ -262,18 +262,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
 
 def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
     """Combine a peer with its entry. `rank` comes from the entry, or from this node if the configurations differ."""
-    candidate = Candidate(
-        peer.id,
-        rank,
-        entry.monitors,
-        entry.list_hash,
-        entry.checks,
-        entry.in_sync,
-        entry.unserved,
-        favored=entry.favored,
-        handicap=entry.handicap,
-        minor_damage=entry.minor_damage,
-    )
+    candidate = Candidate(peer.id, rank, entry.health, entry.list_hash, entry.in_sync)
     return Standing(peer, entry, candidate, peer.id in reachable)
 
 

@@ -1,7 +1,7 @@
 """Whether this member forwards the traffic of one group, as its standbys observe it (docs/protocol.md, section 30).
 
 Only an owner can be tested, and a failure does not show whether the owner or the provider is at fault. So each member
-remembers the results of its last ownership, and reports them as its `Handicap`. The ordinary ranking does the rest: a
+remembers the results of its last ownership, and reports them in its `Health`. The ordinary ranking does the rest: a
 failing owner hands over to a member that has not been tried, and if there is none, to the member that last passed.
 """
 
@@ -10,7 +10,8 @@ from __future__ import annotations
 from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupView
 from vyos_agent.core.events import GatewayHealth
-from vyos_agent.core.model import NEVER_MS, Damage, Handicap, MemberId, Verdict
+from vyos_agent.core.health import Health
+from vyos_agent.core.model import NEVER_MS, Damage, MemberId, Verdict
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import OWNING, State
 
@@ -30,7 +31,8 @@ class Forwarding:
         """Whether this member passes each forwarding check; None on the owner until a standby has a result."""
         self.failed: frozenset[str] = frozenset()
         """The forwarding checks that this member failed when it was last tested."""
-        self.handicap = Handicap()
+        self.health = Health()
+        """The part of this member's health that follows from forwarding. `Groups` adds ports, checks and monitors."""
         self.passes = False
         """Whether this member is the owner, and passes all forwarding checks."""
         self.verdict: Verdict | None = None
@@ -81,7 +83,7 @@ class Forwarding:
             damage = Damage.UNFIT
         elif self._is_outdone(view):
             damage = Damage.OUTDONE
-        self.handicap = Handicap(
+        self.health = Health(
             damage=damage,
             failures=counted,
             not_last=counted > 0 and not has_passed_last,
@@ -108,7 +110,7 @@ class Forwarding:
     def _is_outdone(self, view: GroupView) -> bool:
         """Whether this member has got the group because of another's ports, and then served the clients worse."""
         other = view.standings.get(self._passed_last) if self.failed and self._passed_last is not None else None
-        if other is None or not 0 < other.entry.handicap.damage < Damage.OUTDONE:
+        if other is None or not other.entry.health.has_only_port_damage:
             return False
         return self._at_fault or self._is_pass_current
 
@@ -151,12 +153,12 @@ class Forwarding:
             self._owner = claim.owner
             self._retry_ms = now + RETRY_MS
             self._recovered_ms = NEVER_MS
-        if owner.handicap.failures or (self.gateway_health.passed_late and self.gateway_health.owner == claim.owner):
+        if owner.health.failures or (self.gateway_health.passed_late and self.gateway_health.owner == claim.owner):
             self._also_failed.add(claim.owner)
         if owner.forwards:
             self._passed_last = claim.owner
             self._is_pass_current = True
-        elif owner.handicap.failures and claim.owner == self._passed_last:
+        elif owner.health.failures and claim.owner == self._passed_last:
             self._is_pass_current = False
         self._recovered_ms = min(self._recovered_ms, now + RECOVERY_MS) if owner.forwards else NEVER_MS
         if now >= min(self._retry_ms, self._recovered_ms):

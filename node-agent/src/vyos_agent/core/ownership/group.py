@@ -12,12 +12,12 @@ from vyos_agent.core.addresses import lease, routes
 from vyos_agent.core.addresses.address_defence import AddressDefence
 from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.addresses.first_use import FirstUse
+from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.effects import Decided, Offer
 from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import NEVER_MS, Cause, MemberId, group_id
 from vyos_agent.core.ownership import handover, states
-from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
 from vyos_agent.core.ownership.forwarding import Forwarding
 from vyos_agent.core.ownership.host_services import Services

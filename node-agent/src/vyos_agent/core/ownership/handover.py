@@ -17,6 +17,7 @@ from collections.abc import Iterable
 
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
+from vyos_agent.core.health import Criterion
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NOBODY, Cause, MemberId, member_ids
 from vyos_agent.core.wire import Handover
@@ -272,7 +273,7 @@ def healers(group: Group, snap: GroupSnapshot) -> list[ranking.Candidate]:
         if is_ready(standing, snap):
             members.append(standing.candidate)
         elif _could_take(standing) and name in group.members and name not in group.maintenance:
-            is_fault = standing.candidate.first_difference(snap.mine) is not ranking.Criterion.SERVICES
+            is_fault = standing.candidate.first_difference(snap.mine) is not Criterion.SERVICES
             if is_fault and standing.candidate.is_healthier(snap.mine):
                 members.append(standing.candidate)
     return _preferred(members, snap)

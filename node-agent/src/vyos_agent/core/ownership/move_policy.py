@@ -11,11 +11,12 @@ from __future__ import annotations
 import dataclasses
 from typing import NamedTuple
 
-from vyos_agent.core.election.ranking import BetterMembers, Candidate, Criterion
+from vyos_agent.core.backoff import FailureBackoff
+from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.model import UNICAST, Cause, Damage, MemberId
+from vyos_agent.core.health import Criterion
+from vyos_agent.core.model import UNICAST, Cause, MemberId
 from vyos_agent.core.ownership import handover
-from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.core.ownership.recheck import RecheckRequest
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
@@ -63,7 +64,7 @@ class MovePolicy:
         """The backoff before this owner retries the targets that declined the group after a service failure."""
         self._kept = False
         """Whether the decision to keep the group despite a failed service has been recorded."""
-        self._monitors = BetterMembers()
+        self._healthier = BetterMembers()
         self._ranks = BetterMembers()
         self._due_ms: list[int] = []
         self._alone_ms: int | None = None
@@ -126,15 +127,15 @@ class MovePolicy:
             return None
         self.recheck.update(snap)
         healers = handover.healers(group, snap)
-        self._monitors.update((c.member for c in healers if _is_worth_a_move(c, snap.mine)), snap.now)
-        intact = [c for c in ready if not c.handicap.damage]
+        self._healthier.update((c.member for c in healers if _is_worth_a_move(c, snap.mine)), snap.now)
+        intact = [c for c in ready if not c.health.is_damaged]
         outranking = [c for c in intact if group.auto_failback and c.outranks(snap.mine) and _may_be_on_lans(c, snap)]
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
         lasting = (c.member for c in outranking if not any(other.is_healthier(c) for other in healers))
         self._ranks.update(lasting, snap.now)
         if self.damper.active(snap.now):
             return None
-        as_sound = [c for c in ready if not (c.minor_damage and snap.mine.is_sounder(c))]
+        as_sound = [c for c in ready if not (c.health.minor_damage and snap.mine.is_sounder(c))]
         if snap.node.config.standby and as_sound and self._successor_has_config(group, snap):
             return ProposedMove(Reason.CORDONED, as_sound[0].member)
         return self._better(group, healers, snap)
@@ -199,10 +200,12 @@ class MovePolicy:
         """Return a move to the best member that has been strictly better for long enough."""
         for candidate in ready:
             in_sync = candidate.in_sync or group.connection_sync is None
-            has_rechecked = self.recheck.is_confirmed(candidate.member, self._monitors.since_ms(candidate.member), snap)
+            has_rechecked = self.recheck.is_confirmed(
+                candidate.member, self._healthier.since_ms(candidate.member), snap
+            )
             advantage = _advantage(candidate, group, snap, has_rechecked=has_rechecked)
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
-            waits = [(advantage.reason, self._monitors, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
+            waits = [(advantage.reason, self._healthier, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
             if in_sync:  # [SYNC-4]
                 waits.append((Reason.FAILBACK, self._ranks, max(group.failback_delay_ms, doubt_ms)))
             for reason, watch, wait_ms in waits:
@@ -232,7 +235,7 @@ class MovePolicy:
         return self._due_ms
 
     def _restart_watches(self) -> None:
-        self._monitors.restart()
+        self._healthier.restart()
         self._ranks.restart()
         self._due_ms = []
 
@@ -262,14 +265,14 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_r
             return _Advantage(Reason.MONITORS_LOST, frames_ms)
     lags_ms = (check.interval_ms + check.timeout_ms for check in group.checks if check.of_service)
     wait_ms = frames_ms + max(lags_ms, default=0)  # [CHECK-9]
-    if candidate.favored and candidate.unserved == mine.unserved:
+    if candidate.health.favored and candidate.health.unserved == mine.health.unserved:
         wait_ms = max(wait_ms, FAVORED_MS)
     return _Advantage(Reason.CHECK_FAILED, wait_ms, is_urgent=False)
 
 
 def _is_worth_a_move(candidate: Candidate, mine: Candidate) -> bool:
     """Whether a member is healthier. If it is known not to forward, only less damage counts ([GATEWAY-3])."""
-    if candidate.handicap.damage >= max(Damage.UNFIT, mine.handicap.damage):
+    if candidate.health.cannot_forward and candidate.health.damage >= mine.health.damage:
         return False
     return candidate.is_healthier(mine)
 

@@ -65,7 +65,7 @@ class PortHistory:
         """Begin to count again: for a new survey, or because an owner and a standby measure different paths."""
         self._samples.clear()
 
-    def record_verdict(self, now: int, *, is_damaged: bool) -> None:
+    def record_damage(self, now: int, *, is_damaged: bool) -> None:
         """Record whether a survey finds the port damaged."""
         if is_damaged != self._is_damaged:
             self._is_damaged = is_damaged

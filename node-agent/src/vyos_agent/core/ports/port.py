@@ -126,7 +126,7 @@ class Port:
             if self.is_untested(now) and self.survey is None:
                 self._asked_ms = now - SLOW_ROUND_MS
 
-    def keep_verdict(self, now: int) -> None:
+    def keep_damage(self, now: int) -> None:
         """Let a damage last although nobody can confirm it, because a takeover may depend on it ([LINK-9])."""
         if self.survey is not None and self.survey.damage:
             self._doubted_until_ms = now + LINGER_MS
@@ -177,7 +177,7 @@ class Port:
             if (sample := self.survey.sample(result, self.contact.address)) is not None:
                 self.history.record(sample, now)
             self.survey.record(result, now)
-            self.history.record_verdict(now, is_damaged=bool(self.survey.damage))
+            self.history.record_damage(now, is_damaged=bool(self.survey.damage))
             if self.survey.hosts and not had_hosts and not result.replied:  # this round has sent nothing
                 self._asked_ms = now - ROUND_MS
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from typing import Protocol
 
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.election.local_health import LocalHealth, PortHealth
@@ -10,10 +11,10 @@ from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, Damage, Doubt, MemberId, PortReport, member_ids
-from vyos_agent.core.ownership.summary import Summary
 from vyos_agent.core.ports.link_losses import LinkLosses, LinkProblems
 from vyos_agent.core.ports.port import Port
 from vyos_agent.core.ports.survey import PortSurvey
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import LinkProblem
 
 URGENT_MAX = 3
@@ -24,6 +25,15 @@ REVIEW_MS = 200
 """The shortest time between two reviews of all peers on all links. It bounds the work in a large cluster."""
 PORTS_PER_REVIEW = 16
 """Each so many ports add one such time, unless something is in doubt. That bounds the work on a trunk."""
+
+
+class AddressHolders(Protocol):
+    """Who holds the shared addresses on each port, as of the last decision."""
+
+    owned_interfaces: set[str | None]
+    """The interfaces on which this member announces an address."""
+    held_by_peers: dict[tuple[str | None, MemberId], Address]
+    """One address that another owner holds, by interface and owner."""
 
 
 class Ports:
@@ -96,7 +106,7 @@ class Ports:
             if not (was_at_rest and port.is_at_rest(now)):
                 self.review_soon()
 
-    def update(self, config: Config, groups: Summary, now: int) -> bool:
+    def update(self, config: Config, groups: AddressHolders, now: int) -> bool:
         """Review the ports. Returns whether a result has changed."""
         gap_ms = min(REVIEW_MS, config.keepalive_ms // 2)  # so that `_alone_ms` needs no wake-up at rest
         if not self.problems:
@@ -133,7 +143,7 @@ class Ports:
 
     def _track_monitors(self, peers: list[Peer]) -> None:
         """Let the surveys return to the monitors whenever any member's pings to them have another result."""
-        of_peers = [entry.monitors for peer in peers for entry in peer.groups.values()]
+        of_peers = [entry.health.monitors for peer in peers for entry in peer.groups.values()]
         results = (self._health.monitors, of_peers)
         if results != self._monitor_results:
             self._monitor_results = results
@@ -150,7 +160,7 @@ class Ports:
         self.missing = [peer for peer in peers if now >= missing_ms[peer.id]]
         self._alone_ms = max((at_ms for at_ms in missing_ms.values() if at_ms > now), default=NEVER_MS)
 
-    def _review(self, port: Port, groups: Summary, now: int, *, has_room: bool, counts_frames: bool) -> None:
+    def _review(self, port: Port, groups: AddressHolders, now: int, *, has_room: bool, counts_frames: bool) -> None:
         is_up = self._health.up(port.name)
         port.is_urgent = has_room and is_up
         if port.has_heartbeats and counts_frames:
@@ -174,7 +184,7 @@ class Ports:
             elif is_deaf and peer.id in of_peers and port.has_heartbeats:
                 self.problems[port.name, peer.id] = LinkProblem.ONE_WAY
         if any(peer.alive for peer in self.missing):
-            port.keep_verdict(now)
+            port.keep_damage(now)
         port.follow(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
 
 

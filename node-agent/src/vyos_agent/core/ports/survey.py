@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from vyos_agent.core.backoff import BACKOFF_MS, FailureBackoff
 from vyos_agent.core.election.damping import Damping
 from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.model import Damage, Doubt, MemberId, PortReport, Replies
-from vyos_agent.core.ownership.backoff import BACKOFF_MS, FailureBackoff
 from vyos_agent.core.ports.history import Sample
 
 NEIGHBORS = 2

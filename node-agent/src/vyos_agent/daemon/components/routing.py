@@ -14,8 +14,8 @@ import ipaddress
 import logging
 from collections.abc import Callable, Iterator, Mapping
 
+from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.events import Held, ObjectsRejected
-from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links

@@ -7,8 +7,8 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
+from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.election.damping import Damping
-from vyos_agent.core.ownership.backoff import FailureBackoff
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Check
 from vyos_api.runtime.log_format import ClusterLogger

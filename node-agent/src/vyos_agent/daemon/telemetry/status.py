@@ -10,7 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
-from vyos_agent.core.model import Handicap, LinkName
+from vyos_agent.core.health import Health
+from vyos_agent.core.model import LinkName
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.telemetry import core_problems
 from vyos_agent.sync_protocol import GroupState
@@ -167,7 +168,7 @@ def lacking_copies(
             mine = (p.message for p in status.problems if p.kind == ProblemKind.CONNECTIONS and p.concerns(group.name))
             theirs = group.peer_problems.get(target.name, "its status gives the reason")
             why = next(mine, theirs) if target.name == me else theirs
-        elif dict(zip(Handicap._fields, target.handicap, strict=False)).get("unfit"):
+        elif Health.from_handicap(target.handicap).unfit:
             why = "it lacks IP forwarding, NAT or a next hop"
         else:
             continue
