@@ -50,7 +50,7 @@ deb: setup ## build the Debian package for machines without Kubernetes in DIST (
 
 ##@ Test
 
-# Each test of `make test` belongs to exactly one phase, by its markers (pyproject.toml)
+# Each test of `make test-all` belongs to exactly one phase, by its markers (pyproject.toml)
 LONG := e2e_long or e2e_kind or e2e_vm or soak
 LIGHT := not (apiserver or netns or install or e2e or $(LONG))
 PHASE = $(PYTEST) -q --dist loadfile --durations=10
@@ -66,26 +66,39 @@ check-types: setup
 check-files: setup
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
+	$(BIN)/python -m hack.assignments
 	$(BIN)/lint-imports
 	$(BIN)/python -m hack.generate --check
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	$(BIN)/python -m hack.mutants --check
 
 .PHONY: test
-test: setup ## run all tests that this machine allows, except the long ones (PHASES="check slow apiserver netns e2e")
-	@exec $(BIN)/python -m hack.phases $(PHASES)
+test: setup ## test each part, and the chain from `helm install` to a failover, in ten minutes (PHASES: CONTRIBUTING.md)
+	@exec $(BIN)/python -m hack.phases $(or $(PHASES),$(ESSENTIAL))
+	@echo 'Before a merge, `make test-all` adds the other simulations, scenarios and end-to-end tests.'
 
-.PHONY: $(addprefix phase-,check slow apiserver netns e2e)
+.PHONY: test-all
+test-all: test ## run `make test`, and then the rest of what must pass before a merge
+	@exec $(BIN)/python -m hack.phases $(EXTENDED)
+
+ESSENTIAL := check apiserver netns e2e
+EXTENDED := slow apiserver-extended netns-extended e2e-extended
+# The markers that select a phase's share of its layer. `make e2e` is no phase, and runs both shares.
+$(addprefix phase-,$(ESSENTIAL)): SHARE = and not extended
+$(addprefix phase-,$(EXTENDED)): SHARE = and extended
+
+.PHONY: $(addprefix phase-,$(ESSENTIAL) $(EXTENDED))
 phase-check: check
 phase-slow: setup
-	$(PYTEST) -q -n auto --dist worksteal --durations=10 -m "install or (slow and $(LIGHT))"
-phase-apiserver: setup
+	$(PYTEST) -q -n auto --dist worksteal --durations=10 -m "install or ((slow or extended) and $(LIGHT))"
+phase-apiserver phase-apiserver-extended: setup
 	@# each worker has its own API server, and keeps a processor busy
-	$(PHASE) -n 2 -m "apiserver and not (e2e or $(LONG))"
-phase-netns: setup
+	$(PHASE) -n 2 -m "apiserver $(SHARE) and not (e2e or $(LONG))"
+phase-netns phase-netns-extended: setup
 	@# these tests mostly wait for the timers of daemons
-	$(PHASE) -n 3 -m "netns and not (apiserver or install or e2e or $(LONG))"
-phase-e2e: e2e
+	$(PHASE) -n 3 -m "netns $(SHARE) and not (apiserver or install or e2e or $(LONG))"
+phase-e2e: TESTBEDS = 1
+phase-e2e phase-e2e-extended: e2e
 
 .PHONY: e2e
 e2e: ON = testbed
@@ -97,7 +110,7 @@ ON_TESTBEDS = $(foreach number,$(TESTBEDS),--tx popen//env:TESTBED_NUMBER=$(numb
 define E2E_testbed
 @$(TESTBED) deps
 @$(TESTBED) build
-$(PHASE) $(ON_TESTBEDS) -m "e2e and not ($(LONG))" tests/e2e
+$(PHASE) $(ON_TESTBEDS) -m "e2e $(SHARE) and not ($(LONG))" tests/e2e
 @$(TESTBED) check-cache
 endef
 E2E_kind = $(PYTEST) -m e2e_kind tests/e2e/test_kind.py
@@ -208,6 +221,8 @@ lock: setup ## update the lock files from pyproject.toml (UPGRADE=1: to the newe
 	  cp requirements/{dev,$$part}.lock; \
 	  $(COMPILE) --group api --group $$part -o requirements/$$part.lock; \
 	done
+	cp requirements/{dev,demo}.lock
+	$(COMPILE) pyproject.toml --group demo -o requirements/demo.lock
 	@# The build dependencies for the images (build-system.requires)
 	cp requirements/{dev,build}.lock
 	echo hatchling | $(COMPILE) - -o requirements/build.lock
@@ -275,16 +290,26 @@ clean: ## remove build results and .venv (keeps the testbed's cache: testbed/REA
 VERSIONS = locked
 INSTALL_locked = sync --require-hashes requirements/dev.lock
 INSTALL_lowest = install --upgrade --resolution lowest-direct --extra dev -r pyproject.toml
-# `uv run` writes uv.lock, and fills .venv with other versions, possibly for another Python
-.venv/.ready: requirements/dev.lock pyproject.toml $(wildcard uv.lock)
-	@echo "setup: .venv with the $(VERSIONS) versions"
+UV_PIP = $(BIN)/uv pip $(1) -q --python $(BIN)/python
+INSTALL_PROJECT = $(call UV_PIP,install) --no-deps --no-build-isolation -e .
+
+# .venv is filled in two steps, of which `make demo` needs only the first: the product, and then the tools of developers.
+# `uv run` writes uv.lock, and fills .venv with other versions, possibly for another Python.
+.venv/.product: requirements/demo.lock pyproject.toml $(wildcard uv.lock)
+	@echo "setup: .venv with the product"
 	@$(MAKE) --no-print-directory python
 	@$(PYTHON) -m venv --clear .venv
 	@# uv first: it installs the rest in seconds; pip takes a minute or two
-	@awk '/^[^ ]/ {uv = /^uv==/} uv' requirements/dev.lock > .venv/uv.lock
+	@awk '/^[^ ]/ {uv = /^uv==/} uv' requirements/demo.lock > .venv/uv.lock
 	@$(BIN)/pip install -q --disable-pip-version-check --require-hashes --only-binary :all: -r .venv/uv.lock
-	@$(BIN)/uv pip $(call choice,INSTALL,VERSIONS) -q --python $(BIN)/python --only-binary :all:
-	@$(BIN)/uv pip install -q --python $(BIN)/python --no-deps --no-build-isolation -e .
+	@$(call UV_PIP,sync) --only-binary :all: --require-hashes requirements/demo.lock
+	@$(INSTALL_PROJECT)
+	@touch $@
+
+.venv/.ready: .venv/.product requirements/dev.lock
+	@echo "setup: the tools for tests and documents, with the $(VERSIONS) versions"
+	@$(call UV_PIP,$(call choice,INSTALL,VERSIONS)) --only-binary :all:
+	@$(INSTALL_PROJECT)
 	@touch $@
 
 .PHONY: python

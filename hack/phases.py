@@ -1,4 +1,4 @@
-"""`make test`: runs each phase that this machine allows, and ends with what was left out, and why.
+"""`make test` and `make test-all`: run the named phases that this machine allows, and say what was left out, and why.
 
 The Makefile defines the phases. They run one after another, because a daemon that waits for a processor loses its
 addresses. With CI=true, a phase that cannot run is a failure.
@@ -42,6 +42,7 @@ PHASES = {
     "netns": Phase(_lacks_routers, has_namespaces=True),
     "e2e": Phase(requirements.lacks_testbed),
 }
+PHASES |= {f"{name}-extended": PHASES[name] for name in ("apiserver", "netns", "e2e")}
 
 
 def run(names: list[str]) -> int:
@@ -59,13 +60,13 @@ def run(names: list[str]) -> int:
         start_s = time.monotonic()
         if reason := PHASES[name].lacks():
             verdicts.append("FAILED" if is_ci else "left out")
-            left_out.append(f"{name:10} all tests: {reason}{'; CI=true requires them' if is_ci else ''}")
+            left_out.append(f"{name:18} all tests: {reason}{'; CI=true requires them' if is_ci else ''}")
         else:
             report = REPO / f"build/tests/{name}.xml"
             verdicts.append("passed" if _passes(name, report) else "FAILED")
-            left_out += [f"{name:10} {count} skipped: {why}" for why, count in _skips(report).most_common()]
-        rows.append(f"{name:10} {time.monotonic() - start_s:5.0f} s  {verdicts[-1]}")
-    print("=== phases", *rows, f"{'total':10} {time.monotonic() - began_s:5.0f} s", sep="\n")
+            left_out += [f"{name:18} {count} skipped: {why}" for why, count in _skips(report).most_common()]
+        rows.append(f"{name:18} {time.monotonic() - start_s:5.0f} s  {verdicts[-1]}")
+    print("=== phases", *rows, f"{'total':18} {time.monotonic() - began_s:5.0f} s", sep="\n")
     if left_out:
         print("=== left out", *left_out, sep="\n")
     return 0 if "passed" in verdicts and "FAILED" not in verdicts else 1
@@ -97,4 +98,4 @@ def _skips(report: Path) -> collections.Counter[str]:
 
 if __name__ == "__main__":
     end_with_parent()
-    sys.exit(exit_code("test", lambda: run(sys.argv[1:] or list(PHASES)), "interrupted"))
+    sys.exit(exit_code("test", lambda: run(sys.argv[1:]), "interrupted"))

@@ -30,6 +30,8 @@ OPERATOR = f"deployment/{NAME}-operator"
 OPERATORS = "--selector=app.kubernetes.io/component=operator"
 """Selects the operator's pods, the leader and the standby."""
 AGENT = f"{NAME}-agent"
+OPTIONAL_FEATURES = "--set=operator.services.enabled=true,remoteControl.enabled=true"
+"""The tests share one release, because each `helm upgrade` that restarts the operator takes about ten seconds."""
 SETTLE_S = 40
 """Timeout for a cluster until all its groups have an owner, also when the nodes have just booted."""
 
@@ -57,12 +59,6 @@ class Release:
         """Return whether a namespace of the release exists."""
         namespaces = self._kubernetes.read("/api/v1/namespaces")["items"]
         return any(namespace["metadata"]["name"] in (NAMESPACE, AGENTS_NAMESPACE) for namespace in namespaces)
-
-    def install_if_missing(self) -> None:
-        """Install the chart at first use, or after a test has uninstalled it."""
-        if not self.installed():
-            progress("helm install")
-            self.install()
 
     def upgrade(self, *more: str) -> None:
         """Upgrade the installed release to the chart and images of these sources, and wait until everything runs."""
@@ -245,6 +241,12 @@ class Product(Release):
     def __init__(self, testbed: Testbed) -> None:
         super().__init__(testbed)
         self.testbed = testbed
+
+    def install_if_missing(self) -> None:
+        """Install the chart at first use, or after a test has uninstalled it."""
+        if not self.installed():
+            progress("helm install")
+            self.install(OPTIONAL_FEATURES)
 
     @contextmanager
     def cluster(self, manifest: Manifest, *, settle: bool = True) -> Iterator[str]:

@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent import futures
@@ -19,6 +20,8 @@ from vyos_cluster.output.diagnostics import CommandError
 
 T = TypeVar("T")
 POLL_S = 0.05
+PROGRESS_S = 15
+"""How often a long step shows that it is still running."""
 _PR_SET_PDEATHSIG = 1  # linux/prctl.h
 # Prefix for a command that mounts file systems or has many children. When the command ends or is killed, its mounts and
 # child processes are removed.
@@ -52,10 +55,20 @@ def progress(text: str) -> None:
 
 @contextmanager
 def step(what: str) -> Iterator[None]:
-    """Print a line at the start of a step, and another with its duration at the end."""
+    """Print a line at the start of a step, every PROGRESS_S while it runs, and with its duration at the end."""
     start = time.monotonic()
+    ended = threading.Event()
+
+    def show_progress() -> None:
+        while not ended.wait(scaled(PROGRESS_S)):
+            progress(f"{what}: still running after {time.monotonic() - start:.0f} s")
+
     progress(f"{what} ...")
-    yield
+    threading.Thread(target=show_progress, daemon=True).start()
+    try:
+        yield
+    finally:
+        ended.set()
     progress(f"{what}: {time.monotonic() - start:.1f} s")
 
 

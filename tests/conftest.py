@@ -36,7 +36,25 @@ settings.register_profile(
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "fixed"))
 
 FAILED = pytest.StashKey[bool]()
-FAST = "not (slow or apiserver or netns or install or e2e or e2e_long or e2e_kind or e2e_vm or soak)"
+EXTENDED = (
+    # These simulate whole clusters.
+    "tests/sim/",
+    "tests/core/test_cluster.py",
+    # These start programs for each test.
+    "tests/chart/test_pipelines.py",
+    "tests/chart/test_prometheus.py",
+    "tests/chart/test_release.py",
+    "tests/cli/test_lab.py",
+    "tests/cli/test_member.py",
+    "tests/daemon/scenarios/",
+    "tests/documents/test_api_server.py",
+    "tests/documents/test_lab.py",
+    "tests/e2e/",
+    "tests/operator/live/",
+    "tests/stability/test_samples.py::test_daemon",
+)
+"""The tests whose IDs begin like this are left to `make test-all`, unless they have the marker `essential`."""
+FAST = "not (extended or slow or apiserver or netns or install or e2e or e2e_long or e2e_kind or e2e_vm or soak)"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -63,6 +81,12 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Add the marker `extended`, before `-m` selects by it."""
+    if item.nodeid.startswith(EXTENDED) and not item.get_closest_marker("essential"):
+        item.add_marker(pytest.mark.extended)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -1,4 +1,4 @@
-# Runs what must pass before a merge. `make test` needs root on the machine that CONTRIBUTING.md describes, which the
+# Runs what must pass before a merge. `make test-all` needs root on the machine that CONTRIBUTING.md describes, which the
 # runners of GitHub are not: register one with the label vyos-cluster. This workflow has never run.
 name: test
 on:

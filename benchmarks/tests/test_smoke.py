@@ -14,7 +14,7 @@ from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Session, session
 from benchmarks.failover.words import Fault
 
-pytestmark = pytest.mark.netns
+pytestmark = [pytest.mark.netns, pytest.mark.extended]
 
 
 @pytest.fixture

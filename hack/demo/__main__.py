@@ -19,11 +19,11 @@ from testbed.shell import TestbedError, end_with_parent, exit_code, in_parallel,
 
 FORMS = {"testbed": requirements.lacks_testbed, "kind": requirements.lacks_kind, "lab": requirements.lacks_lab}
 """The most real form comes first."""
-SETUP = ("make", "--silent", "setup")
+SETUP = ("make", "--silent", ".venv/.product")
 TOUR = (str(REPO / ".venv/bin/python"), "-m", "hack.demo.tour")
 ALWAYS_WORKS = """What does work here:
   make check   runs the fast tests, with failovers in the simulator
-  make test    runs all tests that this machine allows
+  make test    adds the tests with real programs that this machine allows
   make setup   installs the command line, for `.venv/bin/vyos-cluster lint examples/gateway.yaml` and `convert`"""
 
 

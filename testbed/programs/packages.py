@@ -35,6 +35,7 @@ PACKAGES = {
 TEST_PACKAGES = PACKAGES | {
     "bird2": "a routing daemon, which announces the routes of the owner",
     "iperf3": "fast streams through a gateway",
+    "lua5.1": "runs the health check for Argo CD, which has this version of Lua",
     "prometheus": "promtool tests the alert rules, and Prometheus runs the dashboard's queries",
     "radvd": "a router's other software, which shared addresses must not disturb",
 }

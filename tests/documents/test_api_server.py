@@ -27,7 +27,7 @@ START = "docs/install.md"
 NODES = ("node1", "node2", "node3")
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
 MAIN_PAGES = {"README.md", "docs/operations.md"}
-"""The pages that `make test` runs. `make e2e-long` runs the others."""
+"""The pages that `make test-all` runs. `make e2e-long` runs the others."""
 
 
 def environment(api: ApiServer, home: Path) -> dict[str, str]:

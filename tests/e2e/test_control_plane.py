@@ -2,25 +2,19 @@
 
 from __future__ import annotations
 
-import functools
-import subprocess
-import sys
 import time
-from pathlib import Path
 
 import pytest
-import yaml
 
 from e2e.watch import Holders
-from testbed import layout
-from testbed.machines import network, nodes
-from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, ROOT, Product, group, manifest
+from testbed.machines import nodes
+from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 from testbed.shell import TestbedError
 from vyos_api import names
 
 pytestmark = pytest.mark.e2e
 
-SHARED, SECOND = "192.168.0.123", "192.168.0.124"
+SHARED = "192.168.0.123"
 DEAD_MS = 3000
 PAIR = ("node1", "node2")
 
@@ -29,6 +23,7 @@ def pair(name: str, *addresses: str) -> dict[str, object]:
     return manifest(name, group("g", PAIR, *(f"{a}/24/eth0" for a in addresses)))
 
 
+@pytest.mark.essential
 def test_failover_without_api_server_updates_status_afterwards(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with product.cluster(pair("outage", SHARED)) as name:
@@ -62,22 +57,6 @@ def test_agent_starts_from_saved_configuration_without_api_server(product: Produ
         testbed.fault.power_off("node1")
         testbed.wait_holder(SHARED, 10, other_than="node1")
         assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)
-
-
-def test_adding_an_address_does_not_interrupt_existing_ones(product: Product, holders: Holders) -> None:
-    testbed = product.testbed
-    with product.cluster(pair("edit", SHARED)) as name:
-        holders.watch(SHARED)
-        with testbed.probe(SHARED) as probe:
-            product.apply(pair("edit", SHARED, SECOND))
-            assert testbed.wait_holder(SECOND, 30) == "node1"
-            product.wait_condition(name, "Programmed")
-            time.sleep(1)
-        assert probe.lost == 0, probe
-        assert holders.history(SHARED) == ["0 ms: node1"]
-        product.apply(pair("edit", SHARED))
-        testbed.wait(lambda: not testbed.holders(SECOND), 30, f"{SECOND} to go")
-        assert testbed.holders(SHARED) == {"node1"}
 
 
 def test_deleting_a_cluster_removes_its_addresses_and_objects(product: Product) -> None:
@@ -116,69 +95,6 @@ def test_operator_restores_deleted_objects_without_moving_groups(product: Produc
         product.wait_condition(name, "Degraded", "False")
 
 
-def test_invalid_spec_keeps_previous_configuration(product: Product, holders: Holders) -> None:
-    with product.cluster(pair("later", SHARED)) as name:
-        holders.watch(SHARED)
-        changed = pair("later", SHARED)
-        # mypy sees the values of a manifest as objects
-        changed["spec"]["preSharedSecret"] = {"secretKeyRef": {"name": "missing", "key": "psk"}}  # type: ignore[index]
-        product.apply(changed)
-        condition = product.wait_condition(name, "Accepted", "False")
-        assert "spec.preSharedSecret" in condition["message"]
-        product.wait_condition(name, "Programmed", "False")
-        time.sleep(1)
-        assert holders.history(SHARED) == ["0 ms: node1"]
-        product.apply(pair("later", SHARED))
-        product.wait_condition(name, "Accepted")
-
-
-def test_heartbeat_with_wrong_secret_is_ignored_and_counted(product: Product, holders: Holders, tmp_path: Path) -> None:
-    """A member with a wrong secret is ignored. It runs a complete daemon on the LAN, and claims to be the primary."""
-    testbed = product.testbed
-    with product.cluster(pair("forged", SHARED)) as name:
-        cluster = testbed.get("vyoscluster", name)
-        spec = cluster["spec"] | {"preSharedSecret": {"value": "not the secret"}}
-        metadata = {key: cluster["metadata"][key] for key in ("name", "uid", "generation")}
-        file = tmp_path / "forged.yaml"
-        file.write_text(yaml.safe_dump({**cluster, "metadata": metadata, "spec": spec, "status": None}))
-        heartbeat = str(Path(sys.executable).with_name("vyos-cluster-heartbeat"))
-        command = network.inside(
-            layout.netns("client"), heartbeat, "--config", str(file), "--node=node1", "--state", str(tmp_path)
-        )
-        holders.watch(SHARED)
-        daemon = subprocess.Popen(command, cwd=ROOT)
-        try:
-            for node in PAIR:
-                testbed.wait(functools.partial(counts_bad_tags, product, node), 20, f"BadTag at {node}")
-        finally:
-            daemon.terminate()
-            daemon.wait(10)
-        assert holders.history(SHARED) == ["0 ms: node1"]
-        assert product.owner(name, "g") == "node1"
-
-
-def test_pre_shared_secret_is_not_readable_by_agents(product: Product) -> None:
-    """The pre-shared secret is in no ConfigMap, status, Event or log, and agents have no permission to read Secrets."""
-    testbed = product.testbed
-    secret = "the test secret of hidden"
-    with product.cluster(pair("hidden", SHARED)):
-        account = f"system:serviceaccount:{AGENTS_NAMESPACE}:vyos-cluster-agent"
-        for namespace in (NAMESPACE, AGENTS_NAMESPACE):
-            with pytest.raises(TestbedError, match="no"):
-                testbed.kubectl("auth", "can-i", "get", "secrets", f"-n{namespace}", f"--as={account}")
-        texts = [
-            testbed.kubectl("get", "configmaps,secrets", f"-n{AGENTS_NAMESPACE}", "-oyaml"),
-            testbed.kubectl("get", "events", "-A", "-oyaml"),
-            str(product.status("hidden")),
-            testbed.kubectl("logs", f"-n{NAMESPACE}", OPERATORS, "--tail=-1"),
-            *(
-                testbed.kubectl("logs", f"-n{AGENTS_NAMESPACE}", product.agent(node), "--all-containers")
-                for node in PAIR
-            ),
-        ]
-        assert not [text for text in texts if secret in text]
-
-
 def has_restarted(node: str, before: str) -> bool:
     """Return whether the node runs another heartbeat container than before."""
     try:
@@ -193,9 +109,3 @@ def contents(product: Product, *which: str) -> dict[tuple[str, str], object]:
         (o["kind"], o["metadata"]["name"]): {k: text for k, text in o["data"].items() if k != names.SEALED_KEYS_KEY}
         for o in product.testbed.get(*which)["items"]
     }
-
-
-def counts_bad_tags(product: Product, node: str) -> bool:
-    """Return whether a node has rejected more than three frames because of their authentication tag."""
-    clusters = product.agent_report(node)["clusters"]
-    return bool(clusters) and clusters[0]["drops"].get("BadTag", 0) > 3

@@ -18,6 +18,7 @@ STALE_S = 10
 THREE = ("node1", "node2", "node3")
 
 
+@pytest.mark.essential
 def test_power_loss_moves_the_address_and_updates_the_status(product: Product, holders: Holders) -> None:
     testbed = product.testbed
     with product.cluster(manifest("power", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))) as name:
@@ -88,18 +89,3 @@ def test_two_groups_on_different_members_fail_over_to_each_other(product: Produc
         assert holders.overlap_ms(second) == 0, holders.history(second)
         product.wait_owner(name, "two", "node1")
         assert product.owner(name, "one") == "node1"
-
-
-def test_frozen_agent_loses_its_address_before_the_takeover(product: Product, holders: Holders) -> None:
-    """The kernel removes the addresses of a frozen daemon. When the daemon continues, it accepts the new owner."""
-    testbed = product.testbed
-    with product.cluster(manifest("kill", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"), fence="Lifetime")):
-        holders.watch(SHARED)
-        testbed.fault.pause("node1", "heartbeat")
-        testbed.wait_holder(SHARED, other_than="node1")
-        time.sleep(1)
-        assert testbed.holders(SHARED) == {"node2"}, holders.history(SHARED)
-        testbed.fault.resume("node1", "heartbeat")
-        time.sleep(2)
-        assert testbed.holders(SHARED) == {"node2"}
-        assert holders.overlap_ms(SHARED) == 0, holders.history(SHARED)

@@ -98,6 +98,7 @@ def assert_stays_green(product: Product, name: str = NAME) -> None:
         assert not [alarm["message"] for alarm in alarms(product, name)]
 
 
+@pytest.mark.essential
 def test_connections_survive_a_loss_of_power(product: Product, connections: Connections) -> None:
     product.testbed.kubectl(*gateway.FAST_TAKEOVER)
     for kind, status in (GREEN | {"FastTakeoverArmed": "True"}).items():
@@ -116,7 +117,6 @@ def test_masqueraded_pods_and_services_raise_no_condition(product: Product) -> N
     service = yaml.safe_load(next(b.text for b in reading.fences(SERVICES) if b.text.startswith("# web.yaml")))
     service["metadata"]["annotations"] = {"cluster.vyos.io/group": f"{NAME}/{NAME}"}
     masquerade = f"add rule inet gateway postrouting ip saddr {layout.POD_NETWORK} ip daddr {client} masquerade"
-    product.upgrade("--set=operator.services.enabled=true")
     try:
         product.wait_condition(NAME, "FailoverReady")
         owner = testbed.wait_holder(PUBLIC)
@@ -133,7 +133,6 @@ def test_masqueraded_pods_and_services_raise_no_condition(product: Product) -> N
         assert_stays_green(product)
     finally:
         testbed.kubectl("delete", "service/web", "--namespace=default", "--ignore-not-found")
-        product.upgrade("--set=operator.services.enabled=false")
 
 
 @pytest.mark.e2e_long

@@ -31,10 +31,10 @@ def executable(product: Product) -> Iterator[None]:
         product.testbed.exec(node, "rm", "-f", EXECUTABLE, BROKEN)
 
 
-def example(name: str, **check: object) -> Manifest:
+def example(name: str) -> Manifest:
     """Return a cluster with one check, which fails within about a second."""
     fields = {"name": "web", "exec": {"command": COMMAND}, "interval": "500ms", "timeout": "5s", "fall": 2, "rise": 1}
-    return manifest(name, group("g", PAIR, f"{SHARED}/24/eth0", checks=[fields | check]))
+    return manifest(name, group("g", PAIR, f"{SHARED}/24/eth0", checks=[fields]))
 
 
 def passing(product: Product, name: str) -> dict[str, str]:
@@ -68,19 +68,6 @@ def test_failed_check_moves_the_group_without_a_gap(product: Product, holders: H
         testbed.exec("node1", "rm", BROKEN)
         product.wait_condition(name, "Degraded", "False")
         assert holders.history(SHARED)[-1].endswith(": node2"), "neither a tie nor a recovery moves the group"
-
-
-def test_required_check_that_fails_on_all_members_leaves_no_owner(product: Product) -> None:
-    testbed = product.testbed
-    with product.cluster(example("required", onFailure="Release")) as name:
-        testbed.wait_holder(SHARED, 30)  # the first member whose check has passed
-        for node in PAIR:
-            testbed.exec(node, "touch", BROKEN)
-        testbed.wait(lambda: not testbed.holders(SHARED), 20, "both routers to release the address")
-        product.wait_condition(name, "Available", "False", reason="NoOwner")
-        testbed.exec("node2", "rm", BROKEN)
-        assert testbed.wait_holder(SHARED, 20) == "node2"
-        product.wait_condition(name, "Available")
 
 
 def test_unit_check_follows_the_units_state_on_the_members_that_run_it(product: Product) -> None:

@@ -45,7 +45,6 @@ def mover(product: Product) -> Iterator[Path]:
     """Return a kubeconfig of an account that has only the two roles of the chart's remoteControl."""
     admin = product.testbed.kubectl
     who = f"--serviceaccount=default:{MOVER}"
-    product.upgrade("--set=remoteControl.enabled=true")
     try:
         admin("create", "serviceaccount", MOVER, "--namespace=default")
         admin("create", "clusterrolebinding", MOVER, f"--clusterrole={ROLES}", who)
@@ -56,7 +55,6 @@ def mover(product: Product) -> Iterator[Path]:
         for what in ("serviceaccount", "clusterrolebinding"):
             admin("delete", what, MOVER, "--namespace=default", "--ignore-not-found")
         admin("delete", "rolebinding", MOVER, f"--namespace={AGENTS_NAMESPACE}", "--ignore-not-found")
-        product.upgrade("--set=remoteControl.enabled=false")
 
 
 def test_kubectl_plugin_moves_groups(product: Product) -> None:

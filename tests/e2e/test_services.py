@@ -102,14 +102,12 @@ def wait_answers(testbed: Testbed) -> None:
 
 @pytest.fixture
 def web(product: Product) -> Iterator[None]:
-    """Run the pod to which the Services lead, and let the operator assign addresses to Services."""
+    """Run the pod to which the Services lead."""
     kubectl = product.testbed.kubectl
-    product.upgrade("--set=operator.services.enabled=true")
     place(product, "node3")
     yield
     for what in (("pod", "web", "second"), ("service", "web"), ("service", "web-external")):
         kubectl("delete", *what, "--namespace=default", "--ignore-not-found")
-    product.upgrade("--set=operator.services.enabled=false")
 
 
 @contextmanager

@@ -68,14 +68,12 @@ ACCEPTED = [
 def tenant(product: Product) -> Iterator[tuple[str, ...]]:
     """Return the options with which kubectl acts as the tenant."""
     kubectl = product.testbed.kubectl
-    product.upgrade("--set=operator.services.enabled=true")
     kubectl("create", "namespace", TENANT)
     kubectl("label", "namespace", TENANT, "pod-security.kubernetes.io/enforce=baseline")
     kubectl("create", "rolebinding", TENANT, f"-n{TENANT}", "--clusterrole=edit", f"--user={TENANT}")
     yield f"--as={TENANT}", f"-n{TENANT}"
     # No bound on the product: the namespace disappears only after Kubernetes has deleted its FLOOD Services one by one.
     kubectl("delete", "namespace", TENANT, timeout_s=120)
-    product.upgrade("--set=operator.services.enabled=false")
 
 
 @pytest.mark.timeout(300, func_only=True)

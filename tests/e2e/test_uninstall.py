@@ -10,7 +10,7 @@ import json
 import pytest
 
 from e2e.watch import Holders
-from testbed.product import AGENTS_NAMESPACE, CHART, NAME, NAMESPACE, Product, group, manifest
+from testbed.product import AGENTS_NAMESPACE, CHART, NAME, NAMESPACE, OPTIONAL_FEATURES, Product, group, manifest
 
 pytestmark = pytest.mark.e2e
 
@@ -38,7 +38,7 @@ def test_uninstall_removes_addresses_and_reinstall_restores_them(product: Produc
         holders.watch(SECOND)
         product.delete(dropped)  # fails if a finalizer blocks the deletion while no operator runs
         assert testbed.kubectl("get", "vyosclusters", "-oname").split() == [f"vyoscluster.cluster.vyos.io/{name}"]
-        product.install()
+        product.install(OPTIONAL_FEATURES)
         testbed.wait_holder(SHARED, 60)
         product.wait_condition(name, "Available")
         product.delete(name)

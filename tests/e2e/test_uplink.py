@@ -63,8 +63,6 @@ def mode(product: Product, request: pytest.FixtureRequest) -> Iterator[str]:
     testbed, cluster = product.testbed, example()
     cluster["spec"]["groups"][0]["services"] += [f"{PUBLIC6}/64/eth1", f"{INSIDE6}/64/eth0"]
     with contextlib.ExitStack() as stack:
-        product.upgrade("--set=operator.services.enabled=true")
-        stack.callback(product.upgrade, "--set=operator.services.enabled=false")
         stack.callback(testbed.mend)
         stack.enter_context(kube_proxy(testbed, request.param))
         for router in ROUTERS:

@@ -7,15 +7,14 @@ import json
 import re
 import subprocess
 from pathlib import Path
-from typing import Any
 
-import lupa
 import pytest
 import yaml
 
 from documents import reading
 from testbed.paths import cache, digest, locked
-from testbed.programs import golang
+from testbed.programs import golang, packages
+from testbed.shell import run
 from vyos_operator.controllers.cluster.observed import World
 
 from .worlds import (
@@ -43,13 +42,31 @@ def written(found: World) -> Json:
     return dict(carried_out(found).cluster)
 
 
+def lua_literal(value: object) -> str:
+    """Return a JSON value in the syntax of Lua."""
+    match value:
+        case None:
+            return "nil"
+        case dict():
+            return "{" + ", ".join(f"[{lua_literal(key)}] = {lua_literal(item)}" for key, item in value.items()) + "}"
+        case list() | tuple():
+            return "{" + ", ".join(map(lua_literal, value)) + "}"
+    return json.dumps(value, ensure_ascii=False)
+
+
 def health(body: Json) -> tuple[str, str]:
     """Run the documented check as Argo CD does: in Lua, with the object as the global variable `obj`."""
     fence = next(f for f in reading.fences("docs/operations.md") if f.file == "argocd-cm.yaml")
-    lua = lupa.LuaRuntime(register_eval=False, register_builtins=False)
-    lua.globals().obj = lua.table_from(body, recursive=True)
-    answer: Any = lua.execute(yaml.safe_load(fence.text)["data"][KEY])
-    return answer.status, answer.message
+    program = f"""
+        obj = {lua_literal(body)}
+        local function check()
+            {yaml.safe_load(fence.text)["data"][KEY]}
+        end
+        print(check().status, check().message)
+    """
+    packages.install(["lua5.1"])
+    status, message = run("lua5.1", "-", stdin=program).split("\t")
+    return status, message
 
 
 HEALTHY = working()
@@ -79,6 +96,7 @@ EDITED_WHILE_LOST = reported(
         pytest.param(written(world(cluster(paused=True, colour="red"))), "Degraded", "spec.colour", id="both"),
     ],
 )
+@pytest.mark.install
 def test_argo_cd_health_check(body: Json, status: str, message: str) -> None:
     verdict = health(body)
     assert verdict[0] == status

@@ -69,7 +69,7 @@ def test_declared_dependencies_match_the_imports(part: str, folder: str) -> None
         assert needed == wanted
 
 
-@pytest.mark.parametrize("part", ["build", *(part for part, _ in PARTS if part != "api")])
+@pytest.mark.parametrize("part", ["build", "demo", *(part for part, _ in PARTS if part != "api")])
 def test_released_versions_are_the_tested_versions(part: str) -> None:
     """Releases contain the tested versions.
 

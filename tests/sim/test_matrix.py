@@ -79,7 +79,7 @@ SAMPLE = (
     "cable/r1.wan:silent/flap",
     "cable/lan:split-clients/check",
 )
-"""The rows that `make test` runs."""
+"""The rows that `make test-all` runs."""
 MAY_INTERRUPT = {
     "no-cable/r1.lan:carrier/flap": "each outage is shorter than the dead interval, and no link can report it",
     "cable/r1:no-forward/flap": "each outage is shorter than the `fall` of the forwarding check, and only reported",

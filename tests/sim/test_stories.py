@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from sim.build import SHARED, config, group
 from sim.cluster import D, K, cluster
 from sim.world import World
 from vyos_api.states_and_reasons import Reason
+
+pytestmark = pytest.mark.essential
 
 
 def test_address_refused_by_the_kernel_moves_to_the_other_member() -> None:

@@ -8,6 +8,8 @@ import pytest
 
 from sim.golden import STORIES
 
+pytestmark = pytest.mark.essential
+
 FOLDER = pathlib.Path(__file__).parent / "transcripts"
 
 

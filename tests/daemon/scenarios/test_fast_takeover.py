@@ -59,6 +59,7 @@ def assert_no_fast_takeover(routers: Gateway) -> None:
         pytest.param({"group": {"virtualMAC": {"vrid": 51}}}, id="virtual-MAC", marks=pytest.mark.e2e_long),
     ],
 )
+@pytest.mark.essential
 def test_silent_power_off_is_taken_over_before_the_dead_interval(tmp_path: Path, transport: dict[str, Any]) -> None:
     with gateway(tmp_path, fastTakeover={}, **SPEC, **transport) as routers:
         standby, rule = routers.routers[1], "icmp type echo-request masquerade random"

@@ -70,6 +70,7 @@ def test_connections_do_not_survive_without_sync(tmp_path: Path) -> None:
 
 
 @pytest.mark.rule("SYNC-7")
+@pytest.mark.essential
 def test_connections_survive_every_kind_of_move(tmp_path: Path) -> None:
     with started(tmp_path, names=("r1", "r2", "r3")) as routers:
         r1, r2, r3 = routers.routers

@@ -79,6 +79,7 @@ def is_ready(router: Router) -> bool:
     return any(candidate["ready"] for candidate in candidates if candidate["name"] == router.name)
 
 
+@pytest.mark.essential
 def test_routes_and_rules_follow_the_owner_and_are_restored(tmp_path: Path) -> None:
     with started(tmp_path, services=SERVICES, routes=ROUTES, rules=RULES) as routers:
         r1, r2 = routers.routers

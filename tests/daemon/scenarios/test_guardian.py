@@ -26,6 +26,7 @@ def known(two: Lan) -> None:
     wait(lambda: two["r2"].frames() > heard + 1, "r1 to send another frame")
 
 
+@pytest.mark.essential
 def test_guardian_releases_the_addresses_of_a_killed_daemon(two: Lan) -> None:
     at, killed_ms = time.monotonic(), time.time() * 1000
     os.kill(two["r1"].daemon, signal.SIGKILL)

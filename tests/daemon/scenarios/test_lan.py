@@ -104,6 +104,7 @@ def test_killed_owner_leaves_no_stale_address_with_the_fence_lifetime(two: Lan) 
     assert two.watcher.holders(SHARED) == {"r2"}
 
 
+@pytest.mark.essential
 def test_sigterm_hands_over_immediately(two: Lan) -> None:
     at = time.monotonic()
     assert two["r1"].end(signal.SIGTERM) == 0
@@ -114,6 +115,7 @@ def test_sigterm_hands_over_immediately(two: Lan) -> None:
     assert not two["r1"].socket.exists()
 
 
+@pytest.mark.essential
 def test_lost_carrier_moves_the_group(two: Lan) -> None:
     two.cable("r1", plugged=False)
     wait(lambda: ("Interface", "eth0", "Down") in two["r1"].problems(), "the lost carrier to be reported")
@@ -127,6 +129,7 @@ def test_lost_carrier_moves_the_group(two: Lan) -> None:
     wait(lambda: ("Interface", "eth0", "Down") not in two["r1"].problems(), "the carrier to be reported")
 
 
+@pytest.mark.essential
 def test_one_owner_remains_after_a_partition(two: Lan) -> None:
     two.isolate("r2", cut=True)
     two.held_by("r1", "r2")
@@ -261,6 +264,7 @@ spec:
 """
 
 
+@pytest.mark.essential
 def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
     """Two routers run from the same file over IPv6. The file is edited at runtime, once with an error."""
     file = tmp_path / "cluster.yaml"

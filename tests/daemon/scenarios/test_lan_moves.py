@@ -81,6 +81,7 @@ def test_lost_monitor_moves_the_group_without_interruption(routers: Lan) -> None
     assert routers.watcher.holders(SHARED) == {"r2"}, "a tie must not move the group"
 
 
+@pytest.mark.essential
 def test_force_moves_the_group_without_interruption(routers: Lan) -> None:
     run(routers)
     at = time.monotonic()
@@ -304,6 +305,7 @@ spec:
 
 
 @pytest.mark.skipif(not Path(fence.NFT).exists(), reason="there is no nft")
+@pytest.mark.essential
 def test_fence_silences_a_frozen_owner(routers: Lan, tmp_path: Path) -> None:
     """The kernel of a frozen owner still holds the address, but the fence drops its answers."""
     file = tmp_path / "edge.yaml"

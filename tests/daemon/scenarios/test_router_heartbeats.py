@@ -67,6 +67,7 @@ def test_owners_settle_although_a_shared_address_is_the_first_of_its_interface(t
 
 
 @pytest.mark.rule("PORT-9")
+@pytest.mark.essential
 def test_deaf_owner_does_not_hold_back_its_successor_on_an_idle_lan(tmp_path: Path) -> None:
     """With this dead interval, r1 sees the conflict on the uplink before it knows that it is cut off."""
     with gateway(tmp_path, deadInterval=800) as routers:

@@ -93,6 +93,7 @@ class Port:
         return times_s
 
 
+@pytest.mark.essential
 def test_clients_with_permanent_entries_keep_their_connections(tmp_path: Path) -> None:
     with network(tmp_path, {"connectionSync": {}}) as routers:
         r1, r2 = routers.routers

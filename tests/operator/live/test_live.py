@@ -13,7 +13,7 @@ from vyos_api.keys import heartbeat_key
 from .. import harness
 from ..harness import Agents, Api, Operator, ago, spec, until
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.essential]
 Make = Callable[..., Agents]
 
 

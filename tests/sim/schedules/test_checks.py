@@ -10,6 +10,8 @@ from sim.world import World
 from vyos_api.agent.node_config import Check
 from vyos_api.states_and_reasons import Reason
 
+pytestmark = pytest.mark.essential
+
 WEB, DNS = check("web"), check("dns")
 NEEDED = check("web", releases=True)
 

@@ -13,6 +13,8 @@ from sim.world import World
 from vyos_agent.core.events import Hint, Hinted
 from vyos_api.states_and_reasons import Reason, State
 
+pytestmark = pytest.mark.essential
+
 
 @pytest.mark.parametrize("one_way", [False, True])
 @pytest.mark.parametrize("pair", [("a", "c"), ("a", "b"), ("b", "c")])

@@ -9,6 +9,8 @@ from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
 from sim.schedules import sampled
 from vyos_api.states_and_reasons import State
 
+pytestmark = pytest.mark.essential
+
 
 def test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly() -> None:
     """If no candidate is left, the addresses stay where they are: docs/protocol.md [MOVE-5] [MOVE-9]."""

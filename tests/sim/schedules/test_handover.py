@@ -14,6 +14,8 @@ from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Fence, Force, Reason, State
 
+pytestmark = pytest.mark.essential
+
 VALIDITY_MS = max(4 * K, 500)
 
 

@@ -11,6 +11,8 @@ from sim.machine.kernel import LATE_MS
 from sim.schedules import sampled
 from vyos_api.states_and_reasons import Reason
 
+pytestmark = pytest.mark.essential
+
 
 @pytest.mark.parametrize(
     ("dead_ms", "keepalive_ms", "n"), [(20_000, 5_000, 2), (5_000, 1_000, 2), (3_000, 500, 1), (3_000, 1_000, 0)]
