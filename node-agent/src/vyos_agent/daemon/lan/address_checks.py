@@ -2,6 +2,8 @@
 
 A conflicting reply is not authenticated, so it never moves a group. But other hosts may have cached it, so the owner
 announces its address again.
+
+`LanComponent` has one `AddressChecks` for its cluster. The daemon's `Prober` sends the requests and reads the replies.
 """
 
 from __future__ import annotations
@@ -59,7 +61,9 @@ class AddressChecks:
         self._clock = clock
         self._node: Node | None = None
         self._rechecks = 0
+        """How often to probe for the end of a conflict: for one dead interval, and only with fast takeover."""
         self._announced_ms: dict[Address, int] = {}
+        """When this member last reacted to a conflict about each address."""
         self._probes = ClusterProbes(
             prober,
             name,
@@ -76,16 +80,17 @@ class AddressChecks:
         """Update this member's role for each address, which determines the expected replies."""
         self._node = node
         self._rechecks = 1 + core.dead_ms // RECHECK_MS if core.fast_takeover_ms else 0
+
         groups = {group.name: group for group in core.groups}
-        self._probes.set(
-            {
-                address: CEDED if address in report.ceded else Role(report.owner, mine=report.state in OWNING)
-                for report in node.report().groups
-                if report.name in groups
-                for address in groups[report.name].addresses
-                if address.interface is not None and address.scoped not in report.unheld
-            }
-        )
+        roles = {}
+        for report in node.report().groups:
+            if report.name not in groups:
+                continue
+            role = Role(report.owner, mine=report.state in OWNING)
+            for address in groups[report.name].addresses:
+                if address.interface is not None and address.scoped not in report.unheld:
+                    roles[address] = CEDED if address in report.ceded else role
+        self._probes.set(roles)
 
     def first_claim(self, addresses: Collection[Address]) -> None:
         """Ask the LAN whether addresses without a known owner are in use, and report each reply as a conflict."""
@@ -125,15 +130,19 @@ class AddressChecks:
         """Announce the address again if this node owns it. During a handover, replies from both nodes are normal."""
         if mac.hex(":") == address.mac:
             self._on_mac_conflict()
+
         at_ms = self._clock()
         last_ms = self._announced_ms.get(address)
-        if (last_ms is None or at_ms - last_ms >= GAP_MS) and self._owns(address):
-            self._announced_ms[address] = at_ms
-            if self._node is not None and self._node.may_defend(address, mac):
-                self._announce(address)
-            self._on_conflict(address, mac)
-            if self._rechecks and not address.mac:  # the switches learn a virtual MAC address every second
-                self._start(self._announce_when_alone(address))
+        has_just_reacted = last_ms is not None and at_ms - last_ms < GAP_MS
+        if has_just_reacted or not self._owns(address):
+            return
+
+        self._announced_ms[address] = at_ms
+        if self._node is not None and self._node.may_defend(address, mac):
+            self._announce(address)
+        self._on_conflict(address, mac)
+        if self._rechecks and not address.mac:  # the switches learn a virtual MAC address every second
+            self._start(self._announce_when_alone(address))
 
     async def _announce_when_alone(self, address: Address) -> None:
         """Announce the address once an unreachable standby has undone its false fast takeover ([FAST-9])."""
@@ -141,7 +150,8 @@ class AddressChecks:
             await asyncio.sleep(RECHECK_MS / 1000)
             if not self._owns(address):
                 return
-            if not await self._prober.find_duplicates(self._probes, [address]) and self._owns(address):
+            duplicates = await self._prober.find_duplicates(self._probes, [address])
+            if not duplicates and self._owns(address):  # the group may have moved during the probes
                 self._announce(address)
                 return
 

@@ -1,4 +1,9 @@
-"""What a member remembers across a reboot, so that a reboot is no first use (docs/protocol.md [ELECT-22]). Pure."""
+"""What a member remembers across a reboot, so that a reboot is no first use (docs/protocol.md [ELECT-22]). Pure.
+
+Before a cluster uses an address for the first time, it asks the LAN, and leaves the address to any host that replies.
+Once the cluster has held the address, a stranger's reply must no longer keep it down. A reply then counts only if it
+may come from a member whose heartbeats do not arrive.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +45,7 @@ class AddressRecord(msgspec.Struct, frozen=True):
             return True
         for member in unheard:
             known = self.macs.get(member, ())
-            is_complete = 0 < len(known) < MACS_MAX
+            is_complete = 0 < len(known) < MACS_MAX  # a frame has no room for more, so a full list may be cut off
             if not is_complete or mac in known or mac.hex(":") == address.mac:
                 return True
         return False

@@ -22,6 +22,7 @@ from vyos_api.agent.node_config import Address, Macvlan
 
 logger = logging.getLogger(__name__)
 
+ETH_P_IP = 0x0800
 ETH_P_ARP = 0x0806
 ETH_P_RARP = 0x8035
 ETH_P_IPV6 = 0x86DD
@@ -36,7 +37,8 @@ ALL_NODES_MAC = b"\x33\x33\x00\x00\x00\x01"
 """Ethernet address of all IPv6 nodes (RFC 2464 section 7)."""
 ICMPV6 = 58
 NEIGHBOUR_ADVERTISEMENT = 136
-NA_ROUTER, NA_OVERRIDE = 0x80000000, 0x20000000
+NA_ROUTER = 0x80000000
+NA_OVERRIDE = 0x20000000
 """Flags of an advertisement (RFC 4861 section 4.4). The solicited flag is not set (section 7.2.6)."""
 TARGET_LINK_LAYER_ADDRESS = 2
 HOP_LIMIT = 255
@@ -75,10 +77,14 @@ class Announcer:
         virtual = address.macvlan
         if link is None or not link.on_ethernet:
             return False
-        source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac)) if virtual else link
+        source = link
+        if virtual:
+            source = dataclasses.replace(link, name=virtual.name, mac=packed(virtual.mac))
+
         sent = False
         for frame in frames(address.ip, source, with_reply=with_reply):
-            sent |= self._send(link, frame)
+            if self._send(link, frame):
+                sent = True
             self.budget.record(link.index)
         return sent
 
@@ -92,7 +98,7 @@ class Announcer:
         link = self._link_named(macvlan.interface)
         mac = packed(macvlan.mac)
         if link is not None and link.on_ethernet:
-            body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, RARP_REQUEST, mac, bytes(4), mac, bytes(4))
+            body = arp(RARP_REQUEST, sender_mac=mac, sender_ip=bytes(4), target_mac=mac, target_ip=bytes(4))
             self._send(link, BROADCAST + mac + struct.pack("!H", ETH_P_RARP) + body)
 
     def _send(self, link: Link, frame: bytes) -> bool:
@@ -119,17 +125,26 @@ def frames(address: str, link: Link, *, with_reply: bool = True) -> tuple[bytes,
     return (advertisement(ip, link.mac, router=_forwards(link.name)),)
 
 
+def arp(operation: int, *, sender_mac: bytes, sender_ip: bytes, target_mac: bytes, target_ip: bytes) -> bytes:
+    """Build an ARP packet for IPv4 over Ethernet, without the Ethernet header. All addresses are packed."""
+    mac_bytes = 6
+    ip_bytes = 4
+    return ARP.pack(
+        ARPHRD_ETHER, ETH_P_IP, mac_bytes, ip_bytes, operation, sender_mac, sender_ip, target_mac, target_ip
+    )
+
+
 def gratuitous(ip: ipaddress.IPv4Address, mac: bytes, operation: int) -> bytes:
     """Build an ARP frame with the same address as sender and target."""
-    target = bytes(6) if operation == ARP_REQUEST else mac
-    body = ARP.pack(ARPHRD_ETHER, 0x0800, 6, 4, operation, mac, ip.packed, target, ip.packed)
+    target_mac = bytes(6) if operation == ARP_REQUEST else mac
+    body = arp(operation, sender_mac=mac, sender_ip=ip.packed, target_mac=target_mac, target_ip=ip.packed)
     return BROADCAST + mac + struct.pack("!H", ETH_P_ARP) + body
 
 
 def advertisement(ip: ipaddress.IPv6Address, mac: bytes, *, router: bool) -> bytes:
     """Build an unsolicited neighbor advertisement to all nodes that overrides their caches."""
     flags = NA_OVERRIDE | (NA_ROUTER if router else 0)
-    option = struct.pack("!BB6s", TARGET_LINK_LAYER_ADDRESS, 1, mac)
+    option = struct.pack("!BB6s", TARGET_LINK_LAYER_ADDRESS, 1, mac)  # the length is in units of 8 bytes
     packet = icmpv6(NEIGHBOUR_ADVERTISEMENT, struct.pack("!I16s", flags, ip.packed) + option, ip, ALL_NODES)
     return ALL_NODES_MAC + mac + struct.pack("!H", ETH_P_IPV6) + packet
 
@@ -137,10 +152,13 @@ def advertisement(ip: ipaddress.IPv6Address, mac: bytes, *, router: bool) -> byt
 def icmpv6(kind: int, tail: bytes, source: ipaddress.IPv6Address, target: ipaddress.IPv6Address) -> bytes:
     """Build an IPv6 packet of neighbor discovery; `tail` follows type, code and checksum."""
     head = struct.pack("!BB", kind, 0)
-    length = len(head) + 2 + len(tail)
-    pseudo = source.packed + target.packed + struct.pack("!I3xB", length, ICMPV6)
-    icmp = head + struct.pack("!H", checksum(pseudo + head + bytes(2) + tail)) + tail
-    return struct.pack("!IHBB16s16s", 6 << 28, length, ICMPV6, HOP_LIMIT, source.packed, target.packed) + icmp
+    without_checksum = head + bytes(2) + tail
+    length = len(without_checksum)
+    pseudo_header = source.packed + target.packed + struct.pack("!I3xB", length, ICMPV6)  # RFC 8200 section 8.1
+    icmp = head + struct.pack("!H", checksum(pseudo_header + without_checksum)) + tail
+
+    version = 6 << 28  # the traffic class and the flow label are 0
+    return struct.pack("!IHBB16s16s", version, length, ICMPV6, HOP_LIMIT, source.packed, target.packed) + icmp
 
 
 def checksum(data: bytes) -> int:

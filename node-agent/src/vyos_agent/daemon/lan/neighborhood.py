@@ -1,4 +1,19 @@
-"""Ask the neighbors on a link that is in doubt, and find neighbors to ask (docs/protocol.md [PORT-2])."""
+"""Ask the neighbors on a link that is in doubt, and find neighbors to ask (docs/protocol.md [PORT-2]).
+
+When heartbeats get lost on a LAN, two members cannot tell whose port is at fault. So both send ARP or NDP requests to
+the same *neighbors*: other hosts on that LAN. The member that gets far fewer replies has the damaged port. The core
+chooses the hosts and draws the conclusions. This module only carries out one *round* for each `AskNeighbors`:
+
+1. It sends one broadcast request to each host. On a port without heartbeats, a standby also asks for a shared address,
+   to which the owner replies. The requests wait for the port's packet budget, and clusters that ask the same host at
+   the same time share one request.
+2. It waits for the replies, which arrive through the sockets of the `Prober`.
+3. If the core wants a *search*, it lists more neighbors: from the kernel's neighbor table, and from the requests that
+   clients have broadcast for the shared addresses.
+
+A slow host is not a dead one. If it is asked at 0 ms and replies at 450 ms, this round has ended without a reply at
+400 ms. But the reply is kept, and counts for the next round.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +35,10 @@ from vyos_agent.daemon.kernel.routing.neighbors import Neighbor
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link, packed
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.listener import (
-    GROUP_BIT,
     NeighborQuery,
     NeighborReply,
     RequestListener,
+    is_multicast,
     is_routed,
     own_sender,
     shared_sender,
@@ -57,6 +72,8 @@ class Members(NamedTuple):
 
 
 class _Request(NamedTuple):
+    """An ARP request or a neighbor solicitation that another host has broadcast."""
+
     sender: Neighbor
     target: bytes
     read_ms: int
@@ -70,17 +87,21 @@ class _Port:
         """The interface's name in the configuration, which may be an alternative name."""
         self.link = link
         self.pending: dict[IpAddress, asyncio.Task[bool | None]] = {}
+        """The running `Neighborhood._request` for each host."""
         self.replied: dict[IpAddress, bool] = {}
         """Whether each of the hosts that were last asked has replied since its last result."""
         self.asked_ms: dict[IpAddress, int] = {}
+        """When the latest request to each host was queued."""
         self.macs: dict[IpAddress, bytes] = {}
         """The MAC address in each host's first reply. An ARP proxy replies later."""
         self.owner_macs: dict[IpAddress, Collection[bytes]] = {}
         """The MAC addresses whose replies count for a shared address, if they are known. Others are ARP proxies."""
         self.expiry: asyncio.TimerHandle | None = None
+        """Closes this port after UNUSED_S."""
         self._listener: RequestListener | None = None
         self._requests: collections.deque[_Request] = collections.deque(maxlen=8 * LISTED_MAX)
         self._read_ms = 0
+        """When `requests` was last called."""
 
     @property
     def hosts(self) -> Collection[IpAddress]:
@@ -90,13 +111,27 @@ class _Port:
         """Update `replied`. An announcement does not show that the host has received a request."""
         macs = self.owner_macs.get(reply.ip, ())
         is_proxy = bool(macs) and reply.mac not in macs
-        if reply.asker is not None and not reply.receiver[0] & GROUP_BIT and not is_proxy:
+        is_unicast_reply = reply.asker is not None and not is_multicast(reply.receiver)
+        if is_unicast_reply and not is_proxy:
             self.replied[reply.ip] = True
             self.macs.setdefault(reply.ip, reply.mac)
+
+    def add_host(self, host: IpAddress) -> None:
+        """Make a host the newest of `hosts`, and keep only the newest LISTED_MAX."""
+        has_replied = self.replied.pop(host, False)
+        self.replied[host] = has_replied
+        self.replied = dict(list(self.replied.items())[-LISTED_MAX:])
+
+    def forget_old_hosts(self) -> None:
+        """Forget the details of the hosts that are no longer among `hosts`."""
+        self.asked_ms = {host: at_ms for host, at_ms in self.asked_ms.items() if host in self.replied}
+        self.macs = {host: mac for host, mac in self.macs.items() if host in self.replied}
+        self.owner_macs = {host: macs for host, macs in self.owner_macs.items() if host in self.replied}
 
     def requests(self) -> list[_Request]:
         """Return the latest requests of other hosts, newest first. Only surveys listen for them. Raises OSError."""
         if self._listener is None or now() > self._read_ms + STALE_MS:
+            # Requests are dated when they are read, so those that have waited in the old sockets would look new.
             self.stop_listening()
             self._listener = RequestListener(self.link)
         self._read_ms = now()
@@ -104,6 +139,7 @@ class _Port:
         return list(self._requests)
 
     def fits(self, link: Link) -> bool:
+        """Return whether this port still matches the interface, which may have been replaced or renamed."""
         is_same = (link.index, link.name, link.mac) == (self.link.index, self.link.name, self.link.mac)
         return is_same and (self._listener is None or self._listener.is_bound)
 
@@ -142,10 +178,12 @@ class Neighborhood:
         def send(host: IpAddress) -> bool:
             sender = own_sender(host, link, self._addresses.on(link.index))
             sender = sender or shared_sender(host, link, served(), self._links.get)
+            # A request without a sender claims the address, so it is never sent for a neighbor's address.
             may_probe = host.packed == request.owner and host.version == 4
-            return (sender is not None or may_probe) and self._query.ask(host, link, sender)
+            if sender is None and not may_probe:
+                return False
+            return self._query.ask(host, link, sender)
 
-        hosts = [host for host in (request.owner, *request.hosts) if host]
         try:
             port = self._port(request.interface, link)
             if request.hosts:
@@ -154,39 +192,33 @@ class Neighborhood:
                 virtual = {packed(address.mac) for address in shared if address.mac}
                 macs = members.macs | virtual if members.are_known else set()
                 port.owner_macs[ipaddress.ip_address(request.owner)] = macs
-            asked = (self._join(port, ipaddress.ip_address(host), send, urgent=request.urgent) for host in hosts)
-            results = await asyncio.gather(*asked)
-            if request.owner:
-                self._prober.confirm(
-                    request.interface, ipaddress.ip_address(request.owner), has_replied=bool(results[0])
-                )
-            devices = {link.index, *(device.index for address in shared if (device := self._links.get(address.device)))}
-            known = await asyncio.to_thread(neighbors.on_interfaces, devices) if request.search else []
-            requests = port.requests() if request.hosts or request.search else []
+            replied = await self._ask_hosts(port, request, send)
+            known = await self._known_to_kernel(link, shared) if request.search else []
+            overheard = port.requests() if request.hosts or request.search else []
         except OSError:
             return NeighborsReplied(request.interface, {}, heard=True)
-        targets = {ipaddress.ip_address(address.ip).packed for address in shared}
-        recent = [other for other in requests if now() < other.read_ms + ROUND_MS // 2]
-        for_gateway = (other for other in requests if other.target in targets and now() < other.read_ms + STALE_MS)
-        asking = dict.fromkeys(other.sender for other in for_gateway) if request.search else {}
-        # Hosts of a wrong VLAN also get into the table, by their link-local addresses.
-        idle = (
-            neighbor
-            for neighbor in known
-            if not (neighbor.active or ipaddress.ip_address(neighbor.address).is_link_local)
-        )
-        excluded = {*members.macs, *members.addresses, *targets}
+
+        shared_ips = {ipaddress.ip_address(address.ip).packed for address in shared}
+        of_this_round = [other for other in overheard if now() < other.read_ms + ROUND_MS // 2]
+        heard = any(other.target in shared_ips or other.sender.mac in members.macs for other in of_this_round)
+
+        # The neighbors that the core may name in later rounds, by kind.
+        active = (neighbor for neighbor in known if neighbor.active)
+        asking = _asking_for(shared_ips, overheard) if request.search else []
+        idle = filter(_is_idle, known)
+        monitors = (Neighbor(host, mac=b"") for host in request.monitors)
+        excluded = {*members.macs, *members.addresses, *shared_ips}
+
+        asked_members = (host for host in request.hosts if members.has(host, port.macs.get(ipaddress.ip_address(host))))
         return NeighborsReplied(
             request.interface,
-            dict(zip(hosts, results, strict=True)),
-            heard=any(other.target in targets or other.sender.mac in members.macs for other in recent),
-            active=self._usable((neighbor for neighbor in known if neighbor.active), link, shared, excluded),
+            replied,
+            heard=heard,
+            active=self._usable(active, link, shared, excluded),
             asking=self._usable(asking, link, shared, excluded),
             idle=self._usable(idle, link, shared, excluded),
-            monitors=self._usable((Neighbor(host, b"", False) for host in request.monitors), link, shared, excluded),
-            members=tuple(
-                host for host in request.hosts if members.has(host, port.macs.get(ipaddress.ip_address(host)))
-            ),
+            monitors=self._usable(monitors, link, shared, excluded),
+            members=tuple(asked_members),
         )
 
     def close(self) -> None:
@@ -194,6 +226,27 @@ class Neighborhood:
         for name in list(self._ports):
             self._close(name)
         self._query.close()
+
+    async def _ask_hosts(
+        self, port: _Port, request: AskNeighbors, send: Callable[[IpAddress], bool]
+    ) -> dict[bytes, bool | None]:
+        """Ask the owner and the neighbors at the same time. Returns the result of `_request` for each."""
+        hosts = [host for host in (request.owner, *request.hosts) if host]
+        pending = (self._join(port, ipaddress.ip_address(host), send, urgent=request.urgent) for host in hosts)
+        results = await asyncio.gather(*pending)
+        replied = dict(zip(hosts, results, strict=True))
+        if request.owner:  # this may save the prober a request of its own
+            owner = ipaddress.ip_address(request.owner)
+            self._prober.confirm(request.interface, owner, has_replied=bool(replied[request.owner]))
+        return replied
+
+    async def _known_to_kernel(self, link: Link, shared: Iterable[Address]) -> list[Neighbor]:
+        """Return the kernel's neighbor entries on an interface and on its macvlans. Raises OSError."""
+        indexes = {link.index}
+        for address in shared:
+            if device := self._links.get(address.device):
+                indexes.add(device.index)
+        return await asyncio.to_thread(neighbors.on_interfaces, indexes)
 
     def _usable(
         self, candidates: Iterable[Neighbor], link: Link, shared: Iterable[Address], excluded: set[bytes]
@@ -204,9 +257,8 @@ class Neighborhood:
         for address, mac, _ in itertools.islice(candidates, LISTED_MAX):
             ip = ipaddress.ip_address(address)
             is_host = not (ip.is_unspecified or ip.is_multicast or self._addresses.has(str(ip)))
-            is_on_link = any(ip in network for network in networks) or own_sender(
-                ip, link, self._addresses.on(link.index)
-            )
+            is_in_shared_subnet = any(ip in network for network in networks)
+            is_on_link = is_in_shared_subnet or own_sender(ip, link, self._addresses.on(link.index)) is not None
             if is_host and is_on_link and excluded.isdisjoint((address, mac)):
                 hosts.setdefault(mac or address, address)
         return tuple(hosts.values())
@@ -217,9 +269,10 @@ class Neighborhood:
         """Start a request, or wait for that of another cluster."""
         if host not in port.pending:
             request = self._request(port, host, send, urgent=urgent)
-            task = port.pending[host] = asyncio.get_running_loop().create_task(request)
+            task = asyncio.get_running_loop().create_task(request)
+            port.pending[host] = task
             task.add_done_callback(lambda _: port.pending.pop(host))
-        return asyncio.shield(port.pending[host])
+        return asyncio.shield(port.pending[host])  # a cancelled round must not cancel the request of other clusters
 
     async def _request(
         self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], *, urgent: bool
@@ -234,21 +287,22 @@ class Neighborhood:
                 if sent.result():
                     self._budget.record(link.index)
 
-        port.replied[host] = port.replied.pop(host, False)
-        port.replied = dict(list(port.replied.items())[-LISTED_MAX:])
+        port.add_host(host)
         with contextlib.suppress(OSError):
             if not self._prober.subscribe(port.name, port):
                 return None
-            if now() > port.asked_ms.get(host, 0) + 2 * ROUND_MS:  # these are replies to the kernel, not late ones
+
+            was_just_asked = now() <= port.asked_ms.get(host, 0) + 2 * ROUND_MS
+            if not was_just_asked:  # discard its replies: they are replies to the kernel, not late ones
                 self._prober.receive(port.name)
                 port.replied[host] = False
-            port.asked_ms = {other: at_ms for other, at_ms in port.asked_ms.items() if other in port.replied}
+            port.forget_old_hosts()
             port.asked_ms[host] = now()
-            port.macs = {other: mac for other, mac in port.macs.items() if other in port.replied}
-            port.owner_macs = {other: macs for other, macs in port.owner_macs.items() if other in port.replied}
-            self._budget.enqueue(sent, Waiting(link.index, 1, send_now, urgent))
+
+            self._budget.enqueue(sent, Waiting(link.index, packets=1, send=send_now, urgent=urgent))
             if not await sent:
                 return None
+
             for wait_s in WAITS_S:
                 await asyncio.sleep(wait_s)
                 self._prober.receive(port.name)
@@ -259,9 +313,13 @@ class Neighborhood:
         return None
 
     def _port(self, name: str, link: Link) -> _Port:
+        """Return the port of an interface, and keep it open for another UNUSED_S."""
         if name in self._ports and not self._ports[name].fits(link):
             self._close(name)
-        port = self._ports[name] = self._ports.get(name) or _Port(name, link)
+        if name not in self._ports:
+            self._ports[name] = _Port(name, link)
+
+        port = self._ports[name]
         if port.expiry is not None:
             port.expiry.cancel()
         port.expiry = asyncio.get_running_loop().call_later(UNUSED_S, self._close, name)
@@ -273,3 +331,16 @@ class Neighborhood:
             port.expiry.cancel()
         self._prober.unsubscribe(name)
         port.stop_listening()
+
+
+def _asking_for(targets: Collection[bytes], requests: Iterable[_Request]) -> list[Neighbor]:
+    """Return each host that has recently asked for one of these packed addresses, in the order of `requests`."""
+    recent = (request for request in requests if now() < request.read_ms + STALE_MS)
+    senders = (request.sender for request in recent if request.target in targets)
+    return list(dict.fromkeys(senders))
+
+
+def _is_idle(neighbor: Neighbor) -> bool:
+    """Return whether an entry of the kernel's table is worth asking, although the kernel is not sending to it."""
+    # Hosts of a wrong VLAN also get into the table, by their link-local addresses.
+    return not neighbor.active and not ipaddress.ip_address(neighbor.address).is_link_local

@@ -1,4 +1,10 @@
-"""Limit the announcements that can wait to a budget for each physical port (docs/protocol.md [ARP-9])."""
+"""Limit the announcements that can wait to a budget for each physical port (docs/protocol.md [ARP-9]).
+
+A switch may disable a port that sends too many ARP packets. It counts the whole port, so eth0.10 and eth0.20 share the
+budget of eth0. Senders `record` each packet. What cannot wait, such as the announcement of a takeover, is sent at once.
+For the rest, such as refreshes and requests to neighbors, they `enqueue` a function, which is called when the packets
+of the last second leave room.
+"""
 
 from __future__ import annotations
 
@@ -7,14 +13,17 @@ import collections
 import contextlib
 import dataclasses
 from collections.abc import Callable, Hashable
+from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.links.lower_devices import Device, lower_devices
 from vyos_agent.daemon.process.clock import now
 
 PACKETS_MAX = 10
 """Packets per window. Dynamic ARP inspection disables a switch port at 15 a second, across all its VLANs."""
-RESERVED, RESERVED_MS = 3, 10_000
+RESERVED = 3
 """On a port in doubt, so many packets are left to probes and to the kernel, which cannot wait."""
+RESERVED_MS = 10_000
+"""How long a call of `reserve` lasts."""
 WINDOW_MS = 1_050
 """A second, and a margin for the jitter between this node and the switch."""
 AHEAD_MAX = 4
@@ -33,12 +42,17 @@ class Waiting:
     urgent: bool = False
 
 
+class _Sent(NamedTuple):
+    at_ms: int
+    link_index: int
+
+
 class PortBudget:
     """The budgets of all ports, and the queue of what waits for them. One per daemon, in the event loop's thread."""
 
     def __init__(self) -> None:
-        self._sent: collections.deque[tuple[int, int]] = collections.deque()
-        """The time and the interface index of each recent packet, oldest first."""
+        self._sent: collections.deque[_Sent] = collections.deque()
+        """The packets of the last WINDOW_MS, oldest first."""
         self._queue: dict[Hashable, Waiting] = {}
         self._task: asyncio.Task[None] | None = None
         self._reserved_until_ms: dict[int, int] = {}
@@ -47,7 +61,7 @@ class PortBudget:
     def record(self, index: int) -> None:
         """Count a packet that an interface has sent, whether or not it has waited."""
         self._forget_old()
-        self._sent.append((now(), index))
+        self._sent.append(_Sent(now(), index))
 
     def reserve(self, index: int) -> None:
         """Leave RESERVED packets of an interface's ports unused for RESERVED_MS."""
@@ -56,6 +70,7 @@ class PortBudget:
     def enqueue(self, key: Hashable, waiting: Waiting) -> None:
         """Send packets when their ports have room. A key that is waiting already keeps its place in the queue."""
         if waiting.urgent:
+            # It goes behind the first AHEAD_MAX entries, and behind all other urgent ones.
             entries = list(self._queue.items())
             after_urgent = (position for position, (_, other) in enumerate(entries, 1) if other.urgent)
             entries.insert(max([AHEAD_MAX, *after_urgent]), (key, waiting))
@@ -72,37 +87,50 @@ class PortBudget:
             self._task.cancel()
 
     def _forget_old(self) -> None:
-        while self._sent and self._sent[0][0] <= now() - WINDOW_MS:
+        while self._sent and self._sent[0].at_ms <= now() - WINDOW_MS:
             self._sent.popleft()
         self._reserved_until_ms = {index: ms for index, ms in self._reserved_until_ms.items() if now() < ms}
 
     async def _drain(self) -> None:
-        ports: dict[int, set[Device]] = {}
+        """Send what is queued, until the queue is empty."""
+        ports: dict[int, set[Device]] = {}  # by interface index
         while self._queue:
             self._forget_old()
-            if len(self._sent) + sum(waiting.packets for waiting in self._queue.values()) <= PACKETS_MAX - RESERVED:
-                self._queue.pop(next(iter(self._queue))).send()  # it does not matter which ports are shared
+            packets = len(self._sent) + sum(waiting.packets for waiting in self._queue.values())
+            if packets <= PACKETS_MAX - RESERVED:  # all would fit on one port, so it does not matter which are shared
+                first = next(iter(self._queue))
+                self._queue.pop(first).send()
                 continue
-            indexes = {waiting.index for waiting in self._queue.values()} | {index for _, index in self._sent}
-            if unknown := indexes.union(self._reserved_until_ms) - ports.keys():
+
+            indexes = {waiting.index for waiting in self._queue.values()}
+            indexes.update(packet.link_index for packet in self._sent)
+            indexes.update(self._reserved_until_ms)
+            if unknown := indexes - ports.keys():
                 ports |= await asyncio.to_thread(_read_ports, unknown)
-                continue
-            used = collections.Counter(port for _, index in self._sent for port in ports[index])
-            used.update({port: RESERVED for index in self._reserved_until_ms for port in ports[index]})
+                continue  # the queue may have changed meanwhile
+
             self._enqueued.clear()
-            for key, waiting in list(self._queue.items()):
-                # Packets that must wait count as well, so that later ones cannot overtake them.
-                for port in ports[waiting.index]:
-                    used[port] += waiting.packets
-                if all(used[port] <= PACKETS_MAX for port in ports[waiting.index]):
-                    del self._queue[key]
-                    waiting.send()
+            self._send_what_fits(ports)
             if self._queue:
                 await self._await_change()
 
+    def _send_what_fits(self, ports: dict[int, set[Device]]) -> None:
+        used = collections.Counter(port for packet in self._sent for port in ports[packet.link_index])
+        reserved_ports = {port for index in self._reserved_until_ms for port in ports[index]}
+        for port in reserved_ports:
+            used[port] += RESERVED
+
+        for key, waiting in list(self._queue.items()):
+            # Packets that must wait count as well, so that later ones cannot overtake them.
+            for port in ports[waiting.index]:
+                used[port] += waiting.packets
+            if all(used[port] <= PACKETS_MAX for port in ports[waiting.index]):
+                del self._queue[key]
+                waiting.send()
+
     async def _await_change(self) -> None:
         """Wait until the oldest packet leaves the window, or until there are new packets, which may use other ports."""
-        room_ms = self._sent[0][0] + WINDOW_MS if self._sent else now()
+        room_ms = self._sent[0].at_ms + WINDOW_MS if self._sent else now()
         await asyncio.sleep(POLL_S)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout((room_ms - now()) / 1000):

@@ -1,12 +1,26 @@
 """Check by ARP and NDP which MAC replies for each shared address.
 
-All members send requests regularly. A standby expects one reply, from the owner's MAC, which it learns by resolving the
-source address of the owner's heartbeats. The owner expects no reply, and also notices announcements by other hosts. A
-standby unicasts its first request to the virtual MAC, if there is one, because a LAN may pass frames from that MAC but
-drop frames to it. Replies are not authenticated, so they never stop a takeover.
+Heartbeats show which member claims an address, but not whether clients reach it there. Another host may use the same
+address, or a switch may drop the frames for a virtual MAC. So the members ask the LAN, as a client would. Replies are
+not authenticated, so they never stop a takeover. The daemon's `Prober` has three jobs.
 
-The prober has the only sockets for replies on each interface. `neighborhood` subscribes to them. Where that already
-asks for the owner, the prober judges those replies, and asks again only if they are not as before.
+**Routine checks.** Each cluster sets this member's `Role` for each address in its `ClusterProbes`, and reads the
+failures there. An `AddressProbe` has the state of one address. A standby expects one reply, from the owner's MAC, which
+it learns by also asking for the source address of the owner's heartbeats. One *check* of a standby runs like this:
+
+    0 ms      First request. If there is a virtual MAC, it is unicast to that, because a LAN may pass frames from that
+              MAC but drop frames to it.
+    300 ms    Second request, by broadcast, so that every host with the address replies.
+    1000 ms   `AddressProbe.judge` compares the MACs that have replied with the owner's.
+
+The next check follows after about 30 s, or after 3 s if the result needs a confirmation. The owner checks too, but
+expects no reply. It reports a conflict as soon as another host uses the address, even between two checks.
+
+**Probes before an address is used.** `find_duplicates` asks whether other hosts have an address, as in RFC 5227.
+
+**Sharing the sockets.** The prober has the only sockets for these replies on each interface, so `neighborhood` is a
+`Subscriber`. Where that already asks for the owner, the prober judges those replies, and skips its own check while they
+are as before.
 """
 
 from __future__ import annotations
@@ -51,8 +65,10 @@ RECORDED_MAX = 256
 """Limit of MACs recorded per address before its first use. It is high because the MACs of members count too."""
 AGAIN_MS = 3_000
 """The delay before a failed check is repeated to rule out a lost frame, and between an owner's checks in a conflict."""
-ASK_GAP_MS = 300
 ASKS = 2
+"""The number of requests in one check."""
+ASK_GAP_MS = 300
+"""The time between those requests."""
 WAIT_MS = 1_000
 """How long a check waits for replies."""
 MISSES = 2
@@ -60,13 +76,16 @@ MISSES = 2
 PASSES = 10
 """Number of checks in a row that must reach a virtual MAC before its failure ends. A switch that learns the MAC on two
 ports in turn passes some of them."""
-PROBES, PROBE_GAP_MS = 3, 100
-"""Requests before an address is used for the first time, and the time between them and after the last one. RFC 5227
+PROBES = 3
+"""The number of requests before an address is used for the first time."""
+PROBE_GAP_MS = 100
+"""The time between those requests, and after the last one. RFC 5227
 also sends three, but takes up to 7 s. systemd 258 and Fedora's NetworkManager take 200 ms, because hosts on a LAN
 reply within a few milliseconds."""
 OWN_MACS_MS = 1_000
 """How often the node's own MAC addresses may be read. That takes milliseconds with hundreds of VLANs or pods."""
 GRAIN_MS = 100
+"""The shortest delay of a timer, so that one wake-up does the work of many addresses."""
 SHARED_MS = 2_000
 """Routine checks begin at multiples of this time, so that many addresses need few wake-ups."""
 BATCH_SIZE = 16
@@ -102,7 +121,9 @@ class Role:
     """This member's role for an address, which determines the replies that it expects."""
 
     owner: str | None
+    """The member that should reply. Without one, no requests are sent."""
     mine: bool
+    """Whether this member claims the address, so that no other host should reply."""
 
 
 class AddressProbe:
@@ -112,57 +133,96 @@ class AddressProbe:
         self.address = address
         self.ip: IpAddress = ipaddress.ip_address(address.ip)
         self.interface = address.interface or ""  # only addresses with an interface are checked
-        self.mac = packed(address.mac) if address.mac else None
-        self.reached = False
-        """Whether the request that was unicast to the virtual MAC got a reply."""
+        self.virtual_mac = packed(address.mac) if address.mac else None
         self.cluster = cluster
         self.role = Role(None, mine=False)
-        self.verdict: ProbeFailure | None = None
         self.since_ms = 0
         """When this member's role last changed."""
         self.next_ms = 0
         """When the next check begins or, during a check, when its next step is due."""
+
+        # The running check, or else the last one.
         self.begun_ms: int | None = None
+        """When the check began; None between two checks."""
         self.asked = 0
+        """The number of requests so far."""
+        self.heard: set[bytes] = set()
+        """The MACs that have replied for the address."""
+        self.reached = False
+        """Whether the request that was unicast to the virtual MAC got a reply."""
         self.peer_ip: IpAddress | None = None
         """Another address of the owner, used to learn its MAC."""
-        self.heard: set[bytes] = set()
         self.owner_macs: set[bytes] = set()
-        self.misses = self.passes = 0
+        """The MACs that have replied for `peer_ip`."""
+
+        # The results of the checks in this role.
+        self.verdict: ProbeFailure | None = None
+        """The failure that is reported, if any."""
+        self.misses = 0
+        """The checks in a row without a reply: from the owner or, on the owner, from the other host in a conflict."""
+        self.passes = 0
+        """A standby's checks in a row that were no misses."""
         self.is_confirmed = False
         """Whether the owner has replied to a subscriber's latest request, since the last check was due."""
 
     @property
     def needs_check(self) -> bool:
         """False if the last check has passed, and only the same host has replied to a subscriber's requests since."""
+        if self.virtual_mac is not None:
+            return True  # a subscriber's broadcasts do not show whether frames to that MAC arrive
         has_passed = self.passes > 0 and self.verdict is None and len(self.heard) == 1
-        return not (self.is_confirmed and has_passed) or self.mac is not None
+        return not (self.is_confirmed and has_passed)
 
     @property
     def verified(self) -> bool:
         """Whether the owner replied and no other host did. False if the owner's MAC is unknown."""
-        owner_macs = self.owner_macs if self.mac is None else {self.mac} if self.reached else set()
-        return not self.role.mine and len(self.heard) == 1 and self.heard <= owner_macs
+        if self.role.mine or len(self.heard) != 1:
+            return False
+        if self.virtual_mac is None:
+            return self.heard <= self.owner_macs
+        return self.reached and self.virtual_mac in self.heard
 
     def judge(self) -> ProbeFailure | None:
-        """Return the result at the end of a check."""
-        if self.role.mine:  # a conflict begins in Prober._on_duplicate
-            self.misses = 0 if self.heard or self.verdict is None else self.misses + 1
-            return None if self.misses >= MISSES else self.verdict
-        owner_macs = self.owner_macs if self.mac is None else self.owner_macs | {self.mac}
-        only_owner = bool(self.heard or self.owner_macs) and self.heard <= owner_macs
-        dropped = self.mac is not None and not self.reached and only_owner
-        if dropped or not self.heard:
-            self.misses = self.misses + 1
-            self.passes = 0
-            missing = ProbeFailure.VIRTUAL_MAC_DROPPED if dropped else ProbeFailure.NO_ANSWER
-            return missing if self.misses >= MISSES else self.verdict
-        self.misses, self.passes = 0, self.passes + 1
+        """Count the check that has just ended, and return the new verdict."""
+        if self.role.mine:
+            return self._judge_as_owner()
+        return self._judge_as_standby()
+
+    def _judge_as_owner(self) -> ProbeFailure | None:
+        """End a conflict once the other host stays silent. A conflict begins in `Prober._on_duplicate`."""
+        if self.heard or self.verdict is None:
+            self.misses = 0
+        else:
+            self.misses += 1
+        return None if self.misses >= MISSES else self.verdict
+
+    def _judge_as_standby(self) -> ProbeFailure | None:
+        expected = set(self.owner_macs)
+        if self.virtual_mac is not None:
+            expected.add(self.virtual_mac)
+        unexpected = self.heard - expected
+
+        only_owner_replied = bool(self.heard or self.owner_macs) and not unexpected
+        if self.virtual_mac is not None and not self.reached and only_owner_replied:
+            return self._count_miss(ProbeFailure.VIRTUAL_MAC_DROPPED)
+        if not self.heard:
+            return self._count_miss(ProbeFailure.NO_ANSWER)
+
+        self.misses = 0
+        self.passes += 1
         if len(self.heard) > 1:
             return ProbeFailure.TWO_MACS
-        if owner_macs and not self.heard <= owner_macs:
+        if expected and unexpected:  # if the owner's MAC is unknown, any single reply may be the owner's
             return ProbeFailure.WRONG_MAC
-        return self.verdict if self.verdict is ProbeFailure.VIRTUAL_MAC_DROPPED and self.passes < PASSES else None
+        if self.verdict is ProbeFailure.VIRTUAL_MAC_DROPPED and self.passes < PASSES:
+            return self.verdict
+        return None
+
+    def _count_miss(self, failure: ProbeFailure) -> ProbeFailure | None:
+        """Return `failure` after MISSES in a row, and until then the previous verdict: a frame may have been lost."""
+        self.misses += 1
+        self.passes = 0
+        return failure if self.misses >= MISSES else self.verdict
 
 
 @dataclasses.dataclass(eq=False, slots=True)
@@ -205,7 +265,7 @@ class ClusterProbes:
 
 @dataclasses.dataclass(slots=True)
 class ReplyRecord:
-    """The MACs that have replied for one address, and the number of running checks that need them."""
+    """The MACs that have replied for one address, and the number of `find_duplicates` calls that need them."""
 
     users: int = 0
     macs: set[bytes] = dataclasses.field(default_factory=set)
@@ -233,19 +293,26 @@ class Prober:
         self._own_addresses = own_addresses
         self._loop = asyncio.get_running_loop()
         self._query = NeighborQuery()
-        self._probes: list[AddressProbe] = []
-        self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
-        """The probes that wait for replies, by interface and IP address."""
-        self._records: dict[Target, ReplyRecord] = {}
-        self._subscribers: dict[str, Subscriber] = {}
-        self._listeners: dict[str, NeighborListener] = {}
-        self._readers: dict[str, list[BatchingReader]] = {}
         self._own_macs: frozenset[bytes] = frozenset()
         self._own_macs_until_ms = 0
+
+        # The routine checks of all clusters share one timer.
+        self._probes: list[AddressProbe] = []
+        self._timer: asyncio.TimerHandle | None = None
+        self._first_jitter = _jitter()
+
+        # Who gets the replies: the routine checks, `find_duplicates`, and one subscriber for each interface.
+        self._awaited: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
+        """Every address that is listened for, by interface, with the probes that wait for its replies."""
+        self._records: dict[Target, ReplyRecord] = {}
+        self._subscribers: dict[str, Subscriber] = {}
+
+        # The sockets, by interface.
+        self._listeners: dict[str, NeighborListener] = {}
+        self._readers: dict[str, list[BatchingReader]] = {}
         self._listen_timer: asyncio.TimerHandle | None = None
         self._logged: set[str] = set()
-        self._first_jitter = _jitter()
-        self._timer: asyncio.TimerHandle | None = None
+        """The interfaces for which a socket error was logged."""
 
     def close(self) -> None:
         """Stop all checks and close the sockets."""
@@ -270,9 +337,12 @@ class Prober:
                 probe.since_ms = at_ms
                 probe.begun_ms = None
                 probe.verdict = None
-                probe.misses = probe.passes = 0
+                probe.misses = 0
+                probe.passes = 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
-        self._probes = [probe for probe in self._probes if probe.cluster is not cluster] + list(cluster.probes.values())
+        of_other_clusters = [probe for probe in self._probes if probe.cluster is not cluster]
+        self._probes = [*of_other_clusters, *cluster.probes.values()]
+
         if all(probe.interface in self._listeners for probe in cluster.probes.values()):
             self._listen_soon()
         else:
@@ -313,45 +383,69 @@ class Prober:
 
         Replies from `live_peers` are ignored, because their heartbeats already say which addresses they own. So are
         those that `counts` rejects.
+
+        dhcpcd gives up its address after two broadcast probes. So the first reply ends the probes for an address, and
+        the host that had it last time is asked by unicast. If that host ignores all PROBES, as many broadcasts follow.
         """
-        names = {address.interface for address in addresses}
-        links = {name: link for name in names if name and (link := self._link_named(name)) is not None and link.up}
+        links = self._links_up(addresses)
         targets = {(address.interface or "", ipaddress.ip_address(address.ip)): address for address in addresses}
-        own = {target: address for target, address in targets.items() if target[0] in links}
+        shared = {(name, ip): address for (name, ip), address in targets.items() if name in links}
+        # The peers' own addresses are asked for as well, to learn which MACs to ignore.
         sources = ((name, cluster.peer_ip(member, name)) for name in links for member in live_peers)
-        peer_ips = {(name, ipaddress.ip_address(text)) for name, text in sources if text is not None}
-        asked = [*own, *peer_ips - own.keys()]
+        of_peers = {(name, ipaddress.ip_address(text)) for name, text in sources if text is not None}
+        asked = [*shared, *(of_peers - shared.keys())]
+        duplicates: dict[Address, bytes] = {}
+
+        def send_requests(unicast_to: Mapping[Address, bytes]) -> bool:
+            """Ask once for each address without a duplicate. Returns whether such a request was sent."""
+            sent = False
+            for name, ip in asked:
+                address = shared.get((name, ip))
+                if address is None:
+                    self._ask_peer(ip, links[name])
+                elif address not in duplicates:
+                    was_accepted = self._query.ask(ip, links[name], None, to=unicast_to.get(address))
+                    sent = sent or was_accepted
+                self.receive(name)  # hundreds of replies would not fit into the receive buffer
+            return sent
+
         with self._recording(asked) as macs:
             for name in links.keys() - self._listeners.keys():
                 ClusterLogger(logger, cluster.name).warning("%s: cannot check whether its addresses are in use", name)
-            # dhcpcd gives up its address after two broadcast probes. So a known holder is asked directly, in rounds of
-            # its own, and the first reply ends the probes.
-            known = {address: cluster.holders.pop(address) for address in addresses if address in cluster.holders}
-            duplicates: dict[Address, bytes] = {}
-            silent: dict[Address, bytes] = {}
-            for attempt in range(2 * PROBES if known else PROBES):
-                if attempt == PROBES:
-                    silent = {address: known[address] for address in known.keys() - duplicates.keys()}
-                    known = {}
-                    if not silent:
+
+            holders = {address: cluster.holders[address] for address in addresses if address in cluster.holders}
+            for address in holders:
+                del cluster.holders[address]
+
+            silent_holders: dict[Address, bytes] = {}
+            for attempt in range(2 * PROBES):
+                if attempt == PROBES:  # the second half is only for the broadcasts after ignored unicasts
+                    silent_holders = {address: mac for address, mac in holders.items() if address not in duplicates}
+                    if not silent_holders:
                         break
-                sent = False
-                for name, ip in asked:
-                    if (name, ip) not in own:
-                        self._ask_peer(ip, links[name])
-                    elif own[name, ip] not in duplicates:
-                        sent |= self._query.ask(ip, links[name], None, to=known.get(own[name, ip]))
-                    self.receive(name)  # hundreds of replies would not fit into the receive buffer
-                if not (sent or duplicates):
+
+                sent = send_requests(unicast_to=holders if attempt < PROBES else {})
+                if not sent and not duplicates:
                     break
                 await asyncio.sleep(PROBE_GAP_MS / 1000)
+
                 for name in links:
                     self.receive(name)
-                members = {mac for target in peer_ips for mac in macs[target]}
-                replies = {address: macs[target] - members for target, address in own.items()}
-                duplicates = _foreign(replies, silent, counts)
+                peer_macs = {mac for target in of_peers for mac in macs[target]}
+                replies = {address: macs[target] - peer_macs for target, address in shared.items()}
+                duplicates = _foreign(replies, silent_holders, counts)
+
         cluster.holders |= duplicates
         return duplicates
+
+    def _links_up(self, addresses: Iterable[Address]) -> dict[str, Link]:
+        """Return the interfaces of these addresses that are up, by name."""
+        links = {}
+        for name in {address.interface for address in addresses if address.interface}:
+            link = self._link_named(name)
+            if link is not None and link.up:
+                links[name] = link
+        return links
 
     @contextlib.contextmanager
     def _recording(self, targets: Collection[Target]) -> Iterator[dict[Target, Set[bytes]]]:
@@ -361,7 +455,7 @@ class Prober:
         """
         names = {name for name, _ in targets}
         for name in names:
-            self.receive(name)
+            self.receive(name)  # earlier replies must not be recorded
         for target in targets:
             self._records.setdefault(target, ReplyRecord()).users += 1
         try:
@@ -377,6 +471,7 @@ class Prober:
     # -- timer
 
     def _arm(self) -> None:
+        """Set the timer for the probe that is due first."""
         due_ms = min((probe.next_ms for probe in self._probes), default=None)
         if self._timer is not None:
             self._timer.cancel()
@@ -387,43 +482,61 @@ class Prober:
     def _on_timer(self) -> None:
         self._timer = None
         at_ms = now()
-        changed: dict[ClusterProbes, None] = {}
         due = [probe for probe in self._probes if probe.next_ms <= at_ms]
         for probe in due:
-            if probe.begun_ms is None and probe.needs_check:
-                self._begin(probe, at_ms)
-            elif probe.begun_ms is None:
-                probe.next_ms += ROUND_MS
+            if probe.begun_ms is None:
+                if probe.needs_check:
+                    self._begin(probe, at_ms)
+                else:
+                    probe.next_ms += ROUND_MS
             probe.is_confirmed = False
-        due = [probe for probe in due if probe.begun_ms is not None]
-        self._listen()
-        for probe, jitter in zip(due, _jitter(), strict=False):
-            if self._due(probe, at_ms, jitter):
+        running = [probe for probe in due if probe.begun_ms is not None]
+        self._listen()  # before the requests, because a new check also needs the replies for its `peer_ip`
+
+        changed: dict[ClusterProbes, None] = {}  # an ordered set
+        for probe, jitter in zip(running, _jitter(), strict=False):
+            if self._advance(probe, at_ms, jitter):
                 changed[probe.cluster] = None
         self._arm()
         for cluster in changed:
             cluster.on_change()
 
-    def _due(self, probe: AddressProbe, at_ms: int, jitter: float) -> bool:
-        """Take the next step of a check. Returns whether the result changed. `jitter` is between 0 and 1."""
+    def _advance(self, probe: AddressProbe, at_ms: int, jitter: float) -> bool:
+        """Take the next step of a check. Returns whether the verdict changed. `jitter` is between 0 and 1."""
         link = self._link_named(probe.interface)
-        if link is None or not link.up or probe.role.owner is None:
+        if link is None or not link.up or probe.role.owner is None:  # there is nothing to check
             probe.begun_ms = None
             probe.next_ms = at_ms + ROUND_MS
             return self._set_verdict(probe, None)
+
         if probe.asked < ASKS:
-            probe.asked += 1
-            probe.reached = probe.mac in probe.heard
-            # Only an owner claims the address, and a standby that has no other way to ask for it.
-            is_claim = probe.role.mine and probe.ip.version == 4
-            sender = None if is_claim else own_sender(probe.ip, link, self._own_addresses(link.index))
-            self._query.ask(probe.ip, link, sender, to=probe.mac if probe.asked == 1 and not probe.role.mine else None)
-            if probe.peer_ip is not None:
-                self._ask_peer(probe.peer_ip, link)
-            probe.next_ms = at_ms + ASK_GAP_MS
-            if probe.asked == ASKS:
-                probe.next_ms = (probe.begun_ms or at_ms) + WAIT_MS
+            self._send_request(probe, link, at_ms)
             return False
+
+        verdict = self._finish(probe, link)
+        probe.next_ms = _next_check_ms(probe, verdict, at_ms, jitter)
+        return self._set_verdict(probe, verdict)
+
+    def _send_request(self, probe: AddressProbe, link: Link, at_ms: int) -> None:
+        probe.asked += 1
+        # This is noted before the broadcast is sent, while only the unicast request can have caused a reply.
+        probe.reached = probe.virtual_mac in probe.heard
+
+        # A request without a sender claims the address. Only an owner sends that, and a standby that has no sender.
+        is_claim = probe.role.mine and probe.ip.version == 4
+        sender = None if is_claim else own_sender(probe.ip, link, self._own_addresses(link.index))
+        is_first_of_standby = probe.asked == 1 and not probe.role.mine
+        self._query.ask(probe.ip, link, sender, to=probe.virtual_mac if is_first_of_standby else None)
+        if probe.peer_ip is not None:
+            self._ask_peer(probe.peer_ip, link)
+
+        if probe.asked < ASKS:
+            probe.next_ms = at_ms + ASK_GAP_MS
+        else:
+            probe.next_ms = (probe.begun_ms or at_ms) + WAIT_MS
+
+    def _finish(self, probe: AddressProbe, link: Link) -> ProbeFailure | None:
+        """End a check, notify the cluster of a good result, and return the new verdict."""
         probe.begun_ms = None
         verdict = probe.judge()
         if verdict is ProbeFailure.NO_ANSWER and self._cannot_reach_owner(probe, link):
@@ -432,13 +545,7 @@ class Prober:
             probe.cluster.on_verified(probe.address, probe.role.owner)
         if probe.role.mine and probe.misses == 1:
             self._loop.call_soon(probe.cluster.on_conflict_ended, probe.address)  # later, because it may change roles
-        is_recovering = verdict is ProbeFailure.VIRTUAL_MAC_DROPPED and not probe.misses
-        unsettled = verdict is not None and (probe.role.mine or verdict != probe.verdict or is_recovering)
-        wait_ms = AGAIN_MS if unsettled or probe.misses == 1 else ROUND_MS
-        probe.next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
-        if wait_ms > AGAIN_MS + SHARED_MS:
-            probe.next_ms -= probe.next_ms % SHARED_MS
-        return self._set_verdict(probe, verdict)
+        return verdict
 
     def _cannot_reach_owner(self, probe: AddressProbe, link: Link) -> bool:
         """Whether a healthy standby gets no reply from the owner either."""
@@ -463,6 +570,7 @@ class Prober:
             probe.peer_ip = ipaddress.ip_address(text) if text is not None else None
 
     def _set_verdict(self, probe: AddressProbe, verdict: ProbeFailure | None) -> bool:
+        """Store and log a verdict. Returns whether it has changed."""
         if verdict is probe.verdict:
             return False
         probe.verdict = verdict
@@ -478,6 +586,7 @@ class Prober:
     # -- listeners
 
     def _ensure_listening(self, targets: Collection[Target]) -> None:
+        """Update the listeners now, unless they already receive the replies for all these addresses."""
         names = {name for name, _ in targets}
         ready = {name for name in names & self._listeners.keys() if self._is_current(name)}
         if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
@@ -493,22 +602,18 @@ class Prober:
         if self._listen_timer is not None:
             self._listen_timer.cancel()
             self._listen_timer = None
-        wanted: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
-        for name, address in self._records:
-            wanted.setdefault(name, {})[address] = []
-        for name, subscriber in self._subscribers.items():
-            wanted.setdefault(name, {}).update({host: [] for host in subscriber.hosts})
-        for probe in self._probes:
-            for ip in (probe.ip, probe.peer_ip if probe.begun_ms is not None else None):
-                if ip is not None:
-                    wanted.setdefault(probe.interface, {}).setdefault(ip, []).append(probe)
+
+        wanted = self._wanted()
         self._awaited = wanted
         for name in [name for name in self._listeners if name not in wanted or not self._is_current(name)]:
             self._stop_listening(name)
+
         for name, ips in wanted.items():
             try:
-                if (listener := self._listeners.get(name) or self._open(name)) is not None:
-                    listener.want(ips)
+                if name not in self._listeners:
+                    self._open(name)
+                if name in self._listeners:  # the interface may be missing
+                    self._listeners[name].want(ips)
             except OSError as error:
                 if name in self._listeners:
                     self._stop_listening(name)
@@ -517,17 +622,31 @@ class Prober:
                     self._logged.add(name)
                     logger.warning("%s: cannot probe the shared addresses: %s (logged once)", name, error.strerror)
 
+    def _wanted(self) -> dict[str, dict[IpAddress, list[AddressProbe]]]:
+        """Return the addresses whose replies anybody needs, in the form of `_awaited`."""
+        wanted: dict[str, dict[IpAddress, list[AddressProbe]]] = {}
+        for name, address in self._records:
+            wanted.setdefault(name, {})[address] = []
+        for name, subscriber in self._subscribers.items():
+            wanted.setdefault(name, {}).update({host: [] for host in subscriber.hosts})
+        for probe in self._probes:
+            on_interface = wanted.setdefault(probe.interface, {})
+            on_interface.setdefault(probe.ip, []).append(probe)
+            if probe.begun_ms is not None and probe.peer_ip is not None:
+                on_interface.setdefault(probe.peer_ip, []).append(probe)
+        return wanted
+
     def _is_current(self, name: str) -> bool:
         return self._listeners[name].fits(self._link_named(name))
 
-    def _open(self, name: str) -> NeighborListener | None:
+    def _open(self, name: str) -> None:
         link = self._link_named(name)
         if link is None:
-            return None
-        listener = self._listeners[name] = NeighborListener(link)
+            return
+        listener = NeighborListener(link)
+        self._listeners[name] = listener
         read = functools.partial(self.receive, name)
         self._readers[name] = [BatchingReader(descriptor, read) for descriptor in listener.filenos()]
-        return listener
 
     def _stop_listening(self, name: str) -> None:
         for reader in self._readers.pop(name):
@@ -552,24 +671,39 @@ class Prober:
 
     def _is_own(self, mac: bytes) -> bool:
         if now() >= self._own_macs_until_ms:
-            self._own_macs, self._own_macs_until_ms = own_macs(), now() + OWN_MACS_MS
+            self._own_macs = own_macs()
+            self._own_macs_until_ms = now() + OWN_MACS_MS
         return mac in self._own_macs
 
     def _process_reply(self, probe: AddressProbe, reply: NeighborReply, link: Link) -> None:
         if reply.ip == probe.peer_ip:
             _add_limited(probe.owner_macs, reply.mac)
-        if reply.ip != probe.ip or reply.mac == link.mac or (reply.mac != probe.mac and self._is_own(reply.mac)):
+        if reply.ip != probe.ip:
             return
-        if reply.asker is None or reply.is_announcement:  # later, because it may change roles
-            self._loop.call_soon(probe.cluster.on_used, AddressUsed(probe.address, reply.mac, reply.is_announcement))
-        if (probe.role.mine or reply.ip.version == 4) and reply.mac == probe.mac and reply.receiver != link.mac:
-            return  # an owner's own reflected frame, or an announcement, which does not show that the MAC is reachable
+
+        # Ignore this node's own frames. The virtual MAC does not identify them, because all members have it.
+        is_from_virtual_mac = reply.mac == probe.virtual_mac
+        if reply.mac == link.mac or (not is_from_virtual_mac and self._is_own(reply.mac)):
+            return
+
+        is_request = reply.asker is None
+        if is_request or reply.is_announcement:
+            used = AddressUsed(probe.address, reply.mac, reply.is_announcement)
+            self._loop.call_soon(probe.cluster.on_used, used)  # later, because it may change roles
+
+        if is_from_virtual_mac and reply.receiver != link.mac:
+            if probe.role.mine:
+                return  # the LAN may have reflected this owner's own frame
+            if reply.ip.version == 4:
+                return  # an announcement does not show that the MAC is reachable
+
         _add_limited(probe.heard, reply.mac)
         at_ms = now()
         if probe.role.mine and at_ms - probe.since_ms >= FIRST_MS:
             self._on_duplicate(probe, reply.mac, at_ms)
 
     def _on_duplicate(self, probe: AddressProbe, mac: bytes, at_ms: int) -> None:
+        """Report that the host with this MAC uses an address of this member."""
         if probe.begun_ms is None and probe.next_ms > at_ms + AGAIN_MS:
             probe.next_ms = at_ms + AGAIN_MS  # the conflict may be over soon
             self._arm()
@@ -577,6 +711,21 @@ class Prober:
         probe.cluster.on_duplicate(probe.address, mac)
         if self._set_verdict(probe, ProbeFailure.TWO_MACS):
             probe.cluster.on_change()
+
+
+def _next_check_ms(probe: AddressProbe, verdict: ProbeFailure | None, at_ms: int, jitter: float) -> int:
+    """Return when to check again after a check that ended with `verdict`. `probe` still has the previous verdict."""
+    is_first_miss = probe.misses == 1
+    is_new_failure = verdict is not None and verdict != probe.verdict
+    is_in_conflict = verdict is not None and probe.role.mine
+    is_recovering = verdict is ProbeFailure.VIRTUAL_MAC_DROPPED and not probe.misses
+    is_unsettled = is_first_miss or is_new_failure or is_in_conflict or is_recovering
+
+    wait_ms = AGAIN_MS if is_unsettled else ROUND_MS
+    next_ms = at_ms + wait_ms + int(jitter * wait_ms / 4)
+    if wait_ms > AGAIN_MS + SHARED_MS:  # only a long wait may be rounded down
+        next_ms -= next_ms % SHARED_MS
+    return next_ms
 
 
 def _foreign(
@@ -588,7 +737,8 @@ def _foreign(
     """
     if not any(replies.values()):
         return {}
-    ours = own_macs() - {packed(address.mac) for address in replies if address.mac}
+    virtual_macs = {packed(address.mac) for address in replies if address.mac}
+    ours = own_macs() - virtual_macs  # another member may reply from a virtual MAC
     duplicates = {}
     for address, macs in replies.items():
         if others := [mac for mac in macs - ours if counts(address, mac, mac == silent.get(address))]:
