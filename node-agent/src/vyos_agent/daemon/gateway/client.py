@@ -1,6 +1,10 @@
 """Act as a client of the owner: send echo requests to its MAC address, and wait for the replies.
 
 A packet socket bypasses this node's routes and firewall, so that their faults are not blamed on the owner.
+
+A standby runs this for a forwarding check. It pings the check's targets, which lie beyond the owner, up to three times.
+Any reply passes the run. From the second attempt on, it also pings the owner's shared address. The run fails only if
+the owner replies to all of those pings: otherwise, the standby's own link may be losing the packets.
 """
 
 from __future__ import annotations
@@ -18,7 +22,7 @@ from typing import NamedTuple
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
-from vyos_agent.daemon.lan.announcer import ETH_P_IPV6, checksum
+from vyos_agent.daemon.lan.announcer import ETH_P_IP, ETH_P_IPV6, checksum
 from vyos_agent.daemon.lan.listener import READS_MAX, close_later
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.netlink import socket_filter
@@ -35,6 +39,9 @@ DONT_FRAGMENT = 0x4000
 _ECHO = struct.Struct("!BxHHH4s8s")
 """Type, checksum, identifier, sequence number, a tag for the socket's filter, and a random token for each request."""
 _TAG = b"VYCF"
+_TAG_AT = 8
+"""The position of the tag in `_ECHO`."""
+_TOKEN_BYTES = 8
 
 
 class _Family(NamedTuple):
@@ -44,7 +51,10 @@ class _Family(NamedTuple):
     reply_type: int
 
 
-_FAMILIES = {4: _Family(0x0800, 20, 8, 0), 6: _Family(ETH_P_IPV6, 40, 128, 129)}
+_FAMILIES = {
+    4: _Family(ETH_P_IP, header_bytes=20, request_type=8, reply_type=0),
+    6: _Family(ETH_P_IPV6, header_bytes=40, request_type=128, reply_type=129),
+}
 
 
 class _Path(NamedTuple):
@@ -102,14 +112,17 @@ class Client:
                 self._send(paths[target.version], target, probe.size, forwarded)
             if attempt > 0:
                 for path in paths.values():
-                    owner_replies.append((path, replied := asyncio.Event()))
+                    replied = asyncio.Event()
+                    owner_replies.append((path, replied))
                     self._send(path, path.gateway, probe.size, replied)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(share * timeout_s):
                     return await forwarded.wait()
-        for path in (path for path, replied in owner_replies if not replied.is_set()):
-            hint = "check the switch ports and VLANs of both, and that the owner accepts echo requests"
-            raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}: {hint}")
+
+        for path, replied in owner_replies:
+            if not replied.is_set():
+                hint = "check the switch ports and VLANs of both, and that the owner accepts echo requests"
+                raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}: {hint}")
         return forwarded.is_set()
 
     def close(self) -> None:
@@ -138,10 +151,13 @@ class Client:
         own = [entry for entry in self._addresses.on(link.index) if entry.ip.version == shared.version]
         any_network = all(is_link_local(address.ip) for address in gateways)
         usable = [entry for entry in own if not entry.ip.is_link_local and (any_network or shared in entry.network)]
-        return min(usable, key=lambda entry: (entry.deprecated, entry.address.startswith("fd"))).ip if usable else None
+        if not usable:
+            return None
+        # Deprecated addresses come last, and global ones come before unique local ones (fd00::/8).
+        return min(usable, key=lambda entry: (entry.deprecated, entry.address.startswith("fd"))).ip
 
     def _send(self, path: _Path, target: IpAddress, size: int, replied: asyncio.Event) -> None:
-        token = secrets.token_bytes(8)
+        token = secrets.token_bytes(_TOKEN_BYTES)
         ethertype = _FAMILIES[target.version].ethertype
         self._pending[token] = _Pending(now(), replied)
         # With a new identifier, the request is a new connection, which the firewall and NAT must handle.
@@ -155,17 +171,21 @@ class Client:
             raise Inconclusive(f"it cannot send {size} bytes on {path.link.name} ({error.strerror}): {hint}") from None
 
     def _open(self, version: int) -> socket.socket:
-        _, at, _, reply_type = _FAMILIES[version]
-        sock = self._sockets[version] = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK, 0)
-        asyncio.get_running_loop().add_reader(sock, self._receive, sock, at)
-        replies = [(LD_B, at), (JEQ, reply_type), (LD_W, at + 8), (JEQ, int.from_bytes(_TAG))]
+        family = _FAMILIES[version]
+        icmp_at = family.header_bytes
+        sock = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK, 0)
+        self._sockets[version] = sock
+        asyncio.get_running_loop().add_reader(sock, self._receive, sock, icmp_at)
+        replies = [(LD_B, icmp_at), (JEQ, family.reply_type), (LD_W, icmp_at + _TAG_AT), (JEQ, int.from_bytes(_TAG))]
         socket_filter.attach(sock, socket_filter.program(replies))
         return sock
 
-    def _receive(self, sock: socket.socket, at: int) -> None:
+    def _receive(self, sock: socket.socket, icmp_at: int) -> None:
         with contextlib.suppress(OSError):
             for _ in range(READS_MAX):
-                if (request := self._pending.pop(sock.recv(at + _ECHO.size)[-8:], None)) is not None:
+                packet = sock.recv(icmp_at + _ECHO.size)  # cut off after the token
+                request = self._pending.pop(packet[-_TOKEN_BYTES:], None)
+                if request is not None:
                     request.replied.set()
 
 
@@ -175,6 +195,7 @@ def _request(source: IpAddress, target: IpAddress, identifier: int, token: bytes
     addresses = source.packed + target.packed
     length = size - family.header_bytes
     if target.version == 4:
+        # 0x45 is version 4, with a header of five words (RFC 791).
         start = struct.pack("!BxHxxHBB", 0x45, size, DONT_FRAGMENT, TTL, socket.IPPROTO_ICMP)
         header = start + checksum(start + addresses).to_bytes(2) + addresses
         pseudo_header = b""

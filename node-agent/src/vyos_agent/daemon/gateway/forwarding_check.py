@@ -1,4 +1,10 @@
-"""Run the forwarding checks through the owner, and keep their verdicts (docs/protocol.md [GATEWAY-1])."""
+"""Run the forwarding checks through the owner, and keep their verdicts (docs/protocol.md [GATEWAY-1]).
+
+An owner may send heartbeats and still not forward its clients' packets. So each standby acts as a client. One *run* of
+the `Client` passes, fails, or is inconclusive, for example because the standby cannot reach the owner at all. The
+*verdict* changes after `fall` failed or `rise` passed runs in a row. Inconclusive runs withdraw it, so that a standby
+with a broken link does not blame the owner. `LocalGateway` passes the verdicts to the core.
+"""
 
 from __future__ import annotations
 
@@ -30,11 +36,13 @@ class ForwardingChecks:
 
     def __init__(self, new_client: Callable[[], Client], on_change: Callable[[], None]) -> None:
         self.owner = ""
+        """The member that is tested, or "" if there is none."""
         self.epoch = 0
         self.running: dict[RunningCheck, asyncio.Task[None]] = {}
         self._new_client = new_client
         self._on_change = on_change
         self._settings: object = None
+        """What the running checks were started with. It is only compared."""
         self._handed_over_for: set[str] = set()
         """The failed checks that made this member hand the group over. They prove that its LAN connection works."""
 
@@ -42,10 +50,14 @@ class ForwardingChecks:
         self, group: Group, report: CoreGroupReport, peers: Mapping[str, Profile], results: Mapping[str, bool | None]
     ) -> None:
         """Restart the checks if the claim or the configuration has changed. `results` are this member's verdicts."""
-        owner = report.owner if report.state is State.STANDBY and report.owner and report.owner in peers else ""
+        owner = ""
+        if report.state is State.STANDBY and report.owner and report.owner in peers:
+            owner = report.owner
         specs = [check for check in group.forwarding_checks if owner and check.runs_on(owner)]
         macs = peers[owner].macs(group) if specs else {}
-        if (settings := (owner, report.epoch, specs, macs)) != self._settings:
+
+        settings = (owner, report.epoch, specs, macs)
+        if settings != self._settings:
             for task in self.running.values():
                 task.cancel()
             self._settings = settings
@@ -56,12 +68,15 @@ class ForwardingChecks:
                 running_check = RunningCheck(spec, lan_works=spec.name in self._handed_over_for)
                 runs = running_check.repeat(self._new_client(), macs, self._on_change)
                 self.running[running_check] = asyncio.get_running_loop().create_task(runs, name=f"check {spec.name}")
+
         if group.uplinks and self.running:
             addresses = peers[owner].uplink_addresses.values()
             has_ipv4 = any(len(packed) == 4 for of_uplink in addresses for packed in of_uplink)
             for running_check in self.running:
                 running_check.set_dialing(dialing=not has_ipv4)
+
         if report.state is State.GIVING:
+            # This lasts through Yielding, until the checks of the next owner have been started above.
             self._handed_over_for = {name for name, passes in results.items() if passes is False}
         elif report.state is not State.YIELDING:
             self._handed_over_for = set()
@@ -87,6 +102,7 @@ class RunningCheck:
         self._runs_since_pass = 0
         self._dialing = False
         self._grace_until_s = 0.0
+        """Until this time, failed runs do not count, because the owner is still waiting for its uplink."""
         self._passed_s = asyncio.get_running_loop().time()
         """When the check last passed; initially, when it was started."""
 
@@ -102,7 +118,8 @@ class RunningCheck:
             grace_s = DIAL_S if dialing else self.spec.timeout_ms / 1000
             # A session that keeps ending must not extend the grace period forever.
             limit_s = self._passed_s + self.spec.interval_ms / 1000 + DIAL_S
-            self._dialing, self._grace_until_s = dialing, min(asyncio.get_running_loop().time() + grace_s, limit_s)
+            self._dialing = dialing
+            self._grace_until_s = min(asyncio.get_running_loop().time() + grace_s, limit_s)
 
     async def repeat(self, client: Client, macs: Mapping[Address, bytes], on_change: Callable[[], None]) -> None:
         """Run the check through the owner's `macs` until the task is cancelled, and then close the client."""
@@ -119,10 +136,11 @@ class RunningCheck:
                         self._passed_s = loop.time()
                     if passed or loop.time() >= self._grace_until_s:
                         self._record(passed=passed)
-                    self._lan_works = False
+                    self._lan_works = False  # the owner has replied, so a later silence may be this node's fault
                 except Inconclusive as error:
                     self.owner_is_silent = isinstance(error, OwnerSilent)
-                    self._lan_works &= self.owner_is_silent
+                    if not self.owner_is_silent:
+                        self._lan_works = False
                     if self._lan_works:
                         self._record(passed=False)
                     else:
@@ -136,14 +154,21 @@ class RunningCheck:
 
     def _record(self, *, passed: bool) -> None:
         self._recent.append(passed)
-        outages = [result for result, _ in itertools.groupby(self._recent)].count(False)
-        self.is_intermittent = outages >= (1 if self.is_intermittent else SHORT_OUTAGES)
-        self.passed_late |= self.passes is None and not passed
+        streaks = [result for result, _ in itertools.groupby(self._recent)]
+        outages = streaks.count(False)
+        if outages >= SHORT_OUTAGES:
+            self.is_intermittent = True
+        elif outages == 0:
+            self.is_intermittent = False
+
+        if self.passes is None and not passed:
+            self.passed_late = True
         self._runs_since_pass = 0 if passed else self._runs_since_pass + 1
         if self._verdict.record(passed, now()):
             self.why_undecided = ""
 
     def _record_inconclusive(self, why_undecided: str) -> None:
+        """Withdraw a failing verdict at once, and a passing one after `fall` runs without a pass."""
         self._verdict.interrupt()
         self._runs_since_pass += 1
         if self.passes is False or self._runs_since_pass >= self.spec.fall:

@@ -1,4 +1,15 @@
-"""Examine one gateway on this node: inspect the node, compare it with the other members, and test the owner."""
+"""Examine one gateway on this node: inspect the node, compare it with the other members, and test the owner.
+
+A gateway is a group that forwards its clients' traffic. A standby forwards nothing, so a missing NAT rule would show
+only after a failover. To find such faults earlier, each member does three things:
+
+* It *inspects* its own settings and next hops every few seconds. Its heartbeats carry the result, a `Profile`.
+* It *compares* that with the peers' profiles. What a peer has and this member lacks is a problem, after GRACE_MS.
+* As a standby, it *tests* the owner by sending packets through it (`ForwardingChecks`).
+
+`GatewayComponent` passes `health` to the core, which ranks the members by it, and `problems` to the status. Profiles
+also carry *invitations*, by which the owner tells its standbys that a next hop may be probed now (see `next_hop`).
+"""
 
 from __future__ import annotations
 
@@ -26,8 +37,10 @@ from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, 
 
 logger = logging.getLogger(__name__)
 
-REST_S, ALERT_S = 5.0, 1.0
-"""The normal interval of inspections, and the interval that applies for ALERT_MS after any member's profile changes."""
+REST_S = 5.0
+"""The normal interval of inspections."""
+ALERT_S = 1.0
+"""The interval that applies for ALERT_MS after any member's profile changes."""
 ALERT_MS = 20_000
 GRACE_MS: Mapping[str, int] = {
     FailoverReason.STANDBY_UNHEALTHY: 5_000,
@@ -74,7 +87,9 @@ class LocalGateway:
         """The invitations in the owner's latest profile."""
         self._report: CoreGroupReport | None = None
         self._results: Mapping[str, bool | None] = {}
+        """Whether this member passes each check of the group, by name; None without a verdict."""
         self._mine: LocalProfile | None = None
+        """The result of the latest inspection."""
         self._peers: dict[str, Profile] = {}
         """The latest profile of each peer. It is kept while the peer restarts."""
         self._problems: dict[Problem, int] = {}
@@ -82,6 +97,7 @@ class LocalGateway:
         self._differed: bool | None = None
         """Whether this standby's settings differed from a peer's just after this member failed a forwarding check."""
         self._repairs = 0
+        """How often this member's settings have changed in a way that may have ended a failed forwarding check."""
         self._tests = ForwardingChecks(profile_reader.client, on_change)
         self._alert_until_ms = 0
         self._wake = asyncio.Event()
@@ -89,7 +105,9 @@ class LocalGateway:
 
     def configure(self, config: NodeConfig, group: Group) -> None:
         """Apply a new configuration of the same group."""
-        self._config, self._group, self._codec = config, group, profile.Codec(group)
+        self._config = config
+        self._group = group
+        self._codec = profile.Codec(group)
         self._peers = {name: peer for name, peer in self._peers.items() if name in group.members}
         self.inspect_soon()
 
@@ -103,22 +121,31 @@ class LocalGateway:
         before = self._report
         self._report = report
         self._results = results
-        known = dict(self._peers)
-        invitations = dict[int, bytes]()
-        for name in report.profiles.keys() & self._group.members:
-            if (decoded := self._codec.decode(report.profiles[name])) is not None:
-                if decoded.invitations:
-                    invitations |= decoded.invitations
-                    decoded = msgspec.structs.replace(decoded, invitations={})
-                self._peers[name] = decoded
+        peers_before = dict(self._peers)
+        invitations = self._read_profiles(report)
+
         if self._mine is not None:
             for key in invitations.keys() - self._accepted:
                 self._profile_reader.accept_invitation(self._mine.next_hops.get(key, ""), invitations[key])
         self._accepted = set(invitations)
-        if before is None or _relevant(before) != _relevant(report) or known != self._peers:
+
+        if before is None or _relevant(before) != _relevant(report) or peers_before != self._peers:
             self._compare()
             self.inspect_soon()
         self._tests.update(self._group, report, self._peers, results)
+
+    def _read_profiles(self, report: CoreGroupReport) -> dict[int, bytes]:
+        """Store the peers' profiles. Their invitations are returned instead, so that they do not count as a change."""
+        invitations: dict[int, bytes] = {}
+        for name in report.profiles.keys() & self._group.members:
+            theirs = self._codec.decode(report.profiles[name])
+            if theirs is None:
+                continue
+            if theirs.invitations:
+                invitations |= theirs.invitations
+                theirs = msgspec.structs.replace(theirs, invitations={})
+            self._peers[name] = theirs
+        return invitations
 
     def close(self) -> None:
         """Stop inspecting and checking."""
@@ -134,6 +161,8 @@ class LocalGateway:
         owner = self._tests.owner
         if any(map(mine.has_other_ruleset, self._peers.values())):
             mine = msgspec.structs.replace(mine, sketch=profile.sketch(self._mine.firewall))
+
+        # A check that does not apply to the owner counts as passed.
         exempt = {check.name: True for check in self._group.forwarding_checks if owner and not check.runs_on(owner)}
         # A standby's rank drops without a grace period, which is harmless and may prevent a bad failback.
         counted = self._lasting() if self._owns else self._problems
@@ -163,19 +192,20 @@ class LocalGateway:
 
     def problems(self) -> Iterator[Problem]:
         """Yield the problems that have outlasted GRACE_MS, and the forwarding checks that fail or cannot run."""
+        # The comparisons with several peers may have found the same problem.
         lasting = {(problem.state, problem.name): problem for problem in self._lasting()}
-        for problem in (*lasting.values(), *self._of_forwarding_checks()):
+        for problem in (*lasting.values(), *self._problems_of_running_checks(), *self._problems_of_failed_checks()):
             yield msgspec.structs.replace(problem, group=self._group.name)
 
-    def _of_forwarding_checks(self) -> Iterator[Problem]:
+    def _problems_of_running_checks(self) -> Iterator[Problem]:
+        """Yield this standby's checks of the owner that have no verdict, or that fail now and then."""
         me = self._config.node
         for running_check in self._tests.running:
             if running_check.why_undecided:
                 message = f"{me} cannot test {self._tests.owner}, because {running_check.why_undecided}"
-                # A standby that does not reach the owner may be in the wrong VLAN.
-                effect = (
-                    FailoverEffect.IMPAIRS_SERVICE if running_check.owner_is_silent else FailoverEffect.RISKS_OUTAGE
-                )
+                effect = FailoverEffect.RISKS_OUTAGE
+                if running_check.owner_is_silent:  # this standby may be in the wrong VLAN
+                    effect = FailoverEffect.IMPAIRS_SERVICE
                 yield profile.problem(FailoverReason.FORWARDING_UNKNOWN, effect, running_check.spec.name, message)
             elif running_check.passes and running_check.is_intermittent:
                 # The user's `fall` decides about a move, and the cause may be the provider or a full uplink.
@@ -189,7 +219,13 @@ class LocalGateway:
                     message=f"{cause}: check the provider and that owner, and lower `fall` or use force to move",
                     cause=cause,
                 )
-        for check in (check for check in self._group.checks if check.name in self._failed):
+
+    def _problems_of_failed_checks(self) -> Iterator[Problem]:
+        """Yield the forwarding checks that this member fails, or failed when it was the owner."""
+        me = self._config.node
+        for check in self._group.checks:
+            if check.name not in self._failed:
+                continue
             assert isinstance(check.probe, ForwardingProbe)
             fails = self._results.get(check.name) is False
             cause = f"no reply from {' or '.join(check.probe.addresses[:2])} through {me}"
@@ -221,10 +257,12 @@ class LocalGateway:
 
     @property
     def _failed(self) -> frozenset[str]:
+        """The names of the forwarding checks that the core remembers as failed by this member."""
         configured = frozenset(check.name for check in self._group.forwarding_checks)
         return configured.intersection(self._report.failed_forwarding if self._report else ())
 
     def _lasting(self) -> Iterator[Problem]:
+        """Yield the problems that have outlasted GRACE_MS."""
         checks = self._group.forwarding_checks
         forwards = self._owns and bool(checks) and all(self._results.get(check.name) for check in checks)
         for problem, since_ms in self._problems.items():
@@ -242,24 +280,35 @@ class LocalGateway:
                 log.exception("cannot examine the gateway")
                 message = f"{self._config.node} cannot examine itself: see its agent's log"
                 error = profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", message)
-                self._mine, self._problems = LocalProfile(Profile(), link_problems=(error,)), {error: now()}
+                self._mine = LocalProfile(Profile(), link_problems=(error,))
+                self._problems = {error: now()}
             self._on_change()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ALERT_S if now() < self._alert_until_ms else REST_S):
                     await self._wake.wait()
 
     async def _inspect(self) -> None:
-        failed = bool(self._failed) and not self._owns
+        is_failed_standby = bool(self._failed) and not self._owns
         before = self._mine
-        mine = self._mine = await self._profile_reader.inspect(self._group, self._config, self._role())
+        mine = await self._profile_reader.inspect(self._group, self._config, self._role())
+        self._mine = mine
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
         self._compare()
-        if not failed or before is None:
+
+        if is_failed_standby and before is not None:
+            self._count_repair(before.profile, mine.profile)
+        else:
             self._differed = None
-        elif self._differed is None:  # changes up to this point are the fault, not a repair
-            self._differed = any(map(mine.profile.has_other_settings, self._peers.values()))
-        elif mine.profile.has_other_settings(before.profile):
+
+    def _count_repair(self, before: Profile, mine: Profile) -> None:
+        """Notice that an administrator may have repaired this member, after it failed a forwarding check as the owner.
+
+        Nobody tests a standby, so the core remembers the failure. A higher `_repairs` makes it forget.
+        """
+        if self._differed is None:  # changes up to this point are the fault, not a repair
+            self._differed = any(map(mine.has_other_settings, self._peers.values()))
+        elif mine.has_other_settings(before):
             # Settings that work on the owner were not the cause ([GATEWAY-5]).
             owner_fails = any(check.passes is False for check in self._tests.running)
             if self._differed or owner_fails:
@@ -293,19 +342,23 @@ class LocalGateway:
         me = self._config.node
         owner = self._report.owner
         problems = list(profile.own_problems(group, me, self._mine, self._config.port))
-        for peer in [owner] if owner in self._peers else sorted(self._peers):
+        peers = [owner] if owner in self._peers else sorted(self._peers)
+        for peer in peers:
             theirs = self._peers[peer]
             compared = list(profile.compare(group, me, self._mine, peer, theirs))
             compared += profile.compare_rulesets(me, self._mine, peer, theirs, owns=self._owns)
             is_alive = peer in self._report.profiles
             problems += (problem for problem in compared if is_alive or problem.state in _OWN_FAULTS)
+
         since_ms = {_identity(problem): at_ms for problem, at_ms in self._problems.items()}
         self._problems = {problem: since_ms.get(_identity(problem), now()) for problem in problems}
 
 
 def _identity(problem: Problem) -> tuple[str, str, str]:
+    """Return what makes a problem the same one. A new message does not restart its grace period."""
     return problem.state, problem.name, problem.effect
 
 
 def _relevant(report: CoreGroupReport) -> object:
+    """Return the parts of a report whose change calls for a new inspection."""
     return report.owner, report.state in OWNING, report.addresses, report.profiles.keys(), report.failed_forwarding

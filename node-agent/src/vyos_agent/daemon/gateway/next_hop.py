@@ -3,6 +3,17 @@
 A standby often has no address on the uplink, so it can only ask from 0.0.0.0. A next hop that is starting would take
 that for a conflict. One that has just replied to the owner has finished its conflict detection, so the owner then
 *invites* one such probe. It is unicast, because dhcpcd gives up its address after two broadcast probes at any time.
+
+`ProfileReader` calls `NextHopTest.run` in each inspection. The results and the invitations travel in the members'
+profiles. Here, a *request* has a sender address, and a *probe* is from 0.0.0.0. One test goes like this:
+
+1. The owner sends a request, and the next hop replies. The owner states the next hop's MAC address for FRESH_S.
+2. The standby sees that invitation, and sends one probe. After MISSES probes without a reply, it reports SILENT.
+3. Now the owner is *in doubt*: either the standby's uplink is broken, or the next hop ignores all probes. So the owner
+   tests more often, and sends every second probe itself instead of inviting.
+4. If its own probe fails too, the owner reports IGNORES_PROBES. The standby then reports UNKNOWN, and is not blamed.
+
+A standby that has an address on the uplink needs none of this, and sends requests as the owner does.
 """
 
 from __future__ import annotations
@@ -16,7 +27,7 @@ from collections.abc import Callable, Collection
 
 from vyos_agent.daemon.gateway.profile import NextHop
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
-from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, Sender
+from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, Sender, unspecified
 
 WAITS_S = (0.25, 0.25, 0.5, 0.5)
 """How long to wait after each request. Together, they outlast a rate limit of one reply a second."""
@@ -24,8 +35,10 @@ PROBE_WAITS_S = (0.5,)
 """A probe from 0.0.0.0 is never repeated, because the next hop may have restarted meanwhile."""
 FRESH_S = 0.1
 """For how long a reply counts as proof that the next hop is not starting."""
-GAP_S, DOUBT_GAP_S = 4.0, 0.9
-"""The shortest time between two tests: normally, and while a standby gets no replies."""
+GAP_S = 4.0
+"""The shortest time between two tests."""
+DOUBT_GAP_S = 0.9
+"""The same for an owner that gets replies while a standby gets none."""
 MISSES = 2
 """How many invited probes in a row must fail, because each is only one packet."""
 VALID_S = 15.0
@@ -42,7 +55,7 @@ class Situation:
     of_peers: Collection[int]
     """The `NextHop` of the owner or, on the owner, those of the standbys."""
     owner_invites: bool
-    """False for an owner of 0.2."""
+    """False if the owner runs version 0.2, which has no invitations."""
     invite: Callable[[bytes], None]
     """Called with the MAC address of the next hop."""
 
@@ -63,17 +76,20 @@ class _Neighbor:
     ) -> bool | None:
         """Return whether a host replies; None if a request could not be sent, or the sender has changed."""
         async with self._lock:
-            first = sender()
+            first_sender = sender()
             replied = asyncio.Event()
             self.listener.want([address])
             list(self.listener.receive())  # discard old frames
             self._readers = self.listener.filenos()
             for fd in self._readers:
-                asyncio.get_running_loop().add_reader(fd, self._receive, first, replied)
+                asyncio.get_running_loop().add_reader(fd, self._receive, first_sender, replied)
+
             try:
                 for attempt, wait_s in enumerate(waits_s, 1):
                     to = self.mac if attempt == 1 else None  # broadcasts follow, in case it has changed
-                    if sender() != first or not self._query.ask(address, self.listener.link, first, to=to):
+                    if sender() != first_sender:  # a shared address may have moved to another member
+                        return None
+                    if not self._query.ask(address, self.listener.link, first_sender, to=to):
                         return None
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(wait_s):
@@ -91,7 +107,7 @@ class _Neighbor:
     def _receive(self, sender: Sender | None, replied: asyncio.Event) -> None:
         for reply in self.listener.receive():
             # Some hosts reply to a probe with a gratuitous ARP reply.
-            askers = [sender.ip] if sender else [type(reply.ip)(0), reply.ip]
+            askers = [sender.ip] if sender else [unspecified(reply.ip), reply.ip]
             if reply.asker in askers:
                 self.mac = reply.mac
                 replied.set()
@@ -106,17 +122,34 @@ class NextHopTest:
 
     def __init__(self, query: NeighborQuery, link: Link, address: IpAddress) -> None:
         self.used_s = time.monotonic()
+        """When `run` was last called. All times are those of `time.monotonic`."""
         self._address = address
         self._next_hop = _Neighbor(query, link)
         self._lock = asyncio.Lock()
         self._state = NextHop.UNKNOWN
         """The latest result of a test that this member could run."""
-        self._state_s = self._asked_s = self._tested_s = -math.inf
-        """When that result was found, when this member last asked from an address, and when it last asked at all."""
-        self._misses = 0
+        self._state_s = -math.inf
+        """When that result was found."""
+        self._asked_s = -math.inf
+        """When this member last began a test with requests."""
+        self._tested_s = -math.inf
+        """When its last test ended, with requests or with a probe."""
         self._replied_s = -math.inf
-        self._ignores_probes = self._has_invited = self._needs_invitation = False
+        """When a test last got a reply."""
+        self._misses = 0
+        """The invited probes in a row without a reply. Any other failed test counts as MISSES at once."""
+
+        # As the owner.
+        self._has_invited = False
+        """Whether the last probe was left to the standbys, so that in doubt the next one is the owner's."""
+        self._ignores_probes = False
+        """Whether the owner's last probe got no reply, although its request just before did."""
+
+        # As a standby.
+        self._needs_invitation = False
+        """Whether this member had no address to ask from, at the last `run`."""
         self._invited: asyncio.Task[None] | None = None
+        """The probe for the latest invitation."""
 
     @property
     def has_replied(self) -> bool:
@@ -133,15 +166,18 @@ class NextHopTest:
             self.used_s = time.monotonic()
             self._needs_invitation = situation.sender() is None
             if not self._needs_invitation:
-                self._state, self._state_s = await self._with_address(situation), time.monotonic()
+                self._state = await self._with_address(situation)
+                self._state_s = time.monotonic()
             elif not situation.owns:
-                self._state, self._state_s = await self._without_address(situation), time.monotonic()
-            # An owner lacks its addresses for a moment during a move.
+                self._state = await self._without_address(situation)
+                self._state_s = time.monotonic()
+            # An owner lacks its addresses for a moment during a move, and then keeps its previous result.
             return self._state if time.monotonic() < self._state_s + VALID_S else NextHop.UNKNOWN
 
     def accept_invitation(self, mac: bytes) -> None:
         """Send one probe from 0.0.0.0 to this MAC address now, if this member has no other way to ask."""
-        if self._needs_invitation and (self._invited is None or self._invited.done()):
+        is_probing = self._invited is not None and not self._invited.done()
+        if self._needs_invitation and not is_probing:
             self._next_hop.mac = mac
             self._invited = asyncio.get_running_loop().create_task(self._probe_as_invited(), name="next hop")
 
@@ -152,17 +188,22 @@ class NextHopTest:
         self._next_hop.close()
 
     async def _with_address(self, situation: Situation) -> NextHop:
+        """Send requests if a test is due, and return the result of the latest test."""
         in_doubt = situation.owns and NextHop.SILENT in situation.of_peers
-        if time.monotonic() >= self._asked_s + (DOUBT_GAP_S if in_doubt and not self._misses else GAP_S):
+        gap_s = DOUBT_GAP_S if in_doubt and not self._misses else GAP_S
+        if time.monotonic() >= self._asked_s + gap_s:
             began_s = time.monotonic()
             replied = await self._next_hop.ask(self._address, situation.sender, WAITS_S)
             if replied is None:
                 return NextHop.UNKNOWN
             self._asked_s = began_s
-            self._record(0 if replied else MISSES)
-            is_fresh = time.monotonic() < began_s + FRESH_S
-            if replied and is_fresh and situation.owns and situation.of_peers and self._address.version == 4:
+            self._record(misses=0 if replied else MISSES)
+
+            has_just_replied = replied and time.monotonic() < began_s + FRESH_S
+            has_standbys = situation.owns and bool(situation.of_peers)
+            if has_just_replied and has_standbys and self._address.version == 4:
                 await self._invite_or_probe(situation, in_doubt=in_doubt)
+
         if self._misses:
             return NextHop.SILENT
         return NextHop.IGNORES_PROBES if self._ignores_probes and situation.owns else NextHop.REPLIES
@@ -170,33 +211,42 @@ class NextHopTest:
     async def _invite_or_probe(self, situation: Situation, *, in_doubt: bool) -> None:
         """Invite the standbys, or check whether the next hop ignores probes. Doing both may exceed its rate limit."""
         if self._ignores_probes or (in_doubt and self._has_invited):
-            self._ignores_probes = not await self._next_hop.ask(self._address, _no_sender, PROBE_WAITS_S)
+            replied = await self._probe()
+            self._ignores_probes = not replied
             self._has_invited = False
         elif self._next_hop.mac is not None:
             situation.invite(self._next_hop.mac)
             self._has_invited = True
 
+    async def _probe(self) -> bool | None:
+        """Send one probe. Returns whether the next hop replies, or None if the probe could not be sent."""
+        return await self._next_hop.ask(self._address, _no_sender, PROBE_WAITS_S)
+
     async def _probe_as_invited(self) -> None:
         with contextlib.suppress(OSError):
-            replied = await self._next_hop.ask(self._address, _no_sender, PROBE_WAITS_S)
+            replied = await self._probe()
             if replied is not None:
-                self._record(0 if replied else self._misses + 1)
+                self._record(misses=0 if replied else self._misses + 1)
 
     async def _without_address(self, situation: Situation) -> NextHop:
         """Return the result of the invited probes while it is valid."""
         if NextHop.UNRESOLVED in situation.of_peers and not situation.owner_invites:
             # An owner of 0.2 yields only to a reply, and sends the same probes itself.
             if time.monotonic() >= self._tested_s + GAP_S:
-                self._record(0 if await self._next_hop.ask(self._address, _no_sender, PROBE_WAITS_S) else MISSES)
+                replied = await self._probe()
+                self._record(misses=0 if replied else MISSES)
         elif NextHop.IGNORES_PROBES in situation.of_peers or NextHop.UNRESOLVED in situation.of_peers:
+            # The owner gets no reply either, so the earlier probes say nothing about this member.
             self._misses = 0
             self._replied_s = -math.inf
+
         if self._misses >= MISSES:
             return NextHop.SILENT if time.monotonic() < self._tested_s + VALID_S else NextHop.UNKNOWN
         return NextHop.REPLIES if time.monotonic() < self._replied_s + VALID_S else NextHop.UNKNOWN
 
-    def _record(self, misses: int) -> None:
-        self._misses, self._tested_s = misses, time.monotonic()
+    def _record(self, *, misses: int) -> None:
+        self._misses = misses
+        self._tested_s = time.monotonic()
         if not misses:
             self._replied_s = self._tested_s
 

@@ -1,4 +1,19 @@
-"""The profile that each member of a gateway sends to its peers, and the comparison of two profiles. Pure."""
+"""The profile that each member of a gateway sends to its peers, and the comparison of two profiles. Pure.
+
+A standby forwards no traffic, so a wrong setting would show only after a failover. The agent does not know the right
+settings, but it can see that the members differ. So each member's heartbeats carry a `Profile`: forwarding and the MTU
+of each interface, source NAT, a digest of the firewall, and which next hops reply. `ProfileReader` fills it in.
+`LocalGateway` sends it through the `Codec`, and gets problems from `compare`, `compare_rulesets` and `own_problems`.
+For example, if r1 has source NAT and r2 has none, r2 reports that, and ranks lower in the election.
+
+A profile must fit into one datagram, which explains its form:
+
+* It has no names. Interfaces and next hops have a 32-bit `key`, which each member computes from its configuration.
+* A large group *lists* only some interfaces in full. Each of the others takes half a byte in `MoreInterfaces`.
+* It has one digest for the whole ruleset. Only while the digests differ does it add a `sketch`, to find the chains.
+
+"0.2" is the version of the agent with the previous form of the profile.
+"""
 
 from __future__ import annotations
 
@@ -17,18 +32,22 @@ from vyos_agent.daemon.kernel.rtnetlink import ip_address
 from vyos_agent.firewall_summary import Firewall, digest, ignoring_entry
 from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Macvlan, Route
+from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Route
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
 
 LISTED_MAX = 2 * limits.CHECKS
 """How many interfaces of a large group a frame lists with their MAC addresses: enough for the LANs of all forwarding
 checks. The others take half a byte each, because a profile must fit into one datagram."""
-_FORWARDS, _UNKNOWN = 8, 7
-"""In that half byte: the bit for `Interface.forwards`, and the value of the other bits if the MTU is not stated."""
+_FORWARDS = 0b1000
+"""In that half byte, the bit for `Interface.forwards`. The other three bits are a position in `MoreInterfaces.mtus`."""
+_UNKNOWN = 0b0111
+"""The position of an MTU that is not stated. Without `_FORWARDS`, it says that nothing is known of the interface."""
 INVITATIONS_MAX = 4
 """So many still fit into the largest profile."""
-ROWS, COLUMNS = 6, 16
+ROWS = 6
+COLUMNS = 16
 """The size of a ruleset's `sketch`. If three chains differ, the false positive rate is 1 in 30,000."""
+CELL_BYTES = 2
 NAMED_MAX = 2
 """How many chains a message names. The status has room for 256 characters."""
 
@@ -40,8 +59,10 @@ class NextHop(enum.IntEnum):
     """The result of probing a next hop. Frames contain these numbers."""
 
     UNKNOWN = 0
+    """This member cannot tell."""
     REPLIES = 1
     SILENT = 2
+    """The next hop does not reply to this standby."""
     UNRESOLVED = 3
     """The next hop replies neither to the owner's requests nor to its kernel."""
     IGNORES_PROBES = 4
@@ -91,7 +112,8 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     configuration: int = 0
     """A hash of the group's configuration. Only members of 0.2 compare it, because they lack `Config.digest`."""
     uplinks: dict[int, Interface] = {}
-    """The uplinks, keyed as in the function `uplinks`. `settings` omits them, because a PPP client may create them."""
+    """The uplinks, keyed as in the function `uplinks`. `has_other_settings` omits them, because a PPP client may create
+    them."""
     uplink_addresses: UplinkAddresses = {}
     """The addresses that the provider has assigned. Empty on a standby."""
     invitations: dict[int, bytes] | None = None
@@ -110,12 +132,14 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
 
     def has_other_settings(self, other: Profile) -> bool:
         """Return whether forwarding, an MTU or the ruleset differs."""
-        mine, theirs = ({key: (link.forwards, link.mtu) for key, link in p.interfaces.items()} for p in (self, other))
+        mine = {number: (link.forwards, link.mtu) for number, link in self.interfaces.items()}
+        theirs = {number: (link.forwards, link.mtu) for number, link in other.interfaces.items()}
         return mine != theirs or self.has_other_ruleset(other)
 
     def macs(self, group: Group) -> dict[Address, bytes]:
         """Return this member's MAC address for each shared address, or b"" where the interface is missing."""
-        known = {use: link.mac for key, use in interfaces(group).items() if (link := self.interfaces.get(key))}
+        uses = interfaces(group)
+        known = {use: self.interfaces[number].mac for number, use in uses.items() if number in self.interfaces}
         return {address: known.get(_use(address), b"") for address in group.addresses}
 
 
@@ -126,6 +150,7 @@ class InterfaceUse(NamedTuple):
     device: str
     """The name of the interface's macvlan, or of the interface itself if it has none."""
     version: int
+    """The IP version."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -152,23 +177,31 @@ class Codec:
         uses = interfaces(group)
         probes = (check.probe for check in group.checks if isinstance(check.probe, ForwardingProbe))
         checked = {probe.interface or group.addresses[0].interface for probe in probes} if group.addresses else set()
+        # The LANs of forwarding checks come first, because a standby needs the owner's MAC address there.
         ordered = sorted(uses, key=lambda number: uses[number].interface not in checked)
         count = _listed_count(group)
         self._listed = ordered[:count]
+        """The keys of the interfaces that a frame has in full."""
         self._unlisted = sorted(ordered[count:])
         self._unlisted_key = key(*self._unlisted)
 
     def encode(self, mine: Profile) -> bytes:
         """Return a profile as it is sent."""
         if self._unlisted:
-            links = [mine.interfaces.get(number) for number in self._unlisted]
-            counts = collections.Counter(link.mtu for link in links if link)
-            mtus = tuple(mtu for mtu, _ in counts.most_common(_UNKNOWN))
-            digits = "".join(f"{_settings(link, mtus):x}" for link in links)
-            more = MoreInterfaces(self._unlisted_key, mtus, bytes.fromhex(digits + "0" * (len(digits) % 2)))
-            stated = {number: mine.interfaces[number] for number in self._listed if number in mine.interfaces}
-            mine = msgspec.structs.replace(mine, interfaces=stated, more_interfaces=more)
+            listed = {number: mine.interfaces[number] for number in self._listed if number in mine.interfaces}
+            mine = msgspec.structs.replace(mine, interfaces=listed, more_interfaces=self._pack_unlisted(mine))
         return msgspec.msgpack.encode(mine)
+
+    def _pack_unlisted(self, mine: Profile) -> MoreInterfaces:
+        """Write one hex digit for each interface. With the MTUs (1500, 9000), 9 means "forwards, with MTU 9000"."""
+        links = [mine.interfaces.get(number) for number in self._unlisted]
+        counts = collections.Counter(link.mtu for link in links if link)
+        mtus = tuple(mtu for mtu, _ in counts.most_common(_UNKNOWN))  # all positions are below _UNKNOWN
+
+        digits = "".join(f"{_half_byte(link, mtus):x}" for link in links)
+        if len(digits) % 2:
+            digits += "0"  # fills the last byte
+        return MoreInterfaces(self._unlisted_key, mtus, bytes.fromhex(digits))
 
     def decode(self, encoded: bytes) -> Profile | None:
         """Return the profile in another member's frame, or None if it is missing or invalid."""
@@ -179,25 +212,34 @@ class Codec:
         more = theirs.more_interfaces
         if more is None or more.keys != self._unlisted_key:
             return theirs
+
         links = dict(theirs.interfaces)
         mtus = dict(enumerate(more.mtus))
         for number, digit in zip(self._unlisted, more.settings.hex(), strict=False):
-            if (settings := int(digit, 16)) != _UNKNOWN:
-                links[number] = Interface(bool(settings & _FORWARDS), mtus.get(settings & ~_FORWARDS, 0), b"")
+            half_byte = int(digit, 16)
+            if half_byte != _UNKNOWN:
+                position = half_byte & ~_FORWARDS
+                links[number] = Interface(forwards=bool(half_byte & _FORWARDS), mtu=mtus.get(position, 0), mac=b"")
         return msgspec.structs.replace(theirs, interfaces=links, more_interfaces=None)
 
 
 def _listed_count(group: Group) -> int:
     """Return how many interfaces a frame lists. A member of 0.2 reads only these, so its groups keep its limits."""
-    if len(group.addresses) <= 32 and sum(isinstance(obj, Route) for obj in group.objects) <= 32:
+    is_valid_in_0_2 = len(group.addresses) <= 32 and len(_routes(group)) <= 32
+    if is_valid_in_0_2:
         return 24 if group.uplinks else 40
     return LISTED_MAX
 
 
-def _settings(link: Interface | None, mtus: tuple[int, ...]) -> int:
+def _half_byte(link: Interface | None, mtus: tuple[int, ...]) -> int:
     if link is None:
         return _UNKNOWN
-    return _FORWARDS * link.forwards | (mtus.index(link.mtu) if link.mtu in mtus else _UNKNOWN)
+    position = mtus.index(link.mtu) if link.mtu in mtus else _UNKNOWN
+    return (_FORWARDS | position) if link.forwards else position
+
+
+def _routes(group: Group) -> list[Route]:
+    return [obj for obj in group.objects if isinstance(obj, Route)]
 
 
 def key(*names: object) -> int:
@@ -217,10 +259,13 @@ def configuration(group: Group) -> int:
 def interfaces(group: Group) -> dict[int, InterfaceUse]:
     """Return a group's interfaces, keyed by their first address, because their names may differ between nodes."""
     keys: dict[InterfaceUse, int] = {}
-    for address in (address for address in group.addresses if address.interface):
-        keys.setdefault(_use(address), key(address.scoped))
+    for address in group.addresses:
+        if address.interface:
+            keys.setdefault(_use(address), key(address.scoped))
+
+    # An interface that only routes name has no address, and is keyed by its name.
     with_address = {(use.interface, use.version) for use in keys}
-    for route in (route for route in group.objects if isinstance(route, Route)):
+    for route in _routes(group):
         version = 6 if ":" in route.to else 4
         if route.interface and (route.interface, version) not in with_address:
             keys[InterfaceUse(route.interface, route.interface, version)] = key(route.interface, version)
@@ -229,27 +274,39 @@ def interfaces(group: Group) -> dict[int, InterfaceUse]:
 
 def tested_routes(group: Group) -> dict[int, Route]:
     """Return a route for each next hop that the members test, by its key. Those of default routes come first."""
-    routes = sorted((obj for obj in group.objects if isinstance(obj, Route)), key=lambda r: not r.to.endswith("/0"))
+    routes = sorted(_routes(group), key=lambda route: not route.to.endswith("/0"))
     by_key = {key(route.via, route.interface): route for route in routes if route.via}
-    return dict(itertools.islice(by_key.items(), limits.probed_next_hops(len(group.addresses), len(routes))))
+    limit = limits.probed_next_hops(len(group.addresses), len(routes))
+    return dict(itertools.islice(by_key.items(), limit))
 
 
 def uplinks(group: Group) -> dict[int, InterfaceUse]:
     """Return the uplinks of a group, keyed by a hash of each uplink's name."""
-    return {key(uplink.text): InterfaceUse(uplink.interface, uplink.names[-1], 4) for uplink in group.uplinks}
+    uses = {}
+    for uplink in group.uplinks:
+        device = uplink.macvlan.name if uplink.macvlan else uplink.interface
+        uses[key(uplink.text)] = InterfaceUse(uplink.interface, device, version=4)
+    return uses
 
 
 def has_nat(firewall: Firewall, group: Group) -> bool:
     """Return whether a source NAT rule names one of the group's interfaces, addresses or subnets."""
-    rules = [rule for of_chain in firewall.rules.values() for rule in of_chain if rule.source_nat]
-    names = [name for use in (interfaces(group) | uplinks(group)).values() for name in (use.interface, use.device)]
+    all_rules = itertools.chain.from_iterable(firewall.rules.values())
+    rules = [rule for rule in all_rules if rule.source_nat]
+
+    uses = interfaces(group) | uplinks(group)
+    names = [name for use in uses.values() for name in (use.interface, use.device)]
     if any(fnmatch.filter(names, pattern) for rule in rules for pattern in rule.interfaces):
         return True
+
     addresses = set()
-    for ip, prefix in ((ip_address(address.ip), address.prefix) for address in group.addresses):
-        subnet = int(ip) >> ip.max_prefixlen - prefix << ip.max_prefixlen - prefix
-        # nft compares only the bytes of a prefix.
+    for address in group.addresses:
+        ip = ip_address(address.ip)
+        host_bits = ip.max_prefixlen - address.prefix
+        subnet = (int(ip) >> host_bits) << host_bits
+        # nft compares only the bytes of a prefix: a rule for 10.1.0.0/16 has the constant 0a 01.
         addresses |= {ip.packed.rstrip(b"\0"), subnet.to_bytes(len(ip.packed)).rstrip(b"\0")}
+    # A rule that names only other interfaces, or that matches on conntrack as hairpin NAT does, does not count.
     without_hairpin = (rule for rule in rules if not (rule.interfaces or rule.uses_conntrack))
     return any(value.rstrip(b"\0") in addresses for rule in without_hairpin for value in rule.constants)
 
@@ -258,8 +315,10 @@ def sketch(firewall: Firewall) -> bytes:
     """Return a 192-byte summary of any number of chains, from which a peer can tell which of its chains differ.
 
     As in a Bloom filter, each chain maps to one cell per row. A cell is the XOR of two digest bytes of each chain.
+    A chain that differs between two members changes its cell in every row. An equal chain may share a cell with it,
+    but hardly all six. So the chains that differ are those of which all cells differ.
     """
-    cells = bytearray(2 * ROWS * COLUMNS)
+    cells = bytearray(CELL_BYTES * ROWS * COLUMNS)
     for name, value in firewall.digests.items():
         for at in _cells(name):
             cells[at] ^= value[0]
@@ -272,34 +331,55 @@ def _use(address: Address) -> InterfaceUse:
 
 
 def _cells(name: str) -> list[int]:
-    return [2 * (row * COLUMNS + byte % COLUMNS) for row, byte in enumerate(digest(name)[:ROWS])]
+    """Return where a chain's cell of each row begins in a sketch. A hash of its name selects the columns."""
+    columns = [byte % COLUMNS for byte in digest(name)[:ROWS]]
+    return [CELL_BYTES * (row * COLUMNS + column) for row, column in enumerate(columns)]
+
+
+def _differing_chains(firewall: Firewall, their_sketch: bytes) -> list[str]:
+    """Return the names of this member's chains that a peer lacks, or has with other rules."""
+    my_sketch = sketch(firewall)
+    unequal = set()
+    for at in range(0, len(my_sketch), CELL_BYTES):
+        cell = slice(at, at + CELL_BYTES)
+        if my_sketch[cell] != their_sketch[cell]:
+            unequal.add(at)
+    return sorted(name for name in firewall.digests if unequal.issuperset(_cells(name)))
 
 
 def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profile) -> Iterator[Problem]:
-    """Yield what this member lacks, and a peer has."""
+    """Yield what this member lacks, and a peer has. `me` and `peer` are their names. The peer reports the reverse."""
     if theirs.more_interfaces is not None:
         message = f"{me} and {peer} have the addresses on different interfaces, so these cannot be compared: name them"
         yield problem(FailoverReason.CONFIGURATION_DIFFERS, FailoverEffect.RISKS_OUTAGE, peer, message)
+
     for number, use in uplinks(group).items():
         other = theirs.uplinks.get(number)
-        if other and other.mac and use.device != use.interface and number not in mine.profile.uplinks:
+        is_ethernet_on_peer = other is not None and bool(other.mac)
+        has_macvlan = use.device != use.interface
+        if is_ethernet_on_peer and has_macvlan and number not in mine.profile.uplinks:
             message = f"{me} lacks the uplink {use.interface}, which {peer} has: give it the same name on both"
             yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, use.interface, message)
+
     my_links = mine.profile.interfaces | mine.profile.uplinks
     their_links = theirs.interfaces | theirs.uplinks
     for number, use in (interfaces(group) | uplinks(group)).items():
         own = my_links.get(number)
         other = their_links.get(number)
-        if own and other and other.forwards and not own.forwards:
+        if own is None or other is None:
+            continue
+        if other.forwards and not own.forwards:
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
             message = f"{me} does not forward on {use.device}, as {peer} does: set {sysctl}.forwarding to 1"
             yield problem(FailoverReason.NOT_FORWARDING, FailoverEffect.RANKS_LOWER, use.device, message)
-        if own and other and own.mtu < other.mtu:
+        if own.mtu < other.mtu:
             message = f"the MTU of {use.interface} is {own.mtu} on {me} and {other.mtu} on {peer}: set the same on both"
             yield problem(FailoverReason.MTU_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, use.interface, message)
+
     if theirs.nat and mine.profile.nat is False:
         message = f"{me} has no rule for source NAT: load the same firewall as on {peer}"
         yield problem(FailoverReason.NO_NAT, FailoverEffect.RANKS_LOWER, "", message)
+
     for number, state in mine.profile.next_hops.items():
         next_hop = mine.next_hops[number]
         hint = f"check the cable, the switch port and the VLAN of {me}"
@@ -316,9 +396,7 @@ def compare_rulesets(me: str, mine: LocalProfile, peer: str, theirs: Profile, *,
     """
     if not (theirs.sketch and mine.profile.has_other_ruleset(theirs)):
         return
-    cells = sketch(mine.firewall)
-    unequal = {at for at in range(0, len(cells), 2) if cells[at : at + 2] != theirs.sketch[at : at + 2]}
-    if chains := sorted(name for name in mine.firewall.digests if unequal.issuperset(_cells(name))):
+    if chains := _differing_chains(mine.firewall, theirs.sketch):
         entries = ", ".join(f'"{ignoring_entry(name)}"' for name in chains[:NAMED_MAX])
         hint = f"load the same, or add {entries} to spec.ignoredChains"
         message = f"the rulesets of {' and '.join(sorted((me, peer)))} differ in {_listed(chains)}: {hint}"
@@ -335,32 +413,51 @@ def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int)
             hint = "check the route's via, the interface, its VLAN and the provider"
             message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
             yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RISKS_OUTAGE, next_hop, message)
-    with_mac = {number for number, link in mine.profile.uplinks.items() if link.mac}
-    on_ethernet = {use.interface for number, use in uplinks(group).items() if number in with_mac}
-    by_parent = collections.defaultdict[str, list[Macvlan]](list)
-    for macvlan in sorted(other for other in group.macvlans if not other.of_uplink or other.interface in on_ethernet):
-        by_parent[macvlan.interface].append(macvlan)
+    yield from _unmatched_macvlans(group, me, mine, heartbeat_port)
+
+
+def _unmatched_macvlans(group: Group, me: str, mine: LocalProfile, heartbeat_port: int) -> Iterator[Problem]:
+    """Yield a problem for each interface that a chain of the firewall names without any of its macvlans.
+
+    With a virtual MAC address, the clients' packets arrive on a macvlan. A rule for "eth0" then no longer matches them,
+    but one for "eth0*" does.
+    """
+    by_parent = _macvlan_names(group, mine.profile)
+    if not by_parent:
+        return
+
     named_in: dict[str, set[str]] = {}
-    for chain, rules in mine.firewall.rules.items() if by_parent else ():
+    for chain, rules in mine.firewall.rules.items():
         # Rules for heartbeats are skipped, because heartbeats use the parent interface and not the macvlan.
         for_clients = (rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants)
         named_in[chain] = {name for rule in for_clients for name in rule.interfaces}
-    for parent, (macvlan, *siblings) in by_parent.items():
-        names = [other.name for other in (macvlan, *siblings)]
-        chains = [chain for chain, named in named_in.items() if parent in named and not _matches(names, named)]
+
+    for parent, macvlans in by_parent.items():
+        chains = [chain for chain, named in named_in.items() if parent in named and not _matches(macvlans, named)]
         if chains:
-            hint = f'write "{macvlan.interface}*" in {_listed(chains)}'
-            message = f"the firewall rules for {macvlan.interface} do not match {macvlan.name} on {me}: {hint}"
-            yield problem(
-                FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, macvlan.interface, message
-            )
+            hint = f'write "{parent}*" in {_listed(chains)}'
+            message = f"the firewall rules for {parent} do not match {macvlans[0]} on {me}: {hint}"
+            yield problem(FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, parent, message)
+
+
+def _macvlan_names(group: Group, mine: Profile) -> dict[str, list[str]]:
+    """Return the names of a group's macvlans, by parent interface. An uplink without Ethernet (ppp0) has none."""
+    with_mac = {number for number, link in mine.uplinks.items() if link.mac}
+    on_ethernet = {use.interface for number, use in uplinks(group).items() if number in with_mac}
+    by_parent: dict[str, list[str]] = {}
+    for macvlan in sorted(group.macvlans):
+        if not macvlan.of_uplink or macvlan.interface in on_ethernet:
+            by_parent.setdefault(macvlan.interface, []).append(macvlan.name)
+    return by_parent
 
 
 def _matches(names: list[str], patterns: set[str]) -> bool:
+    """Return whether any name matches any pattern. As in nftables, only a final * is a wildcard."""
     prefixes = tuple(pattern[:-1] for pattern in patterns if pattern.endswith("*"))
     return any(name in patterns or name.startswith(prefixes) for name in names)
 
 
 def _listed(names: list[str]) -> str:
+    """Return names for a message, such as "a, b and 3 more"."""
     more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
     return ", ".join(sorted(names)[:NAMED_MAX]) + more

@@ -1,4 +1,8 @@
-"""Read this node's profile from its kernel, and probe its next hops."""
+"""Read this node's profile from its kernel, and probe its next hops.
+
+A profile is what the members of a gateway compare: forwarding, MTUs, the firewall, and which next hops reply. Each
+`LocalGateway` calls `inspect` every few seconds. Gateways with the same next hop share one `NextHopTest`.
+"""
 
 from __future__ import annotations
 
@@ -68,29 +72,35 @@ class ProfileReader:
         """Inspect this node as a member of a group. The result omits settings that cannot be read."""
         for unused in [name for name, test in self._tests.items() if time.monotonic() > test.used_s + UNUSED_S]:
             self._tests.pop(unused).close()
+
         reading = await self._sync.firewall(config.ignored_chains)
         ruleset = reading.firewall
+
         routes = profile.tested_routes(group)
         results = await asyncio.gather(*(self._next_hop(group, route, role) for route in routes.values()))
+        states: dict[int, int] = {}
+        names: dict[int, str] = {}
+        for key, (state, name) in zip(routes, results, strict=True):
+            states[key] = state
+            names[key] = name
+
         mine = Profile(
-            interfaces={
-                key: state for key, use in profile.interfaces(group).items() if (state := self._interface(use))
-            },
-            next_hops={key: state for key, (state, _) in zip(routes, results, strict=True)},
+            interfaces=self._interfaces(profile.interfaces(group)),
+            next_hops=states,
             configuration=profile.configuration(group),
             nat=None if ruleset is None else profile.has_nat(ruleset, group),
             ruleset=None if ruleset is None else RulesetDigest(DIGEST_METHOD, ruleset.digest),
-            uplinks={key: state for key, use in profile.uplinks(group).items() if (state := self._interface(use))},
+            uplinks=self._interfaces(profile.uplinks(group)),
             uplink_addresses=self._uplinks.addresses(group) if role.owns else {},
         )
-        next_hops = {key: text for key, (_, text) in zip(routes, results, strict=True)}
+
         problems = list(self._uplinks.problems(group, config.node, owns=role.owns))
         if reading.has_failed:
             message = f"{config.node} cannot read its ruleset: see its agent's log"
             problems.append(profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", message))
         if not role.owns:  # an owner reports the routes that its kernel rejects
             problems += self._missing_route_interfaces(group, config.node)
-        return LocalProfile(mine, ruleset or Firewall(), next_hops, tuple(problems))
+        return LocalProfile(mine, ruleset or Firewall(), names, tuple(problems))
 
     def accept_invitation(self, next_hop: str, mac: bytes) -> None:
         """Probe a next hop of `LocalProfile.next_hops` now, because it has just replied to the owner."""
@@ -117,6 +127,11 @@ class ProfileReader:
     async def _in_worker(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)
 
+    def _interfaces(self, uses: dict[int, profile.InterfaceUse]) -> dict[int, Interface]:
+        """Return the settings of those interfaces that exist, with the same keys."""
+        settings = {key: self._interface(use) for key, use in uses.items()}
+        return {key: interface for key, interface in settings.items() if interface is not None}
+
     def _interface(self, use: profile.InterfaceUse) -> Interface | None:
         if (parent := self._links.get(use.interface)) is None:
             return None
@@ -136,6 +151,7 @@ class ProfileReader:
             link = await self._link_to(address, route, group)
             if link is None or self._addresses.has(str(address)):
                 return NextHop.UNKNOWN, ""
+
             name = f"{address} on {link.name}"
             if name in self._tests and not (link.on_ethernet and self._tests[name].fits(link)):
                 self._tests.pop(name).close()  # the cable may lead elsewhere when it returns
@@ -143,9 +159,11 @@ class ProfileReader:
                 return NextHop.UNKNOWN, ""
             if name not in self._tests:
                 self._tests[name] = NextHopTest(self._query, link, address)
+
             test = self._tests[name]
             state = await test.run(self._situation(address, link, route, role))
             if role.owns and state in (NextHop.SILENT, NextHop.UNKNOWN):
+                # Without an index, the kernel's route to the next hop selects the interface, which may be a macvlan.
                 index = link.index if route.interface and not route.mac else None
                 # The neighbor entry may be static, so an owner is at fault only if its kernel fails, too.
                 unresolved = await self._in_worker(
@@ -172,21 +190,28 @@ class ProfileReader:
 
     async def _link_to(self, address: IpAddress, route: Route, group: Group) -> Link | None:
         """Return the interface on which to probe a next hop, or None if it is unknown or must not be probed."""
+        # Unless the route names an interface, the first network that contains the next hop decides: that of a shared
+        # address, of a route of the group without a next hop, or of one of the node's own addresses.
         on_lans = (shared.interface for shared in group.addresses if _is_in_subnet(address, shared))
         direct = (obj for obj in group.objects if isinstance(obj, Route) and not obj.via)
         routed = (obj.interface for obj in direct if address in ipaddress.ip_network(obj.to))
         of_group = filter(None, itertools.chain(on_lans, routed))
         of_node = (socket.if_indextoname(entry.index) for entry in self._addresses.entries if address in entry.network)
         name = route.interface or next(of_group, None) or next(of_node, None)
+        if name is None:
+            return None
+
         if any(uplink.mac and name in uplink.names for uplink in group.uplinks):
-            return None  # [UPLINK-1]
-        return None if name is None else self._links.get(name) or await self._in_worker(lambda: _read_link(name))
+            return None  # the provider must never see the real MAC address ([UPLINK-1])
+        return self._links.get(name) or await self._in_worker(lambda: _read_link(name))
 
 
 def _is_in_subnet(address: IpAddress, shared: Address) -> bool:
     ip = ip_address(shared.ip)
+    if ip.version != address.version or ip.is_link_local:
+        return False
     host_bits = address.max_prefixlen - shared.prefix
-    return ip.version == address.version and not ip.is_link_local and int(ip) >> host_bits == int(address) >> host_bits
+    return (int(ip) >> host_bits) == (int(address) >> host_bits)
 
 
 def _read_link(name: str) -> Link | None:

@@ -1,10 +1,16 @@
-"""The addresses that the provider has given a group's uplinks (docs/protocol.md, section 32)."""
+"""The addresses that the provider has given a group's uplinks (docs/protocol.md, section 32).
+
+An uplink gets its address from a DHCP or PPP client, which runs only on the owner, as a host service. The agent only
+observes these addresses. It reports those that are missing or on the wrong member. Connection sync needs their history,
+to delete the conntrack entries with NAT to an address that the provider has replaced.
+"""
 
 from __future__ import annotations
 
 import collections
 import ipaddress
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import UplinkAddresses, problem
@@ -15,6 +21,11 @@ from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Uplink, subnets
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
+
+
+class _Assigned(NamedTuple):
+    uplink: Uplink
+    entry: KernelAddress
 
 
 class Uplinks:
@@ -38,21 +49,29 @@ class Uplinks:
 
     def problems(self, group: Group, me: str, *, owns: bool) -> Iterator[Problem]:
         """Yield the problems of this member's uplinks. An uplink that its client creates (ppp0) may be missing."""
+        if owns and group.uplinks:
+            yield from self._problems_of_owner(group, me)
+        yield from self._problems_of_interfaces(group, me, owns=owns)
+
+    def _problems_of_owner(self, group: Group, me: str) -> Iterator[Problem]:
+        assigned = self._assigned(group)
         # An IPv6 address may come from a router advertisement, although the client has no lease.
         version = min((address.version for address in group.addresses), default=4)
-        if owns and group.uplinks and all(entry.ip.version != version for _, entry in self._assigned(group)):
+        if all(entry.ip.version != version for _, entry in assigned):
             names = " or ".join(self.device(uplink) for uplink in group.uplinks)
             hint = "see the journal of the DHCP or PPP client there, and check its interface and the provider"
             if not any(self._links.get(uplink.interface) for uplink in group.uplinks):
                 hint = "the interface does not exist; check its name, or the journal of the client that creates it"
             message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
             yield problem(FailoverReason.NO_UPLINK_ADDRESS, FailoverEffect.RISKS_OUTAGE, "", message)
-        of_owner = self._assigned(group) if owns else ()
-        for uplink, entry in of_owner:
+
+        for uplink, entry in assigned:
             lans = subnets(address for address in group.addresses if address.interface != uplink.interface)
             for lan in filter(entry.network.overlaps, map(ipaddress.ip_network, lans)):
                 message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
                 yield problem(FailoverReason.UPLINK_OVERLAPS, FailoverEffect.RISKS_OUTAGE, uplink.interface, message)
+
+    def _problems_of_interfaces(self, group: Group, me: str, *, owns: bool) -> Iterator[Problem]:
         for uplink in group.uplinks:
             name = uplink.interface
             link = self._links.get(uplink.interface)
@@ -61,24 +80,34 @@ class Uplinks:
             if link and link.type == ARPHRD_ETHER and not link.up and (link.details.enabled or uplink.mac):
                 message = f"the uplink {name} of {me} is down: set it up, and check its cable"
                 yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, name, message)
-            if device != name and (own := self._on(name)):
+
+            beside_macvlan = self._on(name) if device != name else []
+            ipv4_addresses = [entry for entry in self._on(device) if entry.ip.version == 4]
+            if beside_macvlan:
+                address = beside_macvlan[0].address
                 hint = f"turn off DHCP and IPv6 on {name}, and run the client on {device}"
-                message = f"{me} has {own[0].address} on {name}, so the provider sees its real MAC address: {hint}"
+                message = f"{me} has {address} on {name}, so the provider sees its real MAC address: {hint}"
                 yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, message)
-            elif not owns and (own := [entry for entry in self._on(device) if entry.ip.version == 4]):
+            elif ipv4_addresses and not owns:
                 hint = "only the group's host service may add it, and must remove it when it stops"
-                message = f"the standby {me} has {own[0].address} on {device}: {hint}"
+                message = f"the standby {me} has {ipv4_addresses[0].address} on {device}: {hint}"
                 yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, message)
 
     def device(self, uplink: Uplink) -> str:
         """Return the name of the uplink's macvlan if that exists, and otherwise the uplink's interface."""
         return uplink.macvlan.name if uplink.macvlan and self._links.get(uplink.macvlan.name) else uplink.interface
 
-    def _assigned(self, group: Group) -> list[tuple[Uplink, KernelAddress]]:
+    def _assigned(self, group: Group) -> list[_Assigned]:
+        """Return the addresses from the provider, IPv4 first, and at most as many as a profile can hold."""
         shared = {address.ip for address in group.addresses}  # kernels before 5.18 do not mark shared addresses
-        entries = ((uplink, entry) for uplink in group.uplinks for name in uplink.names for entry in self._on(name))
-        usable = [(uplink, own) for uplink, own in entries if not own.ip.is_link_local and own.address not in shared]
-        return sorted(usable, key=lambda pair: pair[1].ip.version)[: limits.UPLINK_ADDRESSES]
+        usable = []
+        for uplink in group.uplinks:
+            entries = (entry for name in uplink.names for entry in self._on(name))
+            for entry in entries:
+                if not entry.ip.is_link_local and entry.address not in shared:
+                    usable.append(_Assigned(uplink, entry))
+        usable.sort(key=lambda assigned: assigned.entry.ip.version)
+        return usable[: limits.UPLINK_ADDRESSES]
 
     def _on(self, interface: str) -> list[KernelAddress]:
         link = self._links.get(interface)
@@ -111,6 +140,6 @@ class AddressHistory:
 
 
 def ips(addresses: UplinkAddresses) -> tuple[str, ...]:
-    """Return addresses as text, sorted."""
-    packed = {address for of_uplink in addresses.values() for address in of_uplink if len(address) in (4, 16)}
-    return tuple(str(ipaddress.ip_address(address)) for address in sorted(packed))
+    """Return addresses as text, sorted. They may come from a peer, so those of an invalid length are left out."""
+    packed = {address for of_uplink in addresses.values() for address in of_uplink}
+    return tuple(str(ipaddress.ip_address(address)) for address in sorted(packed) if len(address) in (4, 16))
