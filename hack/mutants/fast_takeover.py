@@ -27,8 +27,8 @@ FAST_TAKEOVER = (
         "fast-counts-unsent-rounds",
         "a request that was not sent is no silence",
         "OwnerPings._retry",
-        "not sum(map(self._links.send, self._devices))",
-        "sum(map(self._links.send, self._devices)) < 0",
+        "not any(accepted)",
+        "False",
         _SIM + "refused_requests",
     ),
     Mutant(

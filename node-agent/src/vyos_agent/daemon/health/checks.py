@@ -41,7 +41,9 @@ class Checks:
         self.systemd = systemd
         self.links = links
         self.heartbeats = asyncio.get_running_loop()
+        """The event loop of the heartbeat thread."""
         self._loop: asyncio.AbstractEventLoop | None = None
+        """The event loop of the thread of the checks."""
         self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
         self._started: asyncio.Future[None] | None = None
 
@@ -121,19 +123,23 @@ class ClusterChecks:
 
     def _set(self, wanted: Mapping[Key, Check], node: str, owned: frozenset[str]) -> None:
         while self._rechecks:  # they may wait for a run that is cancelled below
-            self._rechecks.popitem()[1].cancel()
+            _, recheck = self._rechecks.popitem()
+            recheck.cancel()
         for key in [key for key in self._scheduled if key not in wanted]:
             self._scheduled.pop(key).stop()
+
         for position, (key, spec) in enumerate(wanted.items()):
+            group, _ = key
             check = self._scheduled.get(key)
             if check is not None and check.spec == spec:
                 continue
             if check is None:
-                check = self._scheduled[key] = ScheduledCheck(f"{self._cluster}/{key[0]}", spec, self._report)
-                check.own(owns=key[0] in owned)
-                check.set_ownerless(is_ownerless=key[0] in self._ownerless)
+                check = ScheduledCheck(f"{self._cluster}/{group}", spec, self._report)
+                self._scheduled[key] = check
+                check.own(owns=group in owned)
+                check.set_ownerless(is_ownerless=group in self._ownerless)
             first_s = min(SPREAD_S, spec.interval_ms / 1000) * position / len(wanted)
-            check.start(spec, self._probe(key[0], spec, node), first_s)
+            check.start(spec, self._probe(group, spec, node), first_s)
         self._report()
 
     def _own(self, group: str, owns: bool) -> None:
@@ -154,11 +160,13 @@ class ClusterChecks:
     async def _recheck(self, group: str, on_passed: Callable[[], None]) -> None:
         of_group = (check for (name, _), check in self._scheduled.items() if name == group)
         of_standby = (check for check in of_group if check.spec.when != "Owner" and not check.spec.of_service)
-        if all(await asyncio.gather(*(check.recheck() for check in of_standby if check.passes is not False))):
+        runs = [check.recheck() for check in of_standby if check.passes is not False]
+        if all(await asyncio.gather(*runs)):
             with contextlib.suppress(RuntimeError):  # the daemon has ended
                 self._checks.heartbeats.call_soon_threadsafe(on_passed)
 
     def _probe(self, group: str, spec: Check, node: str) -> Probe:
+        """Return the function that runs a check once, within its timeout."""
         limit_s = spec.timeout_ms / 1000
         match spec.probe:
             case TcpProbe():

@@ -19,10 +19,12 @@ from vyos_agent.daemon.lan.announcer import ICMPV6, checksum
 from vyos_agent.netlink import socket_buffers, socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_B_IND, LD_H, LD_H_IND, LDX_MSH
 
-ECHO_REQUEST, ECHO_REPLY = 8, 0
-"""Message types of RFC 792."""
-ECHO_REQUEST_V6, ECHO_REPLY_V6 = 128, 129
-"""Message types of RFC 4443 section 4."""
+# Message types of RFC 792, and of RFC 4443 section 4.
+ECHO_REQUEST = 8
+ECHO_REPLY = 0
+ECHO_REQUEST_V6 = 128
+ECHO_REPLY_V6 = 129
+
 ECHO = struct.Struct("!BBHHH")
 """Type, code, checksum, identifier and sequence number, the same for IPv4 and IPv6."""
 TAIL = struct.Struct("!8sI")
@@ -64,9 +66,13 @@ class Pinger:
         return sock.fileno()
 
     def send(self, ip: IpAddress, text: str, number: int, sequence: int, scope: int) -> None:
-        """Send a request without blocking. `scope` is the interface of a link-local address."""
+        """Send a request to `ip`, which is `text` as a string, without blocking.
+
+        The reply repeats `number`, which identifies the target. `scope` is the interface of a link-local address.
+        """
         request = echo_request(ip.version, self._identifier, sequence, TAIL.pack(self._secret, number))
-        to = (text, 0) if ip.version == 4 else (text, 0, 0, scope if ip.is_link_local else 0)
+        scope_id = scope if ip.is_link_local else 0
+        to = (text, 0) if ip.version == 4 else (text, 0, 0, scope_id)
         with contextlib.suppress(OSError):  # counts as a request without a reply
             self._sockets[ip.version].sendto(request, to)
 
@@ -75,16 +81,17 @@ class Pinger:
         for version, sock in self._sockets.items():
             for _ in range(REPLIES_MAX):
                 try:
-                    data, source = sock.recvfrom(PAYLOAD_MAX)
+                    data, (source, *_) = sock.recvfrom(PAYLOAD_MAX)
                 except OSError:
                     break
-                reply = self._reply(data, source[0], version)
+                reply = self._reply(data, source, version)
                 if reply is not None:
                     yield reply
 
     def _reply(self, data: bytes, source: str, version: int) -> EchoReply | None:
-        if version == 4:
-            data = data[(data[0] & 0x0F) * 4 :]
+        if version == 4:  # a raw IPv4 socket also receives the IP header, which states its length in words
+            header_bytes = (data[0] & 0x0F) * 4
+            data = data[header_bytes:]
         if len(data) != ECHO.size + TAIL.size:
             return None
         _, _, _, identifier, sequence = ECHO.unpack_from(data)
@@ -92,20 +99,24 @@ class Pinger:
         if identifier != self._identifier or secret != self._secret:
             return None
         family = socket.AF_INET if version == 4 else socket.AF_INET6
-        return EchoReply(number, sequence, socket.inet_pton(family, source.partition("%")[0]))
+        address, _, _zone = source.partition("%")
+        return EchoReply(number, sequence, socket.inet_pton(family, address))
 
 
 def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -> bytes:
     """Encode a request for a raw socket. The kernel computes only ICMPv6's checksum, which covers the addresses."""
-    kind = ECHO_REQUEST if version == 4 else ECHO_REQUEST_V6
-    request = ECHO.pack(kind, 0, 0, identifier, sequence & 0xFFFF) + payload
-    return request[:2] + struct.pack("!H", checksum(request)) + request[4:] if version == 4 else request
+    sequence &= 0xFFFF
+    if version == 6:
+        return ECHO.pack(ECHO_REQUEST_V6, 0, 0, identifier, sequence) + payload
+    without_checksum = ECHO.pack(ECHO_REQUEST, 0, 0, identifier, sequence) + payload
+    return ECHO.pack(ECHO_REQUEST, 0, checksum(without_checksum), identifier, sequence) + payload
 
 
 def _open(version: int, identifier: int) -> socket.socket:
     """Return a non-blocking raw socket that receives only echo replies with this identifier. Raises OSError."""
     v4 = version == 4
-    family, protocol = (socket.AF_INET, socket.IPPROTO_ICMP) if v4 else (socket.AF_INET6, ICMPV6)
+    family = socket.AF_INET if v4 else socket.AF_INET6
+    protocol = socket.IPPROTO_ICMP if v4 else ICMPV6
     sock = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, protocol)
     try:
         socket_buffers.set_size(sock, socket_buffers.RECEIVE, RECEIVE_BUFFER)

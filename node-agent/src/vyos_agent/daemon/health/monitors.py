@@ -37,8 +37,10 @@ class MonitorTarget:
         self.ip = ip
         self.text = str(ip)
         self.number = number
+        """Identifies this target in the payload of requests and replies, and in the queue."""
         self.cluster = cluster
         self.verdict: bool | None = None
+        """Whether the address is reachable; None while that is undecided."""
         self.sequence = 0
         self.next_ms = 0
         """When the next request is due."""
@@ -65,8 +67,10 @@ class MonitorTarget:
 
     def record_reply(self, sequence: int) -> bool:
         """Process a reply. Returns whether it changes the verdict."""
+        # A reply has only the low 16 bits of the sequence number, so count back from the latest request.
         behind = (self.sequence - sequence) & 0xFFFF
-        if behind >= self.sequence - self.answered:
+        outstanding = self.sequence - self.answered
+        if behind >= outstanding:
             return False  # the reply is a duplicate, or its request was never sent
         self.answered = self.sequence - behind
         self.unanswered_ms = None
@@ -80,8 +84,10 @@ class MonitorTarget:
             self.unanswered_ms = at_ms
 
     def times_out(self, at_ms: int) -> bool:
-        """Return whether missing replies change the verdict now."""
-        if self.unanswered_ms is None or at_ms - self.unanswered_ms < self.cluster.dead_ms or self.verdict is False:
+        """Declare the address unreachable if its timeout has ended. Returns whether that changes the verdict."""
+        if self.unanswered_ms is None or self.verdict is False:
+            return False
+        if at_ms - self.unanswered_ms < self.cluster.dead_ms:
             return False
         self.verdict = False
         return True
@@ -92,7 +98,8 @@ class ClusterMonitors:
 
     def __init__(self, monitors: Monitors, name: str, on_result: Callable[[Mapping[str, bool]], None]) -> None:
         self.name = name
-        self.interval_ms = self.dead_ms = 0
+        self.interval_ms = 0
+        self.dead_ms = 0
         self.scope: Callable[[], int] = lambda: 0
         self.targets: dict[str, MonitorTarget] = {}
         self._monitors = monitors
@@ -130,9 +137,11 @@ class Monitors:
         self._targets: dict[int, MonitorTarget] = {}
         self._numbers = itertools.count(1)
         self._queue: list[tuple[int, int]] = []
+        """A heap of due times, each with the number of its target. One timer waits for the first."""
         self._grain_ms = GRAIN_MS
         self._timer: asyncio.TimerHandle | None = None
         self._armed_ms = NEVER_MS
+        """When the timer should fire."""
         self._readers: set[int] = set()
         self._logged: set[str] = set()
 
@@ -152,17 +161,22 @@ class Monitors:
     def set(self, cluster: ClusterMonitors, addresses: Mapping[str, None]) -> None:
         """Set the targets of one cluster."""
         for text in [text for text in cluster.targets if text not in addresses]:
-            del self._targets[cluster.targets.pop(text).number]
+            removed = cluster.targets.pop(text)
+            del self._targets[removed.number]
+
         at_ms = self._clock()
         for position, text in enumerate(addresses):
             target = cluster.targets.get(text)
             if target is None:
-                target = cluster.targets[text] = MonitorTarget(ipaddress.ip_address(text), next(self._numbers), cluster)
+                target = MonitorTarget(ipaddress.ip_address(text), next(self._numbers), cluster)
+                cluster.targets[text] = target
                 target.next_ms = at_ms + min(SPREAD_MS, cluster.interval_ms) * position // len(addresses)
                 self._targets[target.number] = target
             target.next_ms = min(target.next_ms, at_ms + cluster.interval_ms)
             self._enqueue(target)
-        self._grain_ms = min([GRAIN_MS, *(text.cluster.interval_ms // 2 for text in self._targets.values())])
+
+        half_intervals_ms = (target.cluster.interval_ms // 2 for target in self._targets.values())
+        self._grain_ms = min([GRAIN_MS, *half_intervals_ms])
         self._arm(0)
 
     # -- timer
@@ -174,6 +188,7 @@ class Monitors:
         if at_ms - self._armed_ms > LATE_MS:
             for target in self._targets.values():
                 target.restart_timeout(at_ms)
+
         for target in self._due(at_ms):
             if target.times_out(at_ms):
                 changed[target.cluster] = None
@@ -181,6 +196,7 @@ class Monitors:
             if target.next_ms <= at_ms:
                 self._ping(target, at_ms)
             self._enqueue(target)
+
         self._arm(at_ms + self._grain_ms)
         for cluster in changed:
             cluster.report()
@@ -193,7 +209,7 @@ class Monitors:
 
     def _due(self, at_ms: int) -> Iterator[MonitorTarget]:
         """Yield the targets to process now, and drop queue entries that a reply has made invalid."""
-        while self._queue and self._queue[0][0] <= at_ms:
+        while self._queue and self._first_due_ms() <= at_ms:
             queued_ms, number = heapq.heappop(self._queue)
             target = self._targets.get(number)
             if target is None or target.queued_ms != queued_ms:
@@ -204,8 +220,12 @@ class Monitors:
             else:
                 self._enqueue(target)
 
+    def _first_due_ms(self) -> int:
+        due_ms, _ = self._queue[0]
+        return due_ms
+
     def _arm(self, earliest_ms: int) -> None:
-        due_ms = max(earliest_ms, self._queue[0][0]) if self._targets else NEVER_MS
+        due_ms = max(earliest_ms, self._first_due_ms()) if self._targets else NEVER_MS
         if self._timer is not None and self._armed_ms == due_ms:
             return
         self._disarm()
@@ -237,6 +257,7 @@ class Monitors:
             cluster.report()
 
     def _read(self) -> dict[ClusterMonitors, None]:
+        """Process the replies. Returns the clusters with a changed verdict, as an ordered set."""
         changed: dict[ClusterMonitors, None] = {}
         for reply in self._pinger.drain():
             target = self._targets.get(reply.number)

@@ -1,5 +1,15 @@
 """Decide when a standby pings the owner's kernel, and what the standby reports to the core ([FAST-1] to [FAST-4]).
 
+With fast takeover, a standby does not wait for the dead interval. It pings the owner's kernel, which replies even while
+the owner's daemon is busy. Silence must not come from one broken cable, so the takeover is *armed* only while two links
+without a common physical device reply. With a timeout of 120 ms, an owner dies like this:
+
+    0 ms      A ping on one link. The links take turns, every 40 ms.
+    40 ms     No reply. Eight *rounds* follow, 10 ms apart, each with a ping on every link. Any reply ends them.
+    50 ms     `EchoesMissed`, and again at 90 ms: the core also asks the owner's daemon for a frame.
+    120 ms    `EchoesStopped`: the core may declare the owner dead.
+
+`OwnerPings.steps` yields these waits and events, and `PingThread` or the simulator carries them out.
 This module has no clock. It counts rounds, so a pause of the standby is never taken for a silence of the owner.
 """
 
@@ -54,6 +64,7 @@ class OwnerPings:
         self._timeout_ms = timeout_ms
         self._record_silence = record_silence
         self._devices: Mapping[str, Set[object]] = {}
+        """The physical devices below each usable link."""
         self._replied_at: dict[str, int] = {}
         """The number of the last ping to which each link has replied."""
 
@@ -61,32 +72,45 @@ class OwnerPings:
         """Ping forever. The full rate is used only while two independent links reply."""
         reported = None
         while True:
+            # Disarmed: ping once on each link, to see whether enough of them reply.
             self._devices = self._links.reopen()
             self._replied_at = {}
             for link in self._devices:
                 self._links.send(link)
             yield self._timeout_ms / PINGS_PER_TIMEOUT
             self._read(self._devices, 0)
-            if (problem := self._problem()) is None:
+
+            problem = self._problem()
+            if problem is None:
                 problem = yield from self._at_full_rate()
                 reported = None
             if problem is not reported:
-                yield EchoesChanged(reported := problem)
+                reported = problem
+                yield EchoesChanged(problem)
             yield DISARMED_GAP_MS
 
     def _at_full_rate(self) -> Generator[Step, None, Arming]:
         """Ping on the links in turn. Returns the reason for disarming."""
         gap_ms = self._timeout_ms / PINGS_PER_TIMEOUT
         for number in itertools.count(1):
-            link = [*self._devices][number % len(self._devices)]
+            links = list(self._devices)
+            link = links[number % len(links)]
             self._links.send(link)
             yield gap_ms
-            if (reply_ms := self._read((link,), number)) is not None:
+
+            reply_ms = self._read((link,), number)
+            if reply_ms is not None:
                 self._record_silence(min(reply_ms, gap_ms))
-            elif not (yield from self._retry(number, gap_ms if link in self._replied_at else 0)):
-                break
-            if (reply_ms is None or number % RECENT_PINGS == 0) and (problem := self._review_links(number)):
-                return problem
+            else:
+                silence_ms = gap_ms if link in self._replied_at else 0
+                has_replied = yield from self._retry(number, silence_ms)
+                if not has_replied:
+                    break
+
+            if reply_ms is None or number % RECENT_PINGS == 0:
+                problem = self._review_links(number)
+                if problem is not None:
+                    return problem
             if number == ARM_AFTER:
                 yield EchoesChanged(Arming.ARMED)
         return Arming.NO_ECHO_REPLY
@@ -106,7 +130,8 @@ class OwnerPings:
         """
         gap_ms = self._timeout_ms * (1 - 1 / PINGS_PER_TIMEOUT) / ROUNDS
         for round_number in range(1, ROUNDS + 1):
-            if not sum(map(self._links.send, self._devices)):
+            accepted = [self._links.send(link) for link in self._devices]
+            if not any(accepted):
                 return False  # this node cannot send, so the owner is not at fault
             if round_number in ASKING_ROUNDS:
                 yield EchoesMissed(first=round_number == ASKING_ROUNDS[0])
@@ -129,7 +154,9 @@ class OwnerPings:
 
     def _problem(self) -> Arming | None:
         """Return why the links that reply are not enough, or None."""
+        if self._devices and not self._replied_at:
+            return Arming.NO_ECHO_REPLY
         if len(self._replied_at) < 2:
-            return Arming.NO_ECHO_REPLY if self._devices and not self._replied_at else Arming.TOO_FEW_LINKS
+            return Arming.TOO_FEW_LINKS
         pairs = itertools.combinations((self._devices[link] for link in self._replied_at), 2)
         return None if any(one.isdisjoint(other) for one, other in pairs) else Arming.SHARED_DEVICE

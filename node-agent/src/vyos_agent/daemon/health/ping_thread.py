@@ -1,4 +1,8 @@
-"""Send the pings of the fast takeover from a thread, because the event loop would need 50 % more CPU time for them."""
+"""Send the pings of the fast takeover from a thread, because the event loop would need 50 % more CPU time for them.
+
+A standby pings the owner's kernel on each heartbeat link. `OwnerPings` decides when, and what a silence means. This
+module gives it the sockets, and runs its steps: the thread sleeps for each wait, and hands each event to the core.
+"""
 
 from __future__ import annotations
 
@@ -46,12 +50,15 @@ class PingThread:
         self.addresses: Mapping[str, tuple[int, str, str]] = {}
         """The index, local address and owner's address of each interface. The event loop replaces the whole map."""
         self._opened: Mapping[str, tuple[int, str, str]] = {}
+        """The `addresses` for which the sockets were opened."""
         self._identifier = secrets.randbelow(0xFFFF) + 1
         self._links: dict[str, _Link] = {}
         self._sockets = contextlib.ExitStack()
         self._sent_ns = 0
+        """When the last request was sent, by the wall clock, which the kernel uses for the timestamps of replies."""
         self._stopped = False
         self._processed = threading.Semaphore(0)
+        """The thread waits on this until the core has processed its event, or until `stop`."""
 
     def start(self, steps: Iterator[Step], turn: Callable[[Event], None]) -> None:
         """Run the steps in a new thread. Until `stop`, their events are passed to `turn` in the event loop."""
@@ -111,7 +118,8 @@ class PingThread:
             except OSError:  # the interface was down; replies may be queued behind this error
                 continue
             if secret in reply:
-                seconds, nanoseconds = STAMP.unpack_from(control[0][2])
+                _level, _type, stamp = control[0]
+                seconds, nanoseconds = STAMP.unpack_from(stamp)
                 round_trip_ns: int = seconds * 10**9 + nanoseconds - self._sent_ns
                 if round_trip_ns >= 0:
                     return round_trip_ns / 1e6
@@ -145,6 +153,7 @@ class PingThread:
         sender.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
         sender.bind((source, 0))
         sender.connect((owner, 0))
+
         receiver = self._socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)
         socket_filter.attach(receiver, _reply_filter(version, secret))
         receiver.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS_NEW, 1)
@@ -157,6 +166,7 @@ class PingThread:
 
 def _reply_filter(version: int, secret: bytes) -> bytes:
     """Build a socket filter that matches echo replies by their secret, because NAT may change the identifier."""
-    icmp_at, kind = (20, icmp.ECHO_REPLY) if version == 4 else (40, icmp.ECHO_REPLY_V6)
+    icmp_at = 20 if version == 4 else 40  # after the IP header
+    kind = icmp.ECHO_REPLY if version == 4 else icmp.ECHO_REPLY_V6
     checks = [(LD_B, icmp_at), (JEQ, kind)]
     return socket_filter.program([*checks, (LD_W, icmp_at + icmp.ECHO.size), (JEQ, int.from_bytes(secret[:4]))])

@@ -20,7 +20,8 @@ from vyos_api.agent.node_config import HttpProbe, LinkProbe, TcpProbe, UnitProbe
 
 LINE_MAX = 1024
 """Longest status line."""
-REST_MAX, REST_S = 65_536, 0.1
+REST_MAX = 65_536
+REST_S = 0.1
 """How much of a response is read after the status line, and for how long. The check does not need the rest, but some
 servers log an error if the client does not read it."""
 STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
@@ -41,12 +42,14 @@ async def tcp(probe: TcpProbe) -> str:
 async def http(probe: HttpProbe) -> str:
     """Send a GET request, and compare the status code. Returns what went wrong, or "" for success."""
     try:
-        tls, name = (_unverified(), _server_name(probe.host)) if probe.tls else (None, None)
+        tls = _unverified() if probe.tls else None
+        name = _server_name(probe.host) if probe.tls else None
         reader, writer = await asyncio.open_connection(
             probe.address, probe.port, limit=LINE_MAX, ssl=tls, server_hostname=name
         )
     except (OSError, ValueError) as error:  # ValueError: a host name that TLS cannot send
         return f"port {probe.port}: {_text(error)}"
+
     try:
         lines = f"GET {probe.path} HTTP/1.1", f"Host: {probe.host}", "User-Agent: vyos-cluster", "Connection: close"
         writer.write("\r\n".join((*lines, "", "")).encode("ascii"))
@@ -60,6 +63,7 @@ async def http(probe: HttpProbe) -> str:
         return f"port {probe.port}: {_text(error)}"
     finally:
         writer.transport.abort()
+
     status = int(status_line[1])
     if status == probe.expect or (probe.expect is None and 200 <= status < 400):
         return ""
@@ -112,7 +116,7 @@ def _server_name(host: str) -> str:
     if host.startswith("["):
         return host[1:].partition("]")[0]
     name = host.partition(":")[0] if host.count(":") == 1 else host
-    name.encode("idna")
+    name.encode("idna")  # only to raise the error
     return name
 
 

@@ -1,4 +1,8 @@
-"""Run one health check periodically, and keep its verdict. Everything here runs in the thread of the checks."""
+"""Run one health check periodically, and keep its verdict. Everything here runs in the thread of the checks.
+
+One failed run must not move a group. So the *verdict* changes only after `fall` failed or `rise` passed runs in a row,
+and `Damping` doubles `rise` for a check that flaps. A check with `when: Owner` runs only on the owner.
+"""
 
 from __future__ import annotations
 
@@ -37,10 +41,12 @@ class ScheduledCheck:
         self._owned = asyncio.Event()
         self._is_ownerless = False
         self._is_due = asyncio.Event()
+        """Set by `recheck`, to end the wait for the next run."""
         self._next_run: asyncio.Future[bool] | None = None
         """The result of the next run, if `recheck` waits for it."""
         self._backoff = FailureBackoff()
         self._broken = False
+        """Whether a run has raised an unexpected exception, which is logged only once."""
         self._task: asyncio.Task[None] | None = None
 
     @property
@@ -66,7 +72,10 @@ class ScheduledCheck:
 
     def own(self, *, owns: bool) -> None:
         """Record whether this member owns the group."""
-        (self._owned.set if owns else self._owned.clear)()
+        if owns:
+            self._owned.set()
+        else:
+            self._owned.clear()
 
     def set_ownerless(self, *, is_ownerless: bool) -> None:
         """Record whether the group has no owner. A flapping owner is better than none, so `rise` is not doubled."""
@@ -82,7 +91,10 @@ class ScheduledCheck:
         return await asyncio.shield(self._next_run)
 
     def _relent(self) -> bool:
-        return self._is_ownerless and self.spec.on_failure == "Release" and self._verdict.relent(now())
+        """Let a flapping check pass if it keeps the group without an owner. Returns whether the verdict has changed."""
+        if not self._is_ownerless or self.spec.on_failure != "Release":
+            return False
+        return self._verdict.relent(now())
 
     async def _repeat(self, probe: Probe, first_s: float) -> None:
         loop = asyncio.get_running_loop()
@@ -90,6 +102,7 @@ class ScheduledCheck:
         while True:
             if self.spec.when == "Owner" and not self._owned.is_set():
                 await self._wait_for_ownership()
+
             began = loop.time()
             self._is_due.clear()
             awaited = self._next_run
@@ -97,6 +110,7 @@ class ScheduledCheck:
             has_passed = await self._run(probe)
             if awaited is not None:
                 awaited.set_result(has_passed)
+
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(began + self.spec.interval_ms / 1000):
                     await self._is_due.wait()
@@ -121,10 +135,14 @@ class ScheduledCheck:
         await self._owned.wait()
 
     async def _run(self, probe: Probe) -> bool:
+        """Run the check once, and return whether it has passed. A run that hangs fails again after each timeout."""
         running = asyncio.ensure_future(probe())
         limit_s = self.spec.timeout_ms / 1000
         try:
-            while not (await asyncio.wait({running}, timeout=limit_s + GRACE_S))[0]:
+            while True:
+                done, _ = await asyncio.wait({running}, timeout=limit_s + GRACE_S)
+                if done:
+                    break
                 self._record(f"no result in {limit_s:g} s")
             self._record(running.result())
             return running.result() == ""
@@ -144,7 +162,11 @@ class ScheduledCheck:
         self._latest_result = problem
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
-        if self._verdict.record(not problem, now()) or self._relent() or new_cause:
+
+        has_changed = self._verdict.record(not problem, now())
+        if not has_changed:
+            has_changed = self._relent()
+        if has_changed or new_cause:
             self._set_problem(problem)
 
     def _set_problem(self, problem: str) -> None:

@@ -100,7 +100,8 @@ class Hooks:
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._reported: set[str] = set()
         self._check_failures: dict[tuple[str, ...], int] = {}
-        """How many runs in a row have failed, for each check that fails."""
+        """How many runs in a row have failed, for each check that fails. It only selects the run whose output is
+        logged. The verdict is up to `Damping`, which also counts a missing executable as a failed run."""
         self._scanning: asyncio.Task[None] | None = None
         self.delays_addresses = False
         """Whether the latest scan found a before-acquire hook."""
