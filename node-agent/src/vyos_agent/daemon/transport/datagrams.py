@@ -1,7 +1,10 @@
 """Read datagrams with the time at which the kernel received them, a limited number per turn.
 
+A frame may wait in its socket while the daemon is busy. The core needs to know when it arrived, not when it was read.
 The kernel's timestamps are from the wall clock. They are used only if that clock was not set in the meantime, and no
 frame is dated before the time at which the sockets were last empty.
+
+The functions at the end set up the heartbeat sockets, and build their kernel filters.
 """
 
 from __future__ import annotations
@@ -23,8 +26,10 @@ from vyos_agent.daemon.process.clock import NS_PER_MS
 from vyos_agent.guardian.process import prepare_sending
 from vyos_agent.netlink import socket_buffers, socket_filter
 
-FRAMES_MAX, COPIES_MAX = 256, 2_048
-"""Maximum number of frames that are read at once, and of their copies. Any further ones wake the event loop again."""
+FRAMES_MAX = 256
+"""Maximum number of different frames that are read at once. Any further ones wake the event loop again."""
+COPIES_MAX = 2_048
+"""The same for exact copies of those frames on the same socket, which are only counted."""
 RECEIVE_BUFFER = 512 * 1024
 """Space for about 500 small frames of a cluster with 64 members. Any host on the LAN can fill it, so it is limited."""
 STEP_NS = 5 * NS_PER_MS
@@ -34,7 +39,9 @@ STAMP = struct.Struct("=qq")
 """struct __kernel_timespec, the same on all architectures since Linux 5.1."""
 SPACE = socket.CMSG_SPACE(STAMP.size)
 SO_TIMESTAMPNS_NEW = 64
-IP_PKTINFO, IP_MULTICAST_ALL, IPV6_MULTICAST_ALL = 8, 49, 29
+IP_PKTINFO = 8
+IP_MULTICAST_ALL = 49
+IPV6_MULTICAST_ALL = 29
 """Missing in Python's socket module; from asm-generic/socket.h, linux/in.h and linux/in6.h."""
 UDP_HEADER = 8
 """The size of the UDP header, which a socket filter sees before the payload (udp_queue_rcv_one_skb in udp.c)."""
@@ -52,7 +59,9 @@ class DatagramReader:
         self._poll = poll()
         self._clock = clock.SOURCE.get()
         self._drained_ms: int | None = None
+        """When the sockets were last read."""
         self._offset_ns = self._clock.time_ns() - self._clock.monotonic_ns()
+        """The difference between the two clocks at that time."""
 
     def add(self, link: LinkName, sock: socket.socket) -> None:
         """Add a non-blocking socket to those that are read."""
@@ -72,9 +81,10 @@ class DatagramReader:
         wall_ns = self._clock.time_ns()
         before_ns = self._offset_ns
         self._offset_ns = wall_ns - self._clock.monotonic_ns()
-        stepped = abs(self._offset_ns - before_ns) > STEP_NS
-        floor = now if stepped or self._drained_ms is None else self._drained_ms
+        clock_was_set = abs(self._offset_ns - before_ns) > STEP_NS
+        earliest_ms = now if clock_was_set or self._drained_ms is None else self._drained_ms
         self._drained_ms = now
+
         frames: dict[tuple[int, bytes], Datagram] = {}
         copies: collections.Counter[tuple[int, bytes]] = collections.Counter()
         frames_left = FRAMES_MAX
@@ -92,11 +102,17 @@ class DatagramReader:
                     copies_left -= 1
                     continue
                 frames_left -= 1
-                seconds, nanoseconds = STAMP.unpack_from(control[0][2]) if control else (0, wall_ns)
-                age_ms = (wall_ns - seconds * 1_000_000_000 - nanoseconds) // NS_PER_MS
-                source = address[0].partition("%")[0]
-                frames[descriptor, data] = Datagram(data, link, min(now, max(floor, now - age_ms)), source)
-        self.has_backlog = min(frames_left, copies_left) <= 0
+
+                age_ms = 0
+                if control:
+                    _level, _type, stamp = control[0]
+                    seconds, nanoseconds = STAMP.unpack_from(stamp)
+                    age_ms = (wall_ns - seconds * 1_000_000_000 - nanoseconds) // NS_PER_MS
+                arrived_ms = min(now, max(earliest_ms, now - age_ms))
+                source, _, _zone = address[0].partition("%")
+                frames[descriptor, data] = Datagram(data, link, arrived_ms, source)
+
+        self.has_backlog = frames_left <= 0 or copies_left <= 0
         for key, count in copies.items():
             frames[key] = msgspec.structs.replace(frames[key], copies=count)
         return tuple(sorted(frames.values(), key=_ARRIVAL))
@@ -129,8 +145,10 @@ def magic() -> list[socket_filter.Instruction]:
 
 def of_cluster(cluster_id: bytes) -> list[socket_filter.Instruction]:
     """Return filter checks for the frames of one cluster."""
-    at = wire.CLUSTER_ID.start
-    return [check for i in range(0, len(cluster_id), 4) for check in _word(at + i, cluster_id[i : i + 4])]
+    checks = []
+    for offset in range(0, len(cluster_id), 4):
+        checks += _word(wire.CLUSTER_ID.start + offset, cluster_id[offset : offset + 4])
+    return checks
 
 
 def of_clusters(cluster_ids: Iterable[bytes]) -> bytes:
@@ -145,4 +163,5 @@ def of_clusters(cluster_ids: Iterable[bytes]) -> bytes:
 
 
 def _word(offset: int, word: bytes) -> list[socket_filter.Instruction]:
+    """Return filter checks for four bytes at an offset in the frame."""
     return [(socket_filter.LD_W, UDP_HEADER + offset), (socket_filter.JEQ, int.from_bytes(word, "big"))]

@@ -1,4 +1,9 @@
-"""Describe where frames are sent and which key signs them, in a form that can be saved across restarts."""
+"""Describe where frames are sent and which key signs them, in a form that can be saved across restarts.
+
+A *link* is a heartbeat interface, or UNICAST for the routed frames to the node addresses. Each frame states the number
+of its link, so two members must agree on the order of the links. After an edit, `StagedHeartbeats` compares the new
+endpoints with the old ones, to find the old links that must stay in use for members that lack the edit.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +43,10 @@ class Endpoints:
             name: tuple(address for node, address in nodes.items() if node != me)
             for name, nodes in self.addresses.items()
         }
-        others = tuple(address for node, addresses in self.nodes.items() if node != me for address in addresses)
-        return by_link | ({UNICAST: others} if self.unicast else {})
+        if self.unicast:
+            of_others = (addresses for node, addresses in self.nodes.items() if node != me)
+            by_link[UNICAST] = tuple(address for addresses in of_others for address in addresses)
+        return by_link
 
     @property
     def version(self) -> int:
@@ -57,23 +64,39 @@ class Endpoints:
 
     def lacks(self, other: Endpoints, keyring: Keyring) -> tuple[LinkName, ...]:
         """Return the links of `other` that are missing from these endpoints, or whose number or addresses differ."""
-        if (self.group, self.port, keyring.keys.get(other.key_id)) != (other.group, other.port, other.key):
+        has_their_key = keyring.keys.get(other.key_id) == other.key
+        if self.group != other.group or self.port != other.port or not has_their_key:
             return other.links
+        by_number = dict(enumerate(self.links))
         return tuple(
             link
-            for i, link in enumerate(other.links)
-            if self.links[i : i + 1] != (link,) or self._readdresses(other, link)
+            for number, link in enumerate(other.links)
+            if by_number.get(number) != link or self._readdresses(other, link)
         )
 
     def _readdresses(self, other: Endpoints, link: LinkName) -> bool:
-        mine, theirs = (side.addresses.get(link, {}) if isinstance(link, str) else {} for side in (self, other))
-        return bool(mine) != bool(theirs) or not theirs.items() <= mine.items()
+        """Return whether an interface switches between multicast and unicast, or lacks an address of `other`."""
+        if not isinstance(link, str):
+            return False
+        mine = self.addresses.get(link, {})
+        theirs = other.addresses.get(link, {})
+        switches_transport = bool(mine) != bool(theirs)
+        has_their_addresses = theirs.items() <= mine.items()
+        return switches_transport or not has_their_addresses
 
 
 def endpoints_of(desired: DesiredCluster) -> Endpoints:
     """Return the endpoints and the key of a configuration."""
     config = desired.config
     key = desired.keys.send
-    group = str(ipaddress.ip_address(config.mcast_group))
-    path = (group, config.port, config.ttl, config.interfaces, config.nodes, config.unicast)
-    return Endpoints(*path, key.id, key.secret, config.unicast_addresses)
+    return Endpoints(
+        group=str(ipaddress.ip_address(config.mcast_group)),
+        port=config.port,
+        ttl=config.ttl,
+        interfaces=config.interfaces,
+        nodes=config.nodes,
+        unicast=config.unicast,
+        key_id=key.id,
+        key=key.secret,
+        addresses=config.unicast_addresses,
+    )

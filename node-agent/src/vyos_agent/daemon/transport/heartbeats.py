@@ -2,6 +2,10 @@
 
 Missing interfaces are joined when they appear, and sockets that cannot be opened are retried. This module does not
 interpret the frames.
+
+A cluster has one `Heartbeats`, and further ones while its endpoints change (`StagedHeartbeats`). When frames arrive,
+`wake` makes the cluster take a turn, in which it calls `drain`. Opening and closing a multicast socket waits for the
+kernel's RTNL lock, so `Links` does that in its thread.
 """
 
 from __future__ import annotations
@@ -70,6 +74,7 @@ class Heartbeats:
         self._tasks: set[asyncio.Task[None]] = set()
         self._retry: asyncio.TimerHandle | None = None
         self._unopened: dict[str, str] = {}
+        """The error for each interface whose multicast socket could not be opened."""
         self._loop = asyncio.get_running_loop()
 
     # -- lifecycle
@@ -114,7 +119,7 @@ class Heartbeats:
             self._silences.pop(frame.interface, None)
         self._rejoin_if_silent(at_ms)
         unicast = self._unicast.drain(at_ms)
-        return tuple(sorted(multicast + unicast, key=lambda f: f.at_ms)) if unicast else multicast
+        return tuple(sorted(multicast + unicast, key=lambda frame: frame.at_ms)) if unicast else multicast
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
@@ -170,12 +175,18 @@ class Heartbeats:
         """Handle an interface that appeared, disappeared or was replaced."""
         if name in self.endpoints.addresses:
             self._choose_sources()
-        elif name in self.endpoints.interfaces and self._multicast.index(name) != (link.index if link else None):
+        elif name in self.endpoints.interfaces and not self._has_right_socket(name, link):
             self._open_later()
+
+    def _has_right_socket(self, name: str, link: Link | None) -> bool:
+        """Return whether the multicast socket is bound to the present interface, or both are missing."""
+        index = link.index if link else None
+        return self._multicast.index(name) == index
 
     def addresses_changed(self) -> None:
         """Handle a change of the node's own addresses. The kernel may also have dropped multicast memberships."""
         self._choose_sources()
+        # End the backoff, so that silent interfaces rejoin at once.
         self._silences = {name: (since_ms, 0) for name, (since_ms, _) in self._silences.items()}
 
     def _choose_sources(self) -> None:
@@ -192,8 +203,9 @@ class Heartbeats:
 
     def _unicast_source(self, name: LinkName, address: str) -> tuple[str, int] | None:
         """Return the source address for a member's address on a link, and the index of the link's interface."""
-        if not isinstance(name, str):
-            return (source, 0) if (source := self.source_for(None, address)) else None
+        if not isinstance(name, str):  # the unicast link, on which the kernel's routes select the interface
+            source = self.source_for(None, address)
+            return (source, 0) if source else None
         link = self._links.get(name)
         source = self.source_for(name, address)
         return (source, link.index) if link and source else None
@@ -204,7 +216,8 @@ class Heartbeats:
         for name in self._multicast.interfaces:
             since_ms, due_ms = self._silences.setdefault(name, (at_ms, 0))
             if at_ms >= max(due_ms, since_ms + timeout_ms):
-                self._silences[name] = since_ms, at_ms + min(at_ms - since_ms, REJOIN_MAX_MS)
+                backoff_ms = min(at_ms - since_ms, REJOIN_MAX_MS)  # as long again as the silence so far
+                self._silences[name] = (since_ms, at_ms + backoff_ms)
                 self._links.soon(self._multicast.rejoining(name))
 
     def _frames_came(self) -> None:
@@ -241,10 +254,10 @@ class Heartbeats:
     async def _open_sockets(self) -> None:
         """Open a socket on each heartbeat interface that exists, and replace those of replaced interfaces."""
         async with self._opening:
-            self._unopened = {n: text for n, text in self._unopened.items() if self._links.get(n) is not None}
+            self._unopened = {name: text for name, text in self._unopened.items() if self._links.get(name) is not None}
             for name in self.endpoints.multicast_interfaces:
                 link = self._links.get(name)
-                if self._multicast.index(name) == (link.index if link else None):
+                if self._has_right_socket(name, link):
                     continue
                 self._drop(name)
                 if link is not None:

@@ -1,9 +1,15 @@
-"""Track which links of a cluster are up and which can carry heartbeats: its interfaces, and the unicast link."""
+"""Track which links of a cluster are up and which can carry heartbeats: its interfaces, and the unicast link.
+
+The core gets a `LinkChanged` for each change, and the status gets the `problems`. A link with a carrier may still be
+unable to carry heartbeats, because it has no address or a firewall rejects the frames. The kernel has no event for the
+latter, so the states are also reviewed after a frame was sent.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import NamedTuple
 
 from vyos_agent.core.events import LinkChanged
 from vyos_agent.core.model import LinkName, interface_of
@@ -15,6 +21,12 @@ from vyos_agent.daemon.transport.link_check import link_problem, missing_unicast
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import LinkProbe
+
+
+class _LinkState(NamedTuple):
+    event: LinkChanged
+    problem: Problem | None = None
+    """Why the link cannot carry heartbeats."""
 
 
 class LinkStates:
@@ -29,9 +41,10 @@ class LinkStates:
     ) -> None:
         self._links = links
         self._addresses = addresses
-        self._reported: dict[LinkName, tuple[LinkChanged, Problem | None]] = {}
-        self._soon = False
+        self._reported: dict[LinkName, _LinkState] = {}
+        self._is_update_scheduled = False
         self._unsure = True
+        """Whether the links must be reviewed after the next frame, even if all sockets accept it."""
         self._heartbeats = heartbeats
         self._on_change = on_change
         self._desired: DesiredCluster | None = None
@@ -42,11 +55,11 @@ class LinkStates:
         self._unsure = True
         names = dict.fromkeys([*interfaces(desired), *self._heartbeats.core.interfaces])
         self._reported = {name: self._state(name, desired) for name in names}
-        return [event for event, _ in self._reported.values()]
+        return [state.event for state in self._reported.values()]
 
     def update(self) -> None:
         """Report every link whose state has changed."""
-        self._soon = False
+        self._is_update_scheduled = False
         self._unsure = True
         desired = self._desired
         if desired is None:
@@ -55,7 +68,7 @@ class LinkStates:
             state = self._state(name, desired)
             if state != before:
                 self._reported[name] = state
-                self._on_change(state[0])
+                self._on_change(state.event)
 
     def sent(self) -> None:
         """Review the links after a frame, unless multicast sockets accepted both this frame and the previous one."""
@@ -67,27 +80,33 @@ class LinkStates:
     def review(self) -> None:
         """Update the links soon, after a frame was sent or an address changed."""
         desired = self._desired
-        if desired is None or self._soon:
+        if desired is None or self._is_update_scheduled:
             return
         if any(self._state(name, desired) != state for name, state in self._reported.items()):
-            self._soon = True  # later, because the caller is in the middle of a turn
+            self._is_update_scheduled = True  # later, because the caller is in the middle of a turn
             asyncio.get_running_loop().call_soon(self.update)
 
     def problems(self) -> list[Problem]:
         """Return why heartbeat interfaces cannot carry frames."""
         names = self._desired.config.interfaces if self._desired is not None else ()
-        return [why for name in names if (why := self._reported[name][1]) is not None]
+        states = (self._reported[name] for name in names)
+        return [state.problem for state in states if state.problem is not None]
 
-    def _state(self, name: LinkName, desired: DesiredCluster) -> tuple[LinkChanged, Problem | None]:
-        """Return the state for the core, and why the link cannot carry heartbeats."""
+    def _state(self, name: LinkName, desired: DesiredCluster) -> _LinkState:
         interface = interface_of(name)
-        if interface is None:
-            return LinkChanged(name, self._unicast_is_up(desired), self._heartbeats.over(name).unicast_accepted), None
-        mac = link.mac if (link := self._links.get(interface)) is not None else b""
-        if name not in (*self._heartbeats.core.interfaces, *desired.config.interfaces):
-            return LinkChanged(name, self._is_up(interface), mac=mac), None
-        why = self._problem(desired.core.me, name, interface)
-        return LinkChanged(name, self._is_up(interface), why is None, mac), why
+        if interface is None:  # the unicast link
+            can_send = self._heartbeats.over(name).unicast_accepted
+            return _LinkState(LinkChanged(name, self._unicast_is_up(desired), can_send))
+
+        link = self._links.get(interface)
+        mac = link.mac if link is not None else b""
+        carries_heartbeats = name in self._heartbeats.core.interfaces or name in desired.config.interfaces
+        if not carries_heartbeats:
+            return _LinkState(LinkChanged(name, self._is_up(interface), mac=mac))
+
+        problem = self._problem(desired.core.me, name, interface)
+        can_send = problem is None
+        return _LinkState(LinkChanged(name, self._is_up(interface), can_send, mac), problem)
 
     def _problem(self, me: str, name: LinkName, interface: str) -> Problem | None:
         link = self._links.get(interface)
@@ -97,6 +116,8 @@ class LinkStates:
         if link is None or interface not in heartbeats.endpoints.addresses:
             families = self._addresses.families(link.index) if link else None
             return link_problem(me, interface, link, group=group, families=families, error=error)
+
+        # This interface carries frames by unicast, so the IP version of the multicast group does not matter.
         own = heartbeats.unicast_address(interface)
         if link.up and own is not None and not self._addresses.has(own):
             return missing_unicast_address(me, interface, own)
@@ -124,11 +145,15 @@ class LinkStates:
 
 def watched(desired: DesiredCluster) -> set[str]:
     """Return the interfaces that a member uses, those that its checks and routes name, and its macvlans."""
-    groups = desired.core.my_groups
-    checked = (c.probe.interface for g in groups for c in g.checks if isinstance(c.probe, LinkProbe))
-    routed = (o.interface for g in groups for o in g.objects if o.interface)
-    uplinks = (name for g in desired.core.groups for uplink in g.uplinks for name in uplink.names)
-    return {*interfaces(desired), *checked, *routed, *uplinks, *(macvlan.name for macvlan in desired.core.macvlans)}
+    names = set(interfaces(desired))
+    for group in desired.core.my_groups:
+        names.update(check.probe.interface for check in group.checks if isinstance(check.probe, LinkProbe))
+        names.update(obj.interface for obj in group.objects if obj.interface)
+    for group in desired.core.groups:
+        for uplink in group.uplinks:
+            names.update(uplink.names)
+    names.update(macvlan.name for macvlan in desired.core.macvlans)
+    return names
 
 
 def interfaces(desired: DesiredCluster) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ import select
 import socket
 import struct
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 from vyos_agent.core.events import Datagram
 from vyos_agent.core.model import LinkName
@@ -38,7 +39,10 @@ def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.s
         sock.setsockopt(socket.SOL_SOCKET, SO_BINDTOIFINDEX, index)
         datagrams.prepare(sock)
         socket_filter.attach(sock, socket_filter.program([*datagrams.magic(), *datagrams.of_cluster(cluster_id)]))
-        (_bind_v4 if v4 else _bind_v6)(sock, endpoints, index)
+        if v4:
+            _bind_v4(sock, endpoints)
+        else:
+            _bind_v6(sock, endpoints, index)
         _set_membership(sock, endpoints.group, index, member=True)
     except OSError:
         sock.close()
@@ -57,6 +61,11 @@ def join_again(sock: socket.socket, group: str, index: int) -> None:
             _set_membership(sock, group, index, member=member)
 
 
+class _Attached(NamedTuple):
+    link_index: int
+    sock: socket.socket
+
+
 class Multicast:
     """The open sockets of one cluster, by interface."""
 
@@ -64,7 +73,7 @@ class Multicast:
         self.endpoints = endpoints
         self.errors: collections.Counter[str] = collections.Counter()
         """The number of send errors, by errno name."""
-        self._sockets: dict[str, tuple[int, socket.socket]] = {}
+        self._sockets: dict[str, _Attached] = {}
         self._ancillary: dict[str, Ancillary] = {}
         """The interface, source address and TTL of the frames, for each socket that has a source."""
         self.failing: dict[str, str] = {}
@@ -73,31 +82,35 @@ class Multicast:
 
     def address(self, source_for: Callable[[str, int], str | None], ttl: int) -> None:
         """Set the TTL of the frames, and their source, which is `source_for(group, index)` on each interface."""
-        v4 = self.endpoints.version == 4
-        level, kind = (socket.IPPROTO_IP, socket.IP_TTL) if v4 else (socket.IPPROTO_IPV6, socket.IPV6_HOPLIMIT)
-        self._ancillary = {
-            interface: (datagrams.packet_info(source, index), (level, kind, struct.pack("=i", ttl)))
-            for interface, (index, _) in self._sockets.items()
-            if (source := source_for(self.endpoints.group, index)) is not None
-        }
+        if self.endpoints.version == 4:
+            hop_limit = (socket.IPPROTO_IP, socket.IP_TTL, struct.pack("=i", ttl))
+        else:
+            hop_limit = (socket.IPPROTO_IPV6, socket.IPV6_HOPLIMIT, struct.pack("=i", ttl))
+
+        self._ancillary = {}
+        for interface, (index, _) in self._sockets.items():
+            source = source_for(self.endpoints.group, index)
+            if source is not None:
+                self._ancillary[interface] = (datagrams.packet_info(source, index), hop_limit)
 
     def attach(self, interface: str, index: int, sock: socket.socket) -> None:
         """Use this socket for an interface that has none. It sends nothing until `address` is called."""
         assert interface not in self._sockets, interface
-        self._sockets[interface] = (index, sock)
+        self._sockets[interface] = _Attached(index, sock)
         self._reader.add(interface, sock)
 
     def detach(self, interface: str) -> socket.socket | None:
         """Remove an interface's socket and return it. The caller closes it, because that blocks on the RTNL lock."""
-        _, sock = self._sockets.pop(interface, (0, None))
+        attached = self._sockets.pop(interface, None)
         self._ancillary.pop(interface, None)
-        if sock is not None:
-            self._reader.remove(sock)
-        return sock
+        if attached is None:
+            return None
+        self._reader.remove(attached.sock)
+        return attached.sock
 
     def index(self, interface: str) -> int | None:
         """Return the index of the interface that the socket is bound to."""
-        return self._sockets[interface][0] if interface in self._sockets else None
+        return self._sockets[interface].link_index if interface in self._sockets else None
 
     def rejoining(self, interface: str) -> Callable[[], None]:
         """Return a function that rejoins the multicast group on an interface. Run the function in a worker thread."""
@@ -106,7 +119,7 @@ class Multicast:
 
     def fileno(self, interface: str) -> int:
         """Return the socket's descriptor, or -1 if the interface has none."""
-        return self._sockets[interface][1].fileno() if interface in self._sockets else -1
+        return self._sockets[interface].sock.fileno() if interface in self._sockets else -1
 
     def send_error(self, interface: str) -> str | None:
         """Return the errno name if the latest send on an interface failed."""
@@ -122,7 +135,10 @@ class Multicast:
         target = (self.endpoints.group, self.endpoints.port)
         accepted = False
         for link, parts in frames.items():
-            accepted |= isinstance(link, str) and self._send(link, parts, target)
+            if not isinstance(link, str):  # not an interface
+                continue
+            if self._send(link, parts, target):
+                accepted = True
         return accepted
 
     def prepared(self, frames: Mapping[LinkName, Sequence[bytes]]) -> list[PreparedDatagram]:
@@ -142,7 +158,7 @@ class Multicast:
             if interface not in self._ancillary:
                 raise OSError(errno.EADDRNOTAVAIL, "the node has no address of its own")
             for data in parts:
-                self._sockets[interface][1].sendmsg([data], self._ancillary[interface], 0, target)
+                self._sockets[interface].sock.sendmsg([data], self._ancillary[interface], 0, target)
         except OSError as error:
             self._failed(interface, error)
             return False
@@ -167,7 +183,7 @@ class Multicast:
         return self._reader.frames(now)
 
 
-def _bind_v4(sock: socket.socket, endpoints: Endpoints, index: int) -> None:
+def _bind_v4(sock: socket.socket, endpoints: Endpoints) -> None:
     sock.setsockopt(socket.IPPROTO_IP, datagrams.IP_MULTICAST_ALL, 0)
     sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
     sock.bind((endpoints.group, endpoints.port))

@@ -4,6 +4,15 @@ A member that has not received a change yet still uses the old endpoints (group,
 key. Frames are therefore sent and received with both, until the core (core/membership/path_change.py) reports that
 every member uses the new ones. The core sees each old link as an additional link of this member. Its frames are
 sealed here with the old key and link number.
+
+For example, an edit changes the UDP port on eth0, and reaches r1 first. If r1 simply switched, each member would take
+the other for dead. Instead:
+
+1. `apply` opens the new port, and keeps the old one as a *stage* (`OldEndpoints`). The core of r1 now has two links:
+   eth0 with the number 0, and the old eth0 with the number 1.
+2. r2 knows only link 0. So `outgoing` rewrites the frames of link 1 to link 0, and *seals* them again: it computes
+   their authentication code with the old key. `incoming` does the reverse for the frames of r2.
+3. r2 gets the edit, and is heard on the new port. `forget` then closes the old one.
 """
 
 from __future__ import annotations
@@ -40,6 +49,7 @@ class OldEndpoints:
 
     endpoints: Endpoints
     number: int
+    """Tells the links of this stage from those of other stages on the same interface."""
     heartbeats: Heartbeats
 
     def label(self, link: LinkName) -> LinkName:
@@ -48,13 +58,13 @@ class OldEndpoints:
 
     def outgoing(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> dict[LinkName, tuple[bytes, ...]]:
         """Convert frames for members that have only these endpoints and this key."""
-        return {
-            name: tuple(
-                wire.reseal(d, link, self.endpoints.key_id, self.endpoints.key) for d in datagrams[self.label(name)]
-            )
-            for link, name in enumerate(self.endpoints.links)
-            if self.label(name) in datagrams
-        }
+        endpoints = self.endpoints
+        converted = {}
+        for number, link in enumerate(endpoints.links):
+            parts = datagrams.get(self.label(link))
+            if parts is not None:
+                converted[link] = tuple(wire.reseal(part, number, endpoints.key_id, endpoints.key) for part in parts)
+        return converted
 
     def incoming(self, frame: Datagram, core: Config) -> Datagram | None:
         """Convert a received frame for the core.
@@ -63,12 +73,18 @@ class OldEndpoints:
         link and also receive it.
         """
         label = self.label(frame.interface)
-        if label not in core.interfaces or not (self.sealed(frame.data) or self._rotated(frame.data, core.keyring)):
+        if label not in core.interfaces:
             return None
-        link = frame.data[LINK]
+        if not (self.sealed(frame.data) or self._rotated(frame.data, core.keyring)):
+            return None
+
+        # A frame that was sent for another link must not get the number of the link on which it has arrived.
+        links = self.endpoints.links
+        sent_for = frame.data[LINK]
+        arrived_on = links.index(frame.interface) if frame.interface in links else NO_LINK
+        number = core.interfaces.index(label) if sent_for == arrived_on else NO_LINK
+
         key_id = core.keyring.send_id
-        here = self.endpoints.links.index(frame.interface) if frame.interface in self.endpoints.links else NO_LINK
-        number = core.interfaces.index(label) if link == here else NO_LINK
         data = wire.reseal(frame.data, number, key_id, core.keyring.keys[key_id])
         return Datagram(data, label, frame.at_ms, frame.source)
 
@@ -94,10 +110,13 @@ class StagedHeartbeats:
         self._endpoints = endpoints_of(desired)
         self.current = self._new_heartbeats(desired, self._endpoints)
         self._old: list[OldEndpoints] = []
+        """The stages, newest first."""
         self._count = 0
+        """The `OldEndpoints.number` of the latest stage."""
         self._errors: dict[str, Mapping[str, int]] = {}
         """Send errors of endpoints that are closed."""
-        self._listening = self._opening = False
+        self._listening = False
+        self._opening = False
         self._closing: set[asyncio.Task[None]] = set()
         self.core = desired.core
         """The core's configuration, with the links of all endpoints."""
@@ -124,9 +143,11 @@ class StagedHeartbeats:
             old = [self._new_old(self._endpoints, self.current), *self._old]
             text = "heartbeats also use the old endpoints until every member has the new configuration"
             ClusterLogger(logger, desired.config.cluster).info(text)
-        kept = [f for f in old if not new.reaches(f.endpoints, desired.core.keyring)][:OLD_MAX]
+
+        needed = [stage for stage in old if not new.reaches(stage.endpoints, desired.core.keyring)]
+        kept = needed[:OLD_MAX]
         await self._open(desired, new, current, kept)
-        self._end([f for f in old if f not in kept and f.heartbeats is not current])
+        self._end([stage for stage in old if stage not in kept and stage.heartbeats is not current])
 
     async def _open(
         self, desired: DesiredCluster, endpoints: Endpoints, current: Heartbeats, old: list[OldEndpoints]
@@ -171,21 +192,24 @@ class StagedHeartbeats:
         frames = self.current.drain(at_ms)
         if not self._old:
             return frames
-        received = [f for f in frames if not self._is_old(f.data)]
+
+        # Current and old sockets may receive the same frame. It is taken only from the one that it is meant for.
+        received = [frame for frame in frames if not self._is_old(frame.data)]
         for stage in self._old:
-            taken = (
-                stage.incoming(frame, self.core)
-                for frame in stage.heartbeats.drain(at_ms)
-                if not self._is_current(frame, stage)
-            )
-            received += [frame for frame in taken if frame is not None]
-        return tuple(sorted(received, key=lambda f: f.at_ms))
+            for frame in stage.heartbeats.drain(at_ms):
+                if self._is_current(frame, stage):
+                    continue
+                converted = stage.incoming(frame, self.core)
+                if converted is not None:
+                    received.append(converted)
+        return tuple(sorted(received, key=lambda frame: frame.at_ms))
 
     def send(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> bool:
         """Send a frame. Returns whether at least one interface or member address accepted all its parts."""
         if not self._old:
             return self.current.send(datagrams)
-        return any([heartbeats.send(out) for heartbeats, out in self._shares(datagrams)])
+        accepted = [heartbeats.send(share) for heartbeats, share in self._shares(datagrams)]
+        return any(accepted)
 
     def prepared(self, datagrams: Mapping[LinkName, tuple[bytes, ...]]) -> list[PreparedDatagram]:
         """Return the datagrams with which the guardian can send this frame."""
@@ -234,7 +258,7 @@ class StagedHeartbeats:
     @property
     def unicast_heard_ms(self) -> int | None:
         """When the latest unicast frame was received."""
-        heard = [h.unicast_heard_ms for h in self._all if h.unicast_heard_ms is not None]
+        heard = [heartbeats.unicast_heard_ms for heartbeats in self._all if heartbeats.unicast_heard_ms is not None]
         return max(heard, default=None)
 
     @property
@@ -285,6 +309,7 @@ class StagedHeartbeats:
         return not _opens(data, self.core.keyring) and any(stage.sealed(data) for stage in self._old)
 
     def _end(self, old: Sequence[OldEndpoints]) -> None:
+        """Close these stages in the background, and keep their error counts."""
         for stage in old:
             errors = stage.heartbeats.errors
             self._errors = {kind: _sum([self._errors.get(kind, {}), counts]) for kind, counts in errors.items()}

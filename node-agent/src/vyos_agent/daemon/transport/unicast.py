@@ -3,6 +3,8 @@
 All clusters of the daemon share one socket per IP version and port, because the kernel delivers a unicast datagram to
 one socket only. A kernel filter accepts only frames of these clusters, which are then sorted into one limited queue per
 cluster.
+
+`Unicast`, the *hub*, has those sockets. Each cluster gets a `UnicastPort` from it, with its targets and its queue.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ import ipaddress
 import logging
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
@@ -45,6 +48,7 @@ class UnicastPort:
         self.targets: Mapping[LinkName, tuple[str, ...]] = {}
         """The other members' addresses on each link."""
         self._links: dict[str, LinkName] = {}
+        """The link of each of those addresses."""
         self.heard_ms: int | None = None
         """When the latest unicast frame was received."""
         self.errors: collections.Counter[str] = collections.Counter()
@@ -53,7 +57,9 @@ class UnicastPort:
         """The source address and the interface for each target that has them."""
         self._hub = hub
         self._waking = False
+        """Whether a call of `wake` is scheduled."""
         self._failing: dict[str, str] = {}
+        """The errno name for each address to which the latest send failed."""
 
     @property
     def used(self) -> bool:
@@ -78,7 +84,8 @@ class UnicastPort:
 
     def send(self, link: LinkName, parts: Sequence[bytes]) -> bool:
         """Send a frame's parts to every address on a link. Returns whether all parts were sent to any address."""
-        return any([self._send(address, parts) for address in self.targets[link]])
+        accepted = [self._send(address, parts) for address in self.targets[link]]
+        return any(accepted)
 
     def send_error(self, link: LinkName) -> str | None:
         """Return the errno name if the latest send failed for every address on a link."""
@@ -146,6 +153,11 @@ class UnicastPort:
         return True
 
 
+class _Opened(NamedTuple):
+    sock: socket.socket
+    reader: datagrams.DatagramReader
+
+
 class Unicast:
     """The unicast sockets of all clusters. There is one per daemon, in the event loop's thread."""
 
@@ -154,7 +166,7 @@ class Unicast:
         self._ports: list[UnicastPort] = []
         self._receivers: dict[tuple[int, bytes], list[UnicastPort]] = {}
         """The clusters that use unicast, by UDP port and cluster ID."""
-        self._sockets: dict[SocketKey, tuple[socket.socket, datagrams.DatagramReader]] = {}
+        self._sockets: dict[SocketKey, _Opened] = {}
         self._logged: dict[SocketKey, str] = {}
         self._retry: asyncio.TimerHandle | None = None
 
@@ -180,16 +192,19 @@ class Unicast:
     def socket(self, version: int, port: int) -> socket.socket | None:
         """Return the socket for an IP version and port."""
         opened = self._sockets.get((version, port))
-        return opened[0] if opened is not None else None
+        return opened.sock if opened is not None else None
 
     def changed(self) -> None:
         """Open the sockets that the clusters need, close the others, and update the filters."""
         self._cancel_retry()
         self._receivers = {}
+        wanted: set[SocketKey] = set()
         for unicast_port in self._ports:
             if unicast_port.used:
                 self._receivers.setdefault((unicast_port.port, unicast_port.cluster_id), []).append(unicast_port)
-        wanted = {(_version(a), user.port) for user in self._ports for ips in user.targets.values() for a in ips}
+            for addresses in unicast_port.targets.values():
+                wanted.update((_version(address), unicast_port.port) for address in addresses)
+
         for key in self._sockets.keys() - wanted:
             self._drop(key)
         for key in wanted:
@@ -220,14 +235,15 @@ class Unicast:
         self.sort(clock.now())
 
     def _ensure_socket(self, key: SocketKey) -> None:
-        program = datagrams.of_clusters(user.cluster_id for user in self._ports if user.used and user.port == key[1])
+        version, port = key
+        program = datagrams.of_clusters(user.cluster_id for user in self._ports if user.used and user.port == port)
         if key in self._sockets:
-            socket_filter.attach(self._sockets[key][0], program)
+            socket_filter.attach(self._sockets[key].sock, program)
             return
-        sock = _bound(*key, program)
+        sock = _bound(version, port, program)
         reader = datagrams.DatagramReader()
         reader.add(UNICAST, sock)
-        self._sockets[key] = (sock, reader)
+        self._sockets[key] = _Opened(sock, reader)
         self._loop.add_reader(sock.fileno(), self._readable)
 
     def _drop(self, key: SocketKey) -> None:
