@@ -1,4 +1,8 @@
-"""Pass addresses, routes and rules to the address worker, and report the addresses that this node cannot hold."""
+"""Pass addresses, routes and rules to the address worker, and report the addresses that this node cannot hold.
+
+The core's `Hold` says what the kernel should have. The worker applies that in its own thread, and its result returns to
+the core as `Held`. The worker serves all clusters, and knows this one by its `AddressScope`.
+"""
 
 from __future__ import annotations
 
@@ -84,6 +88,7 @@ class AddressComponent(Component):
                         effect=FailoverEffect.RANKS_LOWER,
                         message=f"no interface of {me} is in the subnet of {text}: add the interface's name to it",
                     )
+
         for address, interface in self._occupied.items():
             hint = "remove it there, or take it out of the cluster"
             if interface == kube_proxy.INTERFACE:
@@ -105,19 +110,24 @@ class AddressComponent(Component):
     def _hold_uplinks(self) -> None:
         """Keep an owner's uplinks and their routes up, even while an edit leaves the owner without an address."""
         uplinks: dict[Macvlan, bool] = {}
-        for group in (group for group in self._member.desired.core.groups if group.uplinks):
+        for group in self._member.desired.core.groups:
+            if not group.uplinks:
+                continue
             reports = self._member.node.report().groups
             owns = any(report.name == group.name and report.state is State.OWNER for report in reports)
             lifetimes_ms = [self._lifetimes_ms[address] for address in group.addresses if address in self._lifetimes_ms]
             if owns or lifetimes_ms:  # a lifetime of 0 means that a restarted daemon may still adopt the group
-                uplinks |= {uplink.macvlan: owns or any(lifetimes_ms) for uplink in group.uplinks if uplink.macvlan}
+                is_served = owns or any(lifetimes_ms)
+                uplinks |= {uplink.macvlan: is_served for uplink in group.uplinks if uplink.macvlan}
         self._worker.hold_uplinks(self._scope, uplinks)
 
     def _protect(self) -> None:
+        """Give the worker the paths to the other members, which a group's routes and rules must not divert."""
         paths = (MemberPath(peer.member, peer.address, peer.source) for peer in self._member.peer_addresses())
         self._worker.protect(self._scope, frozenset(path for path in paths if not is_link_local(path.address)))
 
     def _named(self) -> frozenset[Address]:
+        """Return all shared addresses that the configuration names."""
         return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)
 
     def _find_occupied(self) -> Occupied:

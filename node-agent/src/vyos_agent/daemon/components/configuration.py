@@ -19,7 +19,7 @@ class ConfigurationComponent(Component):
     def __init__(self, member: LocalMember) -> None:
         self._member = member
         self._digests: dict[str, int] = {}
-        """The latest digest of each member, including this one."""
+        """The latest digest of each member, including this one; 0 if it is not known."""
         self._timer: asyncio.TimerHandle | None = None
         """Runs for GRACE_MS after a digest has changed."""
 
@@ -30,7 +30,8 @@ class ConfigurationComponent(Component):
         before = self._digests
         stated = node.digests()
         self._digests = {name: stated.get(name) or before.get(name, 0) for name in node.config.members}
-        if any(before.get(name) and before[name] != digest for name, digest in self._digests.items()):
+        was_edited = any(before.get(name) and before[name] != digest for name, digest in self._digests.items())
+        if was_edited:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer = asyncio.get_running_loop().call_later(GRACE_MS / 1000, self._end_grace)
@@ -40,6 +41,7 @@ class ConfigurationComponent(Component):
         differing = {name for name, digest in self._digests.items() if digest not in (0, self._digests.get(core.me))}
         if not differing or self._timer is not None:
             return
+
         report = self._member.node.report()
         living = differing - {peer.name for peer in report.peers if peer.state in AWAY}
         owners = {group.name: group.owner for group in report.groups if group.owner not in (None, core.me)}

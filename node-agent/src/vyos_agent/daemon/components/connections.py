@@ -1,4 +1,12 @@
-"""Configure the sync process to copy the conntrack entries of each group from its owner, and report its state."""
+"""Configure the sync process to copy the conntrack entries of each group from its owner, and report its state.
+
+The sync process is a child of the daemon, and knows nothing of elections. After each change, `_configure_process` gives
+it the whole picture: who owns each group, and how to reach that member. In the other direction, `_review` reads the
+process's reports, and passes on to the core which groups are in sync.
+
+Entries normally flow from the owner to the standbys. A *merge* is the exception: a member that loses a group without a
+handover, as at the end of a split brain, sends its entries to the new owner, which may lack them.
+"""
 
 from __future__ import annotations
 
@@ -50,6 +58,11 @@ class _Merge(NamedTuple):
     """Whether the group had two owners. If it did not, the next owner reports missing conntrack entries itself."""
 
 
+class _FailedMerge(NamedTuple):
+    reported_until_ms: int
+    cause: str
+
+
 class ConnectionComponent(Component):
     """The connection sync of one cluster."""
 
@@ -67,12 +80,15 @@ class ConnectionComponent(Component):
         self._definitions: dict[str, GroupSyncConfig] = {}
         self._in_sync: frozenset[str] = frozenset()
         self._listing = False
+        """The latest result of `_must_disarm` that the core has got."""
         self._lost: frozenset[str] = frozenset()
+        """The groups for which a loss of connections has been logged."""
         self._problems: list[Problem] = []
         self._merges: dict[str, _Merge] = {}
-        self._failed_merges: dict[str, tuple[int, str]] = {}
-        """For each group with a failed merge, the time until which the failure is reported, and its cause."""
-        self._limit = asyncio.get_running_loop().call_later(CATCH_UP_S, self._caught_up) if self.catching_up else None
+        self._failed_merges: dict[str, _FailedMerge] = {}
+        self._catch_up_timer: asyncio.TimerHandle | None = None
+        if self.catching_up:
+            self._catch_up_timer = asyncio.get_running_loop().call_later(CATCH_UP_S, self._caught_up)
         process.listeners.add(self._review)
 
     def configure(self) -> list[Event]:
@@ -88,7 +104,8 @@ class ConnectionComponent(Component):
             if notice.after in OWNING:
                 self._merges.pop(notice.group, None)
             elif notice.before in OWNING and notice.reason is not Reason.HANDED_OVER:
-                self._merges[notice.group] = _Merge(now() + round(MERGE_S * 1000), notice.reason is Reason.SETTLED)
+                until_ms = now() + round(MERGE_S * 1000)
+                self._merges[notice.group] = _Merge(until_ms, contested=notice.reason is Reason.SETTLED)
 
     def problems(self) -> list[Problem]:
         return self._problems
@@ -98,8 +115,8 @@ class ConnectionComponent(Component):
         return {name: self._state(name) or GroupState((self._id, name), owner) for name, owner in self._owners.items()}
 
     async def close(self, *, keep: bool) -> None:
-        if self._limit is not None:
-            self._limit.cancel()
+        if self._catch_up_timer is not None:
+            self._catch_up_timer.cancel()
         self._owners = {}
         self._process.listeners.discard(self._review)
         self._process.forget(self._id)
@@ -107,32 +124,36 @@ class ConnectionComponent(Component):
     def _configure_process(self) -> None:
         desired = self._member.desired
         peers = self._member.peer_addresses()
-        wanted = any(group.is_gateway for group in desired.core.groups)
         with_uplinks = (group.name for group in desired.core.groups if group.uplinks)
         self._histories = {name: self._histories.get(name, AddressHistory()) for name in with_uplinks}
-        reports = {group.name: group for group in self._member.node.report().groups} if wanted else {}
+
+        needs_reports = any(group.is_gateway for group in desired.core.groups)
+        reports = {group.name: group for group in self._member.node.report().groups} if needs_reports else {}
         groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
         self._owners = {group.name: group.owner for group in groups if group.members}
-        keys = tuple(key.secret for key in sorted(desired.keys.keys, key=lambda key: key.use != "send"))
+
+        sending_key_first = sorted(desired.keys.keys, key=lambda key: key.use != "send")
         sync_config = ClusterSyncConfig(
-            self._id,
-            desired.core.me,
-            desired.config.port,
-            keys,
-            tuple(peer.address for peer in peers),
-            groups,
-            desired.config.interfaces,
-            bool(desired.config.fast_takeover_ms),
-            any(group.is_gateway for group in desired.core.my_groups),
-            desired.config.ignored_chains,
+            id=self._id,
+            node=desired.core.me,
+            port=desired.config.port,
+            keys=tuple(key.secret for key in sending_key_first),
+            peers=tuple(peer.address for peer in peers),
+            groups=groups,
+            interfaces=desired.config.interfaces,
+            fast_takeover=bool(desired.config.fast_takeover_ms),
+            has_gateway=any(group.is_gateway for group in desired.core.my_groups),
+            ignored_chains=desired.config.ignored_chains,
         )
         self._process.configure(desired.config.cluster, sync_config)
+
         before = self._lost
         self._lost = frozenset(name for name, group in reports.items() if group.connections_lost)
         for name in self._lost - before:
             self._log(name).warning("connections may be lost, because this member was not in sync")
 
     def _group(self, group: Group, report: CoreGroupReport | None, peers: Sequence[PeerAddress]) -> GroupSyncConfig:
+        """Return a group's settings for the sync process. They have `members` only if its entries are copied."""
         sync = group.connection_sync
         sync_config = msgspec.structs.replace(
             self._definitions[group.name],
@@ -143,12 +164,14 @@ class ConnectionComponent(Component):
             sync_config = self._with_uplinks(sync_config, group, report)
         if sync is None or report is None:  # a member removed from the group has a report while it is still the owner
             return sync_config
+
         owner = self._member.desired.core.me if report.state in OWNING else report.owner
-        paths = tuple(
-            PeerPath(peer.address, peer.source, link.index if (link := self._links.get(peer.interface)) else 0)
-            for peer in peers
-            if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface)
-        )
+        paths = []
+        for peer in peers:
+            if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface):
+                link = self._links.get(peer.interface)
+                paths.append(PeerPath(peer.address, peer.source, link.index if link else 0))
+
         previous = self._owners.get(group.name)
         if previous is not None and owner == placeholder_name(wire_id(previous)):
             owner = previous  # it was removed from the spec, and its stream must go on until it has handed over
@@ -160,7 +183,7 @@ class ConnectionComponent(Component):
             owner=owner,
             owner_alias=placeholder_name(wire_id(owner)) if owner else None,
             epoch=report.epoch,
-            paths=paths,
+            paths=tuple(paths),
             merge=merge,
             without_copy=lacking if report.state in OWNING else self.catching_up,
         )
@@ -186,33 +209,36 @@ class ConnectionComponent(Component):
         return state if state is not None and state.owner == self._owners[name] else None
 
     def _end_merges(self) -> None:
-        self._failed_merges = {name: failure for name, failure in self._failed_merges.items() if now() < failure[0]}
+        """Forget the merges that have a result or have missed their deadline, and keep the failures for the status."""
+        self._failed_merges = {
+            name: failure for name, failure in self._failed_merges.items() if now() < failure.reported_until_ms
+        }
         for name, merge in list(self._merges.items()):
             state = self._process.states.get((self._id, name))
-            problem = state.merged.problem if state and state.merged.merge == merge.until_ms else LATE
+            problem = LATE  # unless the process has a result for this merge, which is "" for success
+            if state and state.merged.merge == merge.until_ms:
+                problem = state.merged.problem
             if problem != LATE or now() >= merge.until_ms:
                 del self._merges[name]
                 self._configure_process()
                 if problem and merge.contested:
-                    self._failed_merges[name] = now() + LOSS_REPORT_MS, problem
+                    self._failed_merges[name] = _FailedMerge(now() + LOSS_REPORT_MS, problem)
 
     def _must_disarm(self) -> bool:
         """Return whether a conntrack dump for any cluster disarms the fast takeover (docs/protocol.md [SYNC-17])."""
         return self._process.listing and bool(self._member.desired.config.fast_takeover_ms)
 
     def _review(self) -> None:
-        if self._listing != self._must_disarm():
-            self._listing = not self._listing
-            self._member.turn(Listing(self._listing))
+        """Pass the sync process's latest reports on to the core, the status and the log."""
+        must_disarm = self._must_disarm()
+        if must_disarm != self._listing:
+            self._listing = must_disarm
+            self._member.turn(Listing(must_disarm))
+
         self._end_merges()
         in_sync = frozenset(name for name in self._owners if (state := self._state(name)) and state.in_sync)
-        before = self._problems
-        self._problems = list(self._find_problems())
-        if before != self._problems:
-            self._member.problems_changed()
-        for problem in (problem for problem in self._problems if problem not in before and problem.group):
-            level = logging.INFO if problem.state == FailoverReason.NOT_IN_SYNC else logging.WARNING
-            self._log(problem.group).log(level, "%s: %s", problem.state, problem.message)
+        self._update_problems()
+
         for name in in_sync - self._in_sync:
             self._log(name).info("in sync with %s", self._owners[name])
         me = self._member.desired.core.me
@@ -221,6 +247,16 @@ class ConnectionComponent(Component):
         if in_sync != self._in_sync:
             self._in_sync = in_sync
             self._member.turn(InSync(in_sync))
+
+    def _update_problems(self) -> None:
+        before = self._problems
+        self._problems = list(self._find_problems())
+        if before != self._problems:
+            self._member.problems_changed()
+        for problem in self._problems:
+            if problem not in before and problem.group:
+                level = logging.INFO if problem.state == FailoverReason.NOT_IN_SYNC else logging.WARNING
+                self._log(problem.group).log(level, "%s: %s", problem.state, problem.message)
 
     def _caught_up(self) -> None:
         self.catching_up = False

@@ -1,4 +1,9 @@
-"""Ping the owner that the core selects, and record how long the owner's kernel takes to reply."""
+"""Ping the owner that the core selects, and record how long the owner's kernel takes to reply.
+
+With `spec.fastTakeover`, a standby takes over when these pings get no reply, long before the dead interval ends. This
+component starts one `PingThread` for the current owner, whose events go to the core. The histogram of the delays helps
+the user to choose the timeout.
+"""
 
 from __future__ import annotations
 
@@ -37,18 +42,22 @@ class FastTakeoverComponent(Component):
 
     def observe(self, notice: Notice) -> None:
         config = self._member.desired.config
-        if not isinstance(notice, Change) or not (config.fast_takeover_ms or self._thread):
+        is_in_use = bool(config.fast_takeover_ms) or self._thread is not None
+        if not isinstance(notice, Change) or not is_in_use:
             return
         report = self._member.node.fast_takeover()
         self._log_changes(report)
+
         # Address changes do not restart the pings, because a direct link may lose its address when the owner dies.
         settings = (report.pinged, config.fast_takeover_ms, config.interfaces) if report.pinged else None
         if settings == self._settings:
             self._update_addresses(report.pinged)
             return
+
         if self._thread is not None:
             self._thread.stop()
-        self._settings, self._thread = settings, self._new_thread() if settings else None
+        self._settings = settings
+        self._thread = self._new_thread() if settings else None
         self._update_addresses(report.pinged)
         if self._thread is not None:
             pings = OwnerPings(self._thread, config.fast_takeover_ms, self._record_silence)
@@ -65,12 +74,15 @@ class FastTakeoverComponent(Component):
             self._thread.stop()
 
     def _update_addresses(self, owner: str | None) -> None:
-        if self._thread is not None:
-            self._thread.addresses = {
-                peer.interface: (link.index, peer.source, peer.address)
-                for peer in self._member.peer_addresses()
-                if peer.member == owner and peer.interface and peer.source and (link := self._links.get(peer.interface))
-            }
+        if self._thread is None:
+            return
+        addresses = {}
+        for peer in self._member.peer_addresses():
+            if peer.member != owner or not peer.interface or not peer.source:
+                continue
+            if link := self._links.get(peer.interface):
+                addresses[peer.interface] = (link.index, peer.source, peer.address)
+        self._thread.addresses = addresses  # in one step, because the thread reads it
 
     def _record_silence(self, silence_ms: float) -> None:
         self._counts[bisect.bisect_left(BOUNDS_MS, silence_ms)] += 1

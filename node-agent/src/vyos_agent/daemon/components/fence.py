@@ -50,8 +50,10 @@ SO_MARK = 36
 UNUSED_MAC = b"\x02\x00\x00\x00\x00\x00"
 STALL_MS = 100
 """How late a renewal may be, if the intervals allow it. Set elements expire with the kernel's tick (4 ms at 250 Hz)."""
-RETRY_S, REMOVED_RETRY_S = 30.0, 1.0
-"""The retry delays after nft has failed, and after another program has removed the new table."""
+RETRY_S = 30.0
+"""The retry delay after nft has failed."""
+REMOVED_RETRY_S = 1.0
+"""The retry delay after another program has removed the new table."""
 REMOVED = "another program has removed the table"
 
 
@@ -96,7 +98,7 @@ class FenceComponent(Component):
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Hold):
-            self._fence.renew(filter(effect.lifetimes_ms.get, effect.lifetimes_ms))
+            self._fence.renew(address for address, lifetime_ms in effect.lifetimes_ms.items() if lifetime_ms)
         elif isinstance(effect, RenewFence):
             self._fence.renew(effect.addresses)
 
@@ -146,15 +148,19 @@ class NftablesFence:
         self._on_change = on_change
         self._clock = clock
         self._wanted: FenceTable | None = None
+        """The table that the kernel should have, or None for no table. `_work` runs until it equals `_loaded`."""
         self._known: TableState | None = ruleset.latest.get(self._table)
         """The state of the table when this daemon last loaded it, removed it, or noticed a change."""
         self._is_loading = False
+        """Whether nft is running, so that a change of the table may be this daemon's own."""
         self._loaded = None if self._known is None else FOREIGN
+        """The table that the kernel has, as far as this daemon knows; FOREIGN if its content is unknown."""
         self._keepalive_ms = 0
         self._renewed_ms: dict[Address, int] = {}
         self._sock: socket.socket | None = None
         self._task: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
+        """Ends the wait for a retry."""
         ruleset.listeners.add(self._tables_changed)
 
     @property
@@ -203,7 +209,8 @@ class NftablesFence:
         """Restore the table if a firewall has changed it, and remove a saved copy that is no longer wanted."""
         if not self._is_loading and tables.get(self._table) != self._known:
             self._log.warning("another program has changed the table of the fence: correcting it")
-            self._loaded, self._known = FOREIGN, tables.get(self._table)
+            self._loaded = FOREIGN
+            self._known = tables.get(self._table)
             self._begin()
 
     def _begin(self) -> None:
@@ -217,7 +224,10 @@ class NftablesFence:
             self._changed.clear()
             wanted = self._wanted
             began_ms = self._clock()
-            problem = fence_rules.unquotable(wanted) or await self._load(wanted)
+            problem = fence_rules.unquotable(wanted)
+            if not problem:
+                problem = await self._load(wanted)
+
             if not problem:
                 self._loaded = wanted
                 # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
@@ -226,8 +236,11 @@ class NftablesFence:
                 for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
                     self._send(address)
                 self._log.info("fence %s", "is up" if wanted else "is removed")
-            elif wanted is not None and self.is_stuck and not await self._load(None):
-                self._loaded = None
+            elif wanted is not None and self.is_stuck:  # remove the old table, which would block the addresses
+                removal_problem = await self._load(None)
+                if not removal_problem:
+                    self._loaded = None
+
             self._set_problem(f"nft: {problem}" if problem and wanted is not None else "")
             if problem and wanted is None:
                 break  # the host is shutting down or has no nft: nothing can be removed
@@ -264,9 +277,12 @@ class NftablesFence:
             self._on_change()
 
     def _send(self, address: Address) -> None:
+        """Send the packet that renews an address in the table."""
         link = self._find_link(address.interface)
         table = self._loaded
-        if not (link and table and address in table.addresses and (link.index, link.name) in table.links):
+        if link is None or table is None:
+            return
+        if address not in table.addresses or (link.index, link.name) not in table.links:
             return  # no rule exists yet; a new table contains the live addresses from the start
         assert self._sock is not None, "it is opened before a table is loaded"
         try:
@@ -288,8 +304,10 @@ class NftablesFence:
 def frame(address: str, mac: bytes) -> bytes:
     """Build an Ethernet frame with an empty IP packet to this address."""
     ip = ipaddress.ip_address(address)
+    ttl = 1
     if ip.version == 4:
-        head = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20, 0, 0, 1, PROTOCOL, 0, bytes(4), ip.packed)
-        return UNUSED_MAC + mac + struct.pack("!H", 0x0800) + head
-    head = struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, 1, bytes(16), ip.packed)
+        # Version 4 with a header of five words, and 20 bytes in all. The checksum and the source are 0.
+        head = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20, 0, 0, ttl, PROTOCOL, 0, bytes(4), ip.packed)
+        return UNUSED_MAC + mac + struct.pack("!H", announcer.ETH_P_IP) + head
+    head = struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, ttl, bytes(16), ip.packed)
     return UNUSED_MAC + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head

@@ -1,4 +1,8 @@
-"""Examine each gateway of this member, and report the results to the core."""
+"""Examine each gateway of this member, and report the results to the core.
+
+A gateway is a group that forwards its clients' traffic. For each, a `LocalGateway` inspects this node, compares it with
+the peers, and tests the owner. This component creates them, passes changes on to them, and collects their results.
+"""
 
 from __future__ import annotations
 
@@ -50,8 +54,9 @@ class GatewayComponent(Component):
                     self._member.problems_changed()  # the report lists the uplink addresses
         elif notice is Change.REPORT and (self._local_gateways or self._reported.gateways):
             report = self._member.node.report()
-            for group in (group for group in report.groups if group.name in self._local_gateways):
-                self._local_gateways[group.name].update(group, report.checks.get(group.name, {}))
+            for group in report.groups:
+                if group.name in self._local_gateways:
+                    self._local_gateways[group.name].update(group, report.checks.get(group.name, {}))
             self._publish()
 
     def problems(self) -> list[Problem]:
@@ -84,6 +89,7 @@ class GatewayComponent(Component):
             self._member.turn(examined)
 
     def _log_changes(self, before: list[Problem]) -> None:
+        """Log the problems that have ended, and then those that are new or have changed."""
         lasting = {(problem.group, problem.name, problem.state) for problem in self._problems}
         for problem in (*before, *self._problems):
             if problem.kind != ProblemKind.GATEWAY:

@@ -1,4 +1,8 @@
-"""Run the monitors and health checks of this member's groups, and report their results to the core."""
+"""Run the monitors and health checks of this member's groups, and report their results to the core.
+
+The results have three sources. `Monitors` pings addresses. `Checks` runs the periodic checks in its own thread. The
+*immediate* checks only need an interface's carrier, and are evaluated here after each link event.
+"""
 
 from __future__ import annotations
 
@@ -44,6 +48,7 @@ class HealthComponent(Component):
         self._owned: set[str] = set()
         self._ownerless: frozenset[str] = frozenset()
         self._rechecks: Mapping[str, int] = {}
+        """The number of the core's latest request to run each group's checks now. Each request is started once."""
 
     def configure(self) -> list[Checked]:
         config = self._member.desired.config
@@ -74,12 +79,12 @@ class HealthComponent(Component):
             if ownerless != self._ownerless:
                 self._ownerless = ownerless
                 self._checks.set_ownerless(ownerless)
-        if notice is Change.INTERFACES and self._read_carriers():
-            self._member.turn(self._all_results())
-        if isinstance(notice, Decided) and (owns := notice.after in OWNING) != (notice.before in OWNING):
-            (self._owned.add if owns else self._owned.discard)(notice.group)
-            if self._checks is not None:
-                self._checks.own(notice.group, owns=owns)
+        if notice is Change.INTERFACES:
+            has_changed = self._read_carriers()
+            if has_changed:
+                self._member.turn(self._all_results())
+        if isinstance(notice, Decided):
+            self._follow_ownership(notice)
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.config.node
@@ -107,6 +112,18 @@ class HealthComponent(Component):
         if self._checks is not None:
             self._checks.close()
 
+    def _follow_ownership(self, decision: Decided) -> None:
+        owned = decision.before in OWNING
+        owns = decision.after in OWNING
+        if owns == owned:
+            return
+        if owns:
+            self._owned.add(decision.group)
+        else:
+            self._owned.discard(decision.group)
+        if self._checks is not None:
+            self._checks.own(decision.group, owns=owns)
+
     def _effect(self, group: str, check: Check) -> FailoverEffect:
         if check.of_service:  # a tenant's pods must neither raise an alarm nor hold a rollout back
             return FailoverEffect.NONE
@@ -131,7 +148,8 @@ class HealthComponent(Component):
         self._carriers = {}
         for group, check in self._configured():
             if isinstance(check.probe, LinkProbe) and check.immediate and check.runs_on(config.node):
-                problem = self._carriers[group, check.name] = probes.link(check.probe, self._links.get)
+                problem = probes.link(check.probe, self._links.get)
+                self._carriers[group, check.name] = problem
                 log = ClusterLogger(logger, f"{config.cluster}/{group}")
                 if problem and problem != before.get((group, check.name)):
                     log.warning("check %s fails: %s", check.name, problem)
@@ -140,6 +158,7 @@ class HealthComponent(Component):
         return self._carriers != before
 
     def _all_results(self) -> Checked:
+        """Return the verdicts of the periodic and the immediate checks. A check for other nodes counts as passed."""
         results = {group: dict(verdicts) for group, verdicts in self._results.items()}
         for group, check in self._configured():
             if check.immediate or not check.runs_on(self._member.desired.config.node):

@@ -1,4 +1,14 @@
-"""Run the administrator's hooks when a group moves, and delay its addresses while before-acquire runs."""
+"""Run the administrator's hooks when a group moves, and delay its addresses while before-acquire runs.
+
+This component decides which hook is due, and `Hooks` runs the executables. For one group, the order is:
+
+    standby          once, if this member starts as a standby
+    before-acquire   when the group is offered to this member in a handover, or else when it claims the group
+    acquire          when the core reports `Acquired`; `AcquireRepeats` runs it again, for example after a failure
+    release          when it loses the group, or when the offer for which before-acquire ran is withdrawn
+
+The hook conflict runs when another host replies for one of the addresses.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +55,8 @@ class HookComponent(Component):
 
     def configure(self) -> tuple[()]:
         core = self._member.desired.core
-        previous = {name: self._addresses[name] for name in self._addresses.keys() & {*self._claims, *self._offers}}
+        unreleased = {*self._claims, *self._offers}
+        previous = {name: addresses for name, addresses in self._addresses.items() if name in unreleased}
         self._addresses = previous | {group.name: group.addresses for group in core.groups}
         self._started &= {group.name for group in core.my_groups}
         return ()
@@ -58,7 +69,8 @@ class HookComponent(Component):
                 before = self._offers
                 self._offers = offers
                 for group, offer in before.items():
-                    if group not in offers and group not in self._claims and group in self._preparations:
+                    is_withdrawn = group not in offers and group not in self._claims
+                    if is_withdrawn and group in self._preparations:
                         self._release(group, Offer(offer.epoch, Reason.CANCELLED, offer.peer))
                 for group, offer in offers.items():
                     self._prepare(group, offer)
@@ -90,6 +102,7 @@ class HookComponent(Component):
 
     def unprepared(self) -> list[str]:
         running = [name for name, preparation in self._preparations.items() if not preparation.done()]
+        # The core must know in advance that a group has to wait, so those whose hook has not begun are listed too.
         groups = self._member.desired.core.groups if self._programs.delays_addresses else ()
         begun = {*self._preparations, *self._claims}
         return running + [group.name for group in groups if group.name not in begun]
@@ -136,6 +149,7 @@ class HookComponent(Component):
         return {"AGAIN": "1", "RETRY": "1" if self._acquired[group].failure else "0"}
 
     def _find_suspects(self) -> None:
+        """Report the members that may have run their own acquire hook: those that are unheard, or claim the group."""
         unheard = {peer.name for peer in self._member.node.peers() if peer.state in AWAY}
         for group in self._member.desired.core.groups:
             if group.name in self._acquired:

@@ -49,8 +49,11 @@ class Journal(Component):
         peer = decision.peer
         reason = decision.reason
         log = ClusterLogger(logger, f"{desired.config.cluster}/{group}", epoch=epoch, peer=peer, reason=reason)
-        details = [reason.value, f"epoch {epoch}", *([peer] if peer else [])]
+        details = [reason.value, f"epoch {epoch}"]
+        if peer:
+            details.append(peer)
         log.info("%s -> %s (%s)", decision.before, decision.after, ", ".join(details))
+
         self.transitions.decided(decision)
         heard_ms = None if peer is None else self._member.node.last_heard_ms(peer)
         self._history.decided(decision, MoveContext(now(), wall_ms(), desired.core.addresses_of(group), heard_ms))

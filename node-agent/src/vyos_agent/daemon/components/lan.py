@@ -1,4 +1,12 @@
-"""Announce the addresses on the LAN, and find out whether other hosts reply for them."""
+"""Announce the addresses on the LAN, and find out whether other hosts reply for them.
+
+This component connects one cluster to the daemon's `Announcer` and `Prober`:
+
+* It sends the announcements that the core asks for: `Announce` at once, `AnnounceAgain` within the packet budget.
+* For `AskLan`, it probes addresses before they are added. The `AddressRecord` decides whose replies count.
+* `AddressChecks` regularly checks who replies for each address. Its failures become problems in the status.
+* As an owner, it *teaches* the switches on which port each virtual MAC address is.
+"""
 
 from __future__ import annotations
 
@@ -67,8 +75,11 @@ class LanComponent(Component):
         self._in_use: dict[Address, bytes] = {}
         """The shared addresses that the latest probe found on other hosts, with the MAC address of each host."""
         self._sources: Mapping[str, Mapping[str | None, str]] = {}
+        """The source address of each peer's heartbeats, by peer and interface."""
         self._without_macvlan: Collection[Macvlan] = ()
+        """The macvlans that cannot be used. Their addresses are announced with the real MAC address."""
         self._timer: asyncio.TimerHandle | None = None
+        """The next run of `_teach`, while this member holds a virtual MAC address."""
         self._recent: dict[tuple[Address, bool], int] = {}
         """When each address was last seen in an announcement (True) or in another request (False)."""
         self._address_checks = AddressChecks(
@@ -92,7 +103,10 @@ class LanComponent(Component):
     def perform(self, effect: Effect, at_ms: int) -> None:
         # The clock is read again, because the process may have been stopped since the turn began ([LEASE-5]).
         if isinstance(effect, Announce) and self._member.may_hold(now()):
-            sent = [address for address in effect.addresses if self._announce(address, with_reply=effect.with_reply)]
+            sent = []
+            for address in effect.addresses:
+                if self._announce(address, with_reply=effect.with_reply):
+                    sent.append(address)
             self._member.notify(Announced(sent))
         elif isinstance(effect, AnnounceAgain):
             for address in effect.addresses:
@@ -131,6 +145,7 @@ class LanComponent(Component):
                 message=f"{address.ip} belongs to {mac.hex(':')} on the LAN, so {core.me} does not add it: {hint}",
                 cause=mac.hex(":"),
             )
+
         failures = self._address_checks.failures
         for address in core.addresses:
             if address.scoped in failures:
@@ -158,6 +173,7 @@ class LanComponent(Component):
         return [peer.name for peer in self._member.node.peers() if peer.state in AWAY]
 
     def _yields_to(self, address: Address, mac: bytes, by_proxy: bool) -> bool:
+        """Return whether a reply keeps this member from adding an address ([ELECT-22]). This is a `ReplyFilter`."""
         ignores_members = by_proxy or self._member.node.outranks_unheard(address, now())
         return self._record.yields_to(address, mac, unheard=[] if ignores_members else self._unheard())
 
@@ -169,7 +185,7 @@ class LanComponent(Component):
 
     def _announce(self, address: Address, *, with_reply: bool = True) -> bool:
         if address.mac:
-            self._recent[address, True] = now()
+            self._recent[address, True] = now()  # so that `_on_used` ignores a reflection of this announcement
         if address.macvlan in self._without_macvlan:
             address = dataclasses.replace(address, mac=None)
         return self._announcer.announce(address, with_reply=with_reply)
@@ -188,12 +204,15 @@ class LanComponent(Component):
             self._timer = asyncio.get_running_loop().call_later(0, self._teach)  # runs once for a batch of replies
 
     def _teach(self) -> None:
+        """Send a frame from each virtual MAC address that this member serves, and repeat that while it holds any."""
         uplinks = {group.name: group.uplinks for group in self._member.desired.core.groups}
         report = self._member.node.report()
-        groups = (group for group in report.groups if group.addresses)
-        held = {
-            (group.state, link) for group in groups for link in macvlans(*group.addresses, *uplinks.get(group.name, ()))
-        }
+        held = set()
+        for group in report.groups:
+            if group.addresses:
+                for macvlan in macvlans(*group.addresses, *uplinks.get(group.name, ())):
+                    held.add((group.state, macvlan))
+
         self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach) if held else None
         for state, macvlan in held:
             serving = state in (State.OWNER, State.ASKING) and macvlan not in self._without_macvlan
@@ -203,6 +222,7 @@ class LanComponent(Component):
                 self._announcer.teach_switches(macvlan)
 
     def _probed(self, asked: tuple[Address, ...], duplicates: Mapping[Address, bytes]) -> None:
+        """Record the result of an `AskLan`, and pass it to the core."""
         known = self._in_use
         self._in_use = {address: mac for address, mac in known.items() if address not in asked}
         for address, mac in duplicates.items():

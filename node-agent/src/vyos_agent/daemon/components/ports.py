@@ -1,4 +1,8 @@
-"""Ask the neighbors on the links that the core doubts, and log what it concludes."""
+"""Ask the neighbors on the links that the core doubts, and log what it concludes.
+
+When heartbeats get lost, the members find the damaged port by comparing how well other hosts on that LAN reply to each
+of them. Each `AskNeighbors` starts one *round* of ARP or NDP requests, whose result returns as `NeighborsReplied`.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +62,7 @@ class PortComponent(Component):
         members = Members(
             addresses={ipaddress.ip_address(source).packed for source in sources},
             macs={mac for peer in peers for mac in peer.macs},
+            # A frame has room for MACS_MAX addresses, so a full list may be cut off.
             are_known=all(0 < len(peer.macs) < MACS_MAX for peer in peers if peer.state not in AWAY),
         )
         try:

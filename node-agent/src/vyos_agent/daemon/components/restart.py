@@ -1,4 +1,8 @@
-"""Record which groups this member serves alone, and report them to the core after a short restart ([ADOPT-8])."""
+"""Record which groups this member serves alone, and report them to the core after a short restart ([ADOPT-8]).
+
+A daemon that starts and hears no peer normally waits for initDeadInterval before it claims a group. If its peers were
+already dead before the restart, that wait only prolongs the outage. So a *sole owner* keeps a record on disk.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +52,9 @@ class RestartComponent(Component):
         groups |= self._groups.intersection(group.name for group in reports if group.reason is Reason.LEAVING)
         if not groups and any(group.state is State.LISTENING for group in reports):
             return  # the previous run's record still applies, if this one is restarted too
-        if groups != self._groups or (groups and self._timer is None):
+
+        must_start_refreshing = bool(groups) and self._timer is None
+        if groups != self._groups or must_start_refreshing:
             self._groups = groups
             self._save()
 
@@ -64,6 +70,7 @@ class RestartComponent(Component):
         self._state.save_sole_ownership(self._member.desired.core.cluster_id, self._present() if self._groups else None)
 
     def _present(self) -> SoleOwnership:
+        """Return the record as of now. Its carrier counts show the next run whether a link was down in between."""
         desired = self._member.desired
         names = {*desired.config.interfaces, *(address.interface for address in desired.core.addresses)}
         links = filter(None, map(self._links.get, names))

@@ -54,9 +54,12 @@ class RoutingComponent(Component):
         self._links = links
         self._addresses = addresses
         self._try_again = try_again
+        # The errors in the address worker's latest result.
         self._latest: ObjectErrors = {}
+        """The rejected routes and rules, by group. Groups that were not tried are missing."""
         self._macvlans: Mapping[Macvlan, str] = {}
         self._conflicts: Mapping[KernelObject, str] = {}
+
         self._since_ms: dict[str, int] = {}
         """When each group's current errors began."""
         self._failures: dict[str, _Failure] = {}
@@ -70,7 +73,8 @@ class RoutingComponent(Component):
         self._backoffs = {group.name: self._backoffs[group.name] for group in groups if group.name in self._backoffs}
         if self._review_timer is None:
             self._review_later()
-        return [ObjectsRejected(frozenset(self._failures))] if self._update_failures() else []
+        has_changed = self._update_failures()
+        return [ObjectsRejected(frozenset(self._failures))] if has_changed else []
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
@@ -130,21 +134,35 @@ class RoutingComponent(Component):
         before = self._failures
         self._failures = {}
         for group in self._member.desired.core.groups:
-            name = group.name
             known = before.get(group.name)
-            errors = self._current_errors(group)
-            backoff = self._backoffs.setdefault(name, FailureBackoff())
-            untried = name not in self._latest
-            if known and untried and not known.untried:
-                backoff.fail(now())
-            if known and untried and known.circumstances == self._circumstances(group) and backoff.active(now()):
-                errors |= {obj: error for obj, error in known.errors.items() if not isinstance(obj, Macvlan)}
-            if errors and (known is not None or now() >= self._since_ms.get(name, now()) + GRACE_MS - 1):
-                self._failures[name] = _Failure(errors, self._circumstances(group), untried)
-                for obj in errors.keys() - (known.errors if known else {}).keys():
-                    log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{name}")
-                    log.warning("cannot add %s: %s; trying again", obj.text, errors[obj])
+            failure = self._next_failure(group, known)
+            if failure is None:
+                continue
+            self._failures[group.name] = failure
+
+            logged = known.errors if known else {}
+            for obj in failure.errors.keys() - logged.keys():
+                log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{group.name}")
+                log.warning("cannot add %s: %s; trying again", obj.text, failure.errors[obj])
         return self._failures != before
+
+    def _next_failure(self, group: Group, known: _Failure | None) -> _Failure | None:
+        """Return the failure to report for a group, given the `known` one. This may start the group's back-off."""
+        errors = self._current_errors(group)
+        backoff = self._backoffs.setdefault(group.name, FailureBackoff())
+        untried = group.name not in self._latest
+
+        if known and untried:
+            if not known.untried:  # this member has just lost the group
+                backoff.fail(now())
+            is_remembered = known.circumstances == self._circumstances(group) and backoff.active(now())
+            if is_remembered:
+                errors |= {obj: error for obj, error in known.errors.items() if not isinstance(obj, Macvlan)}
+        if not errors:
+            return None
+
+        is_in_grace = known is None and now() < self._since_ms.get(group.name, now()) + GRACE_MS - 1
+        return None if is_in_grace else _Failure(errors, self._circumstances(group), untried)
 
     def _current_errors(self, group: Group) -> dict[KernelObject | Macvlan, str]:
         """Return the group's errors in the address worker's latest result."""
