@@ -68,6 +68,8 @@ check-files: setup
 	$(BIN)/ruff check .
 	$(BIN)/python -m hack.assignments
 	$(BIN)/lint-imports
+	@# nothing imports from a test_*.py: what tests share belongs in a support module or in conftest.py
+	! grep -rnP --include='*.py' '^\s*(from|import) (?!aiohttp)[\w., ]*\btest_' tests benchmarks hack testbed
 	$(BIN)/python -m hack.generate --check
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	$(BIN)/python -m hack.mutants --check

@@ -22,6 +22,15 @@ from testbed.machines import nodes
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATORS, Product
 from testbed.shell import TestbedError, Unavailable
 
+# pytest shows the values in a failed `assert` only in tests, in conftest.py, and in these helpers
+pytest.register_assert_rewrite(
+    "cli.converting",
+    "daemon.support.address_worker",
+    "daemon.support.lan_links",
+    "documents.running",
+    "e2e.example_gateway",
+)
+
 # `make test` uses fixed seeds, so that its results are reproducible. `make
 # explore` (hack/explore.py) uses new seeds.
 settings.register_profile("fixed", derandomize=True, database=None, deadline=None)

@@ -138,3 +138,7 @@ def token(api: ApiServer, bound_to: str = "", *, namespace: str = AGENT_NAMESPAC
     bound = {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": bound_to}} if bound_to else {}
     path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
     return str(json.loads(api.request("POST", path, {"spec": bound}))["status"]["token"])
+
+
+def release(api: ApiServer, verb: str, *more: str) -> str:
+    return helm(verb, NAME, str(CHART), f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={api.kubeconfig}", *more)

@@ -7,18 +7,16 @@ rights only. At the end the objects must be unchanged.
 from __future__ import annotations
 
 import base64
-import json
-import ssl
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import httpx2
 import pytest
 
 from chart import api_requests, helm
+from chart.accounts import AccountClient, account_client
 from chart.api_requests import CLUSTER, STATUS, Try, core, group
 from chart.helm import AGENT_NAMESPACE, RELEASE_NAMESPACE
 from testbed.apiserver import ApiServer
@@ -54,23 +52,6 @@ STATUS_BEFORE = {
 
 
 @dataclass(frozen=True)
-class AccountClient:
-    """A client with a token, or without one."""
-
-    client: httpx2.Client
-
-    def send(self, attempt: Try, **query: str) -> httpx2.Response:
-        """Make the request, and return the server's answer."""
-        content = json.dumps(attempt.body) if attempt.body is not None else None
-        return self.client.request(
-            attempt.method,
-            self.client.base_url.join(attempt.path).copy_merge_params(query),
-            content=content,
-            headers={"Content-Type": attempt.content},
-        )
-
-
-@dataclass(frozen=True)
 class Clients:
     """The administrator, and the clients whose requests must be refused."""
 
@@ -89,17 +70,6 @@ class Clients:
             for account in ("managedFields", "resourceVersion"):
                 thing["metadata"].pop(account, None)
         return bodies
-
-
-@contextmanager
-def account_client(api: ApiServer, token: str = "", *, admin: bool = False) -> Iterator[AccountClient]:
-    tls = ssl.create_default_context(cafile=str(api.ca_file))
-    if admin:
-        folder = Path(api.kubeconfig).parent
-        tls.load_cert_chain(folder / "admin.crt", folder / "admin.key")
-    headers = {"Authorization": f"Bearer {token}"} if token else {}
-    with httpx2.Client(base_url=api.url, headers=headers, verify=tls, trust_env=False, timeout=20) as client:
-        yield AccountClient(client)
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from chart.helm import AGENT_NAMESPACE, CHART, NAME, RELEASE_NAMESPACE, VALUES, helm, one, render
+from chart.helm import AGENT_NAMESPACE, CHART, NAME, RELEASE_NAMESPACE, VALUES, helm, one, release, render
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.programs import bins
@@ -25,10 +25,6 @@ def api() -> Iterator[ApiServer]:
 def notes(api: ApiServer) -> str:
     """Return the notes that helm prints after the installation."""
     return release(api, "install", "--create-namespace")
-
-
-def release(api: ApiServer, verb: str, *more: str) -> str:
-    return helm(verb, NAME, str(CHART), f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={api.kubeconfig}", *more)
 
 
 def namespaces(api: ApiServer) -> set[str]:

@@ -15,9 +15,9 @@ import httpx2
 import pytest
 
 from chart import api_requests, helm
+from chart.accounts import AccountClient, account_client
 from chart.api_requests import Try, core
 from chart.helm import AGENT_NAMESPACE
-from chart.test_fences import AccountClient, account_client
 from testbed.apiserver import ApiServer
 from testbed.shell import wait
 from vyos_cluster.connect import agent_pod as asked

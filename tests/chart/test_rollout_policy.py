@@ -8,8 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from chart import helm
-from chart.helm import AGENT_NAMESPACE
-from chart.test_release import release
+from chart.helm import AGENT_NAMESPACE, release
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.product import Manifest

@@ -58,3 +58,17 @@ def manifest(wanted: list[dict[str, Any]], /, name: str = "edge", **status: Any)
 def cluster(wanted: list[dict[str, Any]], /, **status: Any) -> VyosCluster:
     """Return the same resource as the commands use it."""
     return v1alpha1.parse(manifest(wanted, **status))
+
+
+def two(owner: str | None, one: Any, two: Any, recorded: str | None = None, **group: Any) -> VyosCluster:
+    """Return a cluster with the primary r1 and the secondary r2.
+
+    `one` and `two` are their states, optionally with problems.
+    """
+    entries = []
+    for name, message in (("r1", one), ("r2", two)):
+        if message is not None:
+            state, *problems = message if isinstance(message, tuple) else (message,)
+            entries.append(entry(name, state, owner, *problems))
+    last_owner = recorded or owner
+    return cluster([spec("r1", "r2", **group)], groups=[record(last_owner)] if last_owner else [], nodes=entries)

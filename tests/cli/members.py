@@ -12,7 +12,8 @@ from typing import Any
 
 import msgspec
 
-from vyos_api.agent.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import ClusterReport, Count, GroupReport, Report, ReportAnswer, StatusAnswer
+from vyos_cluster.views.explanation import Explanation
 
 IPSEC = ("192.168.0.123/24/eth0", "ipsec.service")
 MONITOR = "192.0.2.254"
@@ -110,3 +111,18 @@ def daemon(path: Path, **answers: Mapping[str, Any]) -> Iterator[Daemon]:
         finally:
             server.shutdown()
             thread.join()
+
+
+def explained(status: StatusAnswer) -> Explanation:
+    return Explanation(status.node, status.clusters[0], status.clusters[0].groups[0])
+
+
+def reported(*clusters: ClusterReport, revision: int = 1) -> dict[str, Any]:
+    answer: dict[str, Any] = msgspec.to_builtins(ReportAnswer(Report(revision, "R1", "0.1.0", "i", clusters, ())))
+    return answer
+
+
+def owned(owner: str | None, state: str, revision: int = 1) -> dict[str, Any]:
+    group = GroupReport("cluster", state, owner, 7, 1, None, (), ())
+    none = Count(0, 0)
+    return reported(ClusterReport("edge", "uid", 1, (group,), none, none, none, ()), revision=revision)

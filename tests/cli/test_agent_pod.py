@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cli.test_resource import two
+from cli.clusters import two
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 

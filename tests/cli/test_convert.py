@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner, Result
 
 from cli.conftest import Golden
+from cli.converting import error_at
 from vyos_api.manifests import yaml_writer
 from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.v1alpha1 import parse
@@ -138,13 +139,6 @@ INVALID = [
     (f"set cluster pre-shared-secret x\n{GROUP}", "1:5"),
     (f"{BASE}set cluster group h\n", "6:19"),
 ]
-
-
-def error_at(place: str, done: Result) -> str:
-    """Return the first error at a position, after checking that the conversion has failed."""
-    lines = [line for line in done.stderr.splitlines(keepends=True) if line.startswith(place)]
-    assert (done.exit_code, done.stdout, bool(lines)) == (1, "", True), (place, done.stderr)
-    return lines[0]
 
 
 def test_golden_import_errors(golden: Golden) -> None:

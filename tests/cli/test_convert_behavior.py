@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from typer.testing import Result
 
-from cli.test_convert_vrrp import KEEPALIVED, VYOS, accepted, convert, run
+from cli.converting import VYOS, accepted, backup, convert, instance, pair, run, tracked
 
 SET = "set high-availability vrrp"
 WRAPPER = "/opt/vyatta/sbin/vyatta-cfg-cmd-wrapper"
@@ -21,20 +21,6 @@ def _in_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def instance(options: str = "", number: int = 0, interface: str = "eth0") -> str:
-    """Return an instance whose options begin in line 4. The first is called A."""
-    text = KEEPALIVED.replace("A {", f"A{number or ''} {{").replace("0.1/", f"{number}.1/").replace("eth0", interface)
-    return text.replace("  virtual_ip", f"{options}\n  virtual_ip")
-
-
-def backup(text: str) -> str:
-    return text.replace("priority 150", "priority 100")
-
-
-def pair(first: str, second: str | None = None, *options: str) -> Result:
-    return convert(Path(), first, None if second is None else backup(second), *options)
-
-
 def group(done: Result) -> dict[str, Any]:
     return dict(accepted(done)["groups"][0])
 
@@ -42,11 +28,6 @@ def group(done: Result) -> dict[str, Any]:
 def noted(done: Result, place: str) -> bool:
     """Return whether a note is about this line, such as r1:4."""
     return f"{place}:" in done.stderr
-
-
-def tracked(script: str, options: str = "", name: str = "s") -> str:
-    """Return an instance that tracks a script in line 5."""
-    return instance(f"track_script {{\n{name}\n}}") + f'vrrp_script {name} {{\nscript "{script}"\n{options}\n}}\n'
 
 
 SYNC_GROUP = "vrrp_sync_group S {\ngroup { A A1 }\n}\n"

@@ -10,8 +10,7 @@ import pytest
 import yaml
 from typer.testing import CliRunner, Result
 
-from cli.test_convert_behavior import instance, pair, tracked
-from cli.test_convert_vrrp import VYOS, accepted, run
+from cli.converting import VYOS, accepted, instance, pair, run, tracked
 from documents import reading
 from testbed.lan.routers import START_S, lan
 from testbed.lan.waiting import wait

@@ -12,26 +12,12 @@ import pytest
 import yaml
 from hypothesis import given
 from hypothesis import strategies as st
-from typer.testing import CliRunner, Result
 
 from cli.conftest import Golden
-from cli.test_convert import error_at
-from vyos_cluster.__main__ import app
-from vyos_cluster.linting import manifest_lint
+from cli.converting import KEEPALIVED, VYOS, accepted, convert, error_at, run
 
 CASES = Path(__file__).parent / "vrrp_cases"
 """Configurations of two or three routers, NAME.NODE.*, and the expected spec, NAME.yaml."""
-
-
-def run(*arguments: str, stdin: str = "") -> Result:
-    return CliRunner().invoke(app, ["convert", *arguments], input=stdin)
-
-
-def accepted(done: Result) -> dict[str, Any]:
-    """Return the spec of a successful conversion, after `lint` has accepted it."""
-    assert done.exit_code == 0, done.output
-    assert [f.line() for f in manifest_lint.check([("out", done.stdout)]) if f.level == manifest_lint.ERROR] == []
-    return dict(yaml.safe_load(done.stdout)["spec"])
 
 
 def test_golden_vrrp_notes(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -53,18 +39,6 @@ def test_link_local_address_of_several_instances(tmp_path: Path) -> None:
     assert [group["services"] for group in spec["groups"]] == [["fe80::1/64/eth0"], ["fe80::1/64/eth1"]]
 
 
-KEEPALIVED = """vrrp_instance A {
-  interface eth0
-  priority 150
-  virtual_ipaddress {
-    10.0.0.1/24
-  }
-}
-"""
-VYOS = """set high-availability vrrp group A interface eth0
-set high-availability vrrp group A address 10.0.0.1/24
-set high-availability vrrp group A priority 150
-"""
 BRACES = "interface eth0\naddress 10.0.0.1/24\npriority 150\n"
 
 
@@ -72,13 +46,6 @@ BRACES = "interface eth0\naddress 10.0.0.1/24\npriority 150\n"
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     return tmp_path
-
-
-def convert(folder: Path, first: str, second: str | None = None, *options: str) -> Result:
-    """Convert the configurations of r1 and r2. By default, r2 differs by its priority."""
-    (folder / "r1").write_text(first)
-    (folder / "r2").write_text(first.replace("priority 150", "priority 100") if second is None else second)
-    return run("r1=r1", "r2=r2", *options)
 
 
 def services(spec: dict[str, Any]) -> list[str]:

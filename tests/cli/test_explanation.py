@@ -5,10 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from cli.conftest import Golden
-from cli.members import group, row, seen
+from cli.members import explained, group, row, seen
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.views import from_daemon, status_report
-from vyos_cluster.views.explanation import Explanation
 
 OWNER, STANDBY = row("r1", "Owner", monitors=1), row("r2", "Standby", monitors=1)
 SILENT = row("r2", None, candidate=False)
@@ -23,10 +22,6 @@ def view(node: str, owner: str | None, *rows: Any, peer: str = "Alive", **fields
         "r2" if node == "r1" else "r1": peer,
     }
     return seen(node, group(owner, *rows, **fields), **cluster)
-
-
-def explained(status: StatusAnswer) -> Explanation:
-    return Explanation(status.node, status.clusters[0], status.clusters[0].groups[0])
 
 
 CASES = {

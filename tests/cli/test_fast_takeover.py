@@ -6,8 +6,7 @@ import msgspec
 import pytest
 
 from cli.clusters import cluster, entry, record, spec
-from cli.members import group, row, status
-from cli.test_explanation import explained
+from cli.members import explained, group, row, status
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.linting import manifest_lint
 from vyos_cluster.views import from_daemon, from_resource, status_report

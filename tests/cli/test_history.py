@@ -13,8 +13,7 @@ from click.testing import Result
 from typer.testing import CliRunner
 
 from cli.conftest import Golden
-from cli.members import Daemon, daemon
-from cli.test_member_commands import owned
+from cli.members import Daemon, daemon, owned
 from vyos_agent.daemon.telemetry.history import MoveKind, Step
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import history

@@ -13,8 +13,7 @@ from click.testing import Result
 from typer.testing import CliRunner
 
 from api.client import Client
-from cli.clusters import condition, entry, manifest, record, spec
-from cli.test_resource import two
+from cli.clusters import condition, entry, manifest, record, spec, two
 from testbed.apiserver import ApiServer
 from testbed.programs.bins import bins
 from vyos_cluster.__main__ import app

@@ -12,10 +12,11 @@ import pytest
 import yaml
 from hypothesis import given
 from hypothesis import strategies as st
-from typer.testing import CliRunner, Result
+from typer.testing import CliRunner
 
 from api import cases, objects
 from cli.conftest import Golden
+from cli.linting import CLEAN, CLUSTER, SECRET, run
 from sim.checks import bounds
 from vyos_agent.daemon.config import standalone_config
 from vyos_agent.daemon.config.configure_request import apart
@@ -27,38 +28,10 @@ from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output.diagnostics import printable
 
 ROOT = Path(__file__).resolve().parents[2]
-SECRET = """apiVersion: v1
-kind: Secret
-metadata: {name: edge-psk, namespace: vyos-cluster}
-stringData: {secret: "S3cr#t-of-the-test"}
----
-"""
-CLUSTER = """apiVersion: cluster.vyos.io/v1alpha1
-kind: VyosCluster
-metadata: {name: edge}
-spec:
-  interfaces: [eth0, eth1]
-  keepaliveInterval: 1s
-  deadInterval: 6s
-  preSharedSecret:
-    secretKeyRef: {name: edge-psk, key: secret}
-  groups:
-    - name: g
-      primary: node1
-      secondaries: [node2, node3]
-      services:
-        - 192.168.0.123/24/eth0
-        - fe80::1/64/eth0
-"""
-CLEAN = SECRET + CLUSTER
 SIX = CLEAN.replace("[eth0, eth1]", "[eth0]").replace("        - 192.168.0.123/24/eth0\n", "")
 """A cluster without IPv4 addresses."""
 VIRTUAL = CLEAN.replace("      services:", "      virtualMAC: {vrid: 51}\n      services:")
 OTHER = "---\n" + CLUSTER.replace("edge}", "lab}").replace("[node2, node3]", "[node4]")
-
-
-def run(text: str | bytes, *options: str) -> Result:
-    return CliRunner().invoke(app, ["lint", *options, "-"], input=text)
 
 
 def lint(text: str, gap_ms: int | None = None) -> list[manifest_lint.LintFinding]:

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from api import objects
-from cli.test_lint import CLEAN, run
+from cli.linting import CLEAN, run
 
 
 def survives(data: str | bytes, *options: str) -> None:

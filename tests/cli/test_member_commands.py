@@ -7,14 +7,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 import yaml
 from click.testing import Result
 from typer.testing import CliRunner
 
-from cli.members import Daemon, daemon, group, row, status
-from vyos_api.agent.control_protocol import ClusterReport, Count, GroupReport, Report, ReportAnswer
+from cli.members import Daemon, daemon, group, owned, reported, row, status
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.target import Selection, select
 from vyos_cluster.output.diagnostics import CommandError
@@ -135,17 +133,6 @@ def test_unknown_group(fake_daemon: Daemon, name: str) -> None:
 
 
 # -- force
-
-
-def reported(*clusters: ClusterReport, revision: int = 1) -> dict[str, Any]:
-    answer: dict[str, Any] = msgspec.to_builtins(ReportAnswer(Report(revision, "R1", "0.1.0", "i", clusters, ())))
-    return answer
-
-
-def owned(owner: str | None, state: str, revision: int = 1) -> dict[str, Any]:
-    group = GroupReport("cluster", state, owner, 7, 1, None, (), ())
-    none = Count(0, 0)
-    return reported(ClusterReport("edge", "uid", 1, (group,), none, none, none, ()), revision=revision)
 
 
 FORCED = {"ok": True, "clusters": ["edge"]}

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 from typer.testing import CliRunner
 
 from api import objects
-from cli.clusters import MONITOR, cluster, entry, manifest, problem, record, spec
+from cli.clusters import MONITOR, cluster, entry, manifest, problem, record, spec, two
 from vyos_api.models.v1alpha1 import VyosCluster, parse
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.kubectl import Kubectl
@@ -19,20 +18,6 @@ GOLDEN = Path(__file__).parent / "status"
 CHECKS = [{"name": "dns", "tcp": {"port": 53}}, {"name": "web", "tcp": {"port": 80}, "onFailure": "Release"}]
 FAILED = problem("Check", "web", "Failed", group="cluster", message="port 80: Connection refused")
 LOST = problem("Monitor", MONITOR, "Unreachable")
-
-
-def two(owner: str | None, one: Any, two: Any, recorded: str | None = None, **group: Any) -> VyosCluster:
-    """Return a cluster with the primary r1 and the secondary r2.
-
-    `one` and `two` are their states, optionally with problems.
-    """
-    entries = []
-    for name, message in (("r1", one), ("r2", two)):
-        if message is not None:
-            state, *problems = message if isinstance(message, tuple) else (message,)
-            entries.append(entry(name, state, owner, *problems))
-    last_owner = recorded or owner
-    return cluster([spec("r1", "r2", **group)], groups=[record(last_owner)] if last_owner else [], nodes=entries)
 
 
 def dead(name: str, state: str = "Dead") -> dict[str, str]:

@@ -5,8 +5,7 @@ import pytest
 from rich.console import Console, RenderableType
 
 from cli.clusters import cluster, entry, record, spec
-from cli.members import group, row, status
-from cli.test_explanation import explained
+from cli.members import explained, group, row, status
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.views import daemon_table, from_daemon, from_resource, resource_table, status_report
 

@@ -11,9 +11,8 @@ import pytest
 from rich.console import Console
 from typer.testing import CliRunner
 
-from cli.clusters import cluster, condition, entry, record, spec
+from cli.clusters import cluster, condition, entry, record, spec, two
 from cli.members import group, row, status
-from cli.test_resource import two
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import watch

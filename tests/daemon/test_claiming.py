@@ -13,6 +13,7 @@ import pytest
 
 from daemon.support import values, wire
 from daemon.support.in_process_daemon import Desk, at_work
+from daemon.support.wire import is_heartbeat
 from testbed import netns
 from testbed.lan.waiting import TIMEOUT_S, until
 from testbed.netns import ip
@@ -184,8 +185,3 @@ async def test_slow_kernel_call_does_not_delay_heartbeats(
         assert OTHER not in shown(), "the call must still wait"
         sent.set()
         await desk.owns("edge")
-
-
-def is_heartbeat(data: bytes) -> bool:
-    """Return whether this is an IPv4 UDP packet to the cluster's port."""
-    return data[12:14] == b"\x08\x00" and data[23] == 17 and int.from_bytes(data[36:38]) == 694

@@ -14,7 +14,7 @@ import pytest
 
 from chart.helm import helm
 from documents import reading
-from documents.test_run import marked, playground, run
+from documents.running import marked, playground, run
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE

@@ -19,7 +19,7 @@ import pytest
 
 from documents import reading
 from documents.reading import Fence
-from documents.test_run import BIN, marked, playground, run
+from documents.running import BIN, marked, playground, run
 from vyos_cluster.lab.namespaces import Lab
 
 pytestmark = pytest.mark.netns

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from e2e.test_gateway import example
+from e2e.example_gateway import example
 from testbed.gateway import NAME
 from testbed.product import AGENTS_NAMESPACE, Product, secret_for
 

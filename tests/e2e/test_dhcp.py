@@ -15,8 +15,8 @@ import pytest
 import yaml
 
 from documents import reading
-from e2e import test_remote_control as plugin
-from e2e.test_gateway import assert_stays_green
+from e2e import plugin
+from e2e.example_gateway import assert_stays_green
 from testbed import gateway, layout
 from testbed.gateway import NAME, PROVIDER, PUBLIC, ROUTERS, SERVER
 from testbed.machines import network

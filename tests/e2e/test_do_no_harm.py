@@ -8,17 +8,16 @@ import time
 
 import pytest
 
-from e2e.test_services import place
+from e2e.filters import MULTICAST, drop_on_the_lan
+from e2e.services import place
 from e2e.watch import Holders
-from testbed.layout import LAN_NETNS
-from testbed.machines import network, nodes
+from testbed.machines import nodes
 from testbed.product import Manifest, Product, group, manifest
-from testbed.shell import run
 from vyos_agent.core.model import wire_id
 
 pytestmark = pytest.mark.e2e
 
-SHARED, MULTICAST = "192.168.0.123", "239.251.252.253"
+SHARED = "192.168.0.123"
 PAIR = ("node1", "node2")
 DEAD_S = 3
 STAYED = ["0 ms: node1"]
@@ -26,12 +25,6 @@ STAYED = ["0 ms: node1"]
 
 def pair(name: str, **spec: object) -> Manifest:
     return manifest(name, group("g", PAIR, f"{SHARED}/24/eth0"), **spec)
-
-
-def drop_on_the_lan(match: str) -> None:
-    """Let the switch drop matching packets, until `heal`."""
-    chain = f"chain drops {{ type filter hook forward priority 0; {match} drop; }}"
-    run(*network.inside(LAN_NETNS, "nft", f"table bridge testbed {{ {chain}; }}"))
 
 
 def test_service_on_the_multicast_group_does_not_get_the_heartbeats(product: Product, holders: Holders) -> None:

@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from documents import reading
-from e2e.test_gateway import UDP_CLIENT, assert_stays_green, wait_round_trip
-from e2e.test_services import ask, pod
+from e2e.example_gateway import UDP_CLIENT, assert_stays_green, wait_round_trip
+from e2e.services import ask, pod
 from testbed import gateway, layout
 from testbed.api import Testbed
 from testbed.gateway import ROUTERS, SERVER

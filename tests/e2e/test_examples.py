@@ -14,7 +14,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from e2e.test_services import PATIENCE_S, WORD, ask, web
+from e2e.services import PATIENCE_S, WORD, ask, web
 from testbed import layout
 from testbed.api import Testbed
 from testbed.product import ROOT, Product, secret_for

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from e2e.filters import fences
 from e2e.watch import Holders
 from testbed.layout import netns
 from testbed.machines import network
@@ -65,9 +66,3 @@ def test_nftables_fence_silences_a_frozen_owner(product: Product, holders: Holde
         testbed.wait(lambda: product.status(name)["members"] == "2/2", 30, f"{owner} to be a member again")
     for node in PAIR:
         testbed.wait(lambda node=node: not fences(product, node), 20, f"the table on {node} to go")  # type: ignore[misc]
-
-
-def fences(product: Product, node: str) -> list[str]:
-    """Return the fences in a node's kernel."""
-    tables = product.testbed.exec(node, "nft", "list", "tables", "netdev").splitlines()
-    return [line for line in tables if "vyos-cluster-" in line]

@@ -24,10 +24,9 @@ from pathlib import Path
 import pytest
 
 from documents import reading
-from documents.test_run import marked
-from e2e.test_tutorial_two_machines import wait_for_boot
-from release.publishing import User
-from release.test_release_publish import REGISTRY, bare, user
+from documents.running import marked
+from e2e.booting import wait_for_boot
+from release.publishing import REGISTRY, User, bare, user
 from testbed import debian, layout, netns
 from testbed.api import Testbed
 from testbed.machines import bare as bare_nodes

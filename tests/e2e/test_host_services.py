@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e import test_remote_control as plugin
+from e2e import plugin
 from e2e.watch import Holders, stays_available
 from testbed.layout import netns
 from testbed.machines import network, seed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from e2e.test_fence import fences
+from e2e.filters import fences
 from testbed.product import Product, group, manifest
 from vyos_api import limits
 

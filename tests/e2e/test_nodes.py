@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from e2e.test_do_no_harm import MULTICAST, drop_on_the_lan
+from e2e.filters import MULTICAST, drop_on_the_lan
 from e2e.watch import Holders
 from testbed.layout import netns
 from testbed.machines import network

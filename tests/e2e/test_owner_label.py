@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from e2e.test_documents import CLUSTER, OWNER_LABEL_BLOCKS, SERVICES, begin, end, follow
+from e2e.pages import CLUSTER, OWNER_LABEL_BLOCKS, SERVICES, begin, end, follow
 from testbed.api import Testbed
 from testbed.containers.images import VERSION
 from testbed.product import NAME, Product

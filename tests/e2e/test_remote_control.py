@@ -4,40 +4,25 @@ from __future__ import annotations
 
 import base64
 import json
-import os
-import subprocess
-import sys
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from e2e.plugin import kubectl, run
 from e2e.watch import stays_available
 from testbed.product import AGENT, AGENTS_NAMESPACE, Product, group, manifest
-from testbed.programs.bins import bins
 from vyos_api.keys.heartbeat_key import heartbeat_key
 
 pytestmark = pytest.mark.e2e
 SHARED = "192.168.0.123"
 COUNTS = "-ojsonpath={.items[*].status.containerStatuses[*].restartCount}"
 RESTARTS = ("get", "pods", f"--namespace={AGENTS_NAMESPACE}", COUNTS)
-PROGRAM = Path(sys.executable).with_name("kubectl-vyos_cluster")
 
 
 ROLES = f"{AGENT}-remote-control"
 MOVER = "mover"
-
-
-def run(product: Product, *words: str, kubeconfig: Path | None = None) -> subprocess.CompletedProcess[str]:
-    """Run the kubectl plugin as an administrator, or with another kubeconfig."""
-    return kubectl(kubeconfig or product.testbed.kubeconfig, "vyos-cluster", *words)
-
-
-def kubectl(kubeconfig: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    path = f"{bins()}:{PROGRAM.parent}:{os.environ['PATH']}"
-    env = os.environ | {"KUBECONFIG": str(kubeconfig), "PATH": path, "NO_PROXY": "*"}
-    return subprocess.run(["kubectl", *words], env=env, capture_output=True, text=True, timeout=100, check=False)
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from e2e.test_gateway import example
-from e2e.test_upgrade import PODS
+from e2e.example_gateway import example
+from e2e.upgrades import PODS
 from e2e.watch import Holders, stays_available
 from testbed import gateway, layout
 from testbed.api import Testbed

@@ -6,87 +6,25 @@ neither the owner nor the next owner can answer by itself.
 
 from __future__ import annotations
 
-import http.client
-import socket
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
 from documents import reading
-from e2e.test_documents import CLUSTER, SERVICE_BLOCKS, SERVICES, begin, end, follow
+from e2e.pages import CLUSTER, SERVICE_BLOCKS, SERVICES, begin, end, follow
+from e2e.services import PATIENCE_S, SHARED, WORD, ask, kube_proxy, place, web
 from testbed.api import Testbed
-from testbed.containers.images import VERSION
-from testbed.product import Manifest, Product
+from testbed.product import Product
 from testbed.shell import scaled
 
+__all__ = ["web"]
+
 pytestmark = pytest.mark.e2e
-SHARED = "192.168.0.123"
 PORTS = {"web": 80, "web-external": 8080}
 """The Services of the page: one of type LoadBalancer, one with externalIPs."""
-WORD = "the pod on node3"
-PATIENCE_S = 60
 LOCAL = next(block for block in reading.fences(SERVICES) if '"externalTrafficPolicy": "Local"' in block.text)
 """The block of the page that sets the policy. The page's other blocks expect that it is not set."""
-SERVER = """
-import os, socket
-from http.server import BaseHTTPRequestHandler
-from socketserver import ThreadingTCPServer
-class Handler(BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(f"the pod on {os.environ['NODE']}".encode())
-ThreadingTCPServer.address_family = socket.AF_INET6  # it accepts IPv4, too
-ThreadingTCPServer(("::", 8080), Handler).serve_forever()
-"""
-
-
-def pod(name: str, node: str) -> Manifest:
-    """Return a pod that answers with the name of its node."""
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "namespace": "default", "labels": {"app": "web"}},
-        "spec": {
-            "nodeName": node,
-            "terminationGracePeriodSeconds": 0,
-            "containers": [
-                {
-                    "name": "web",
-                    "image": f"localhost/vyos-cluster-agent:{VERSION}",
-                    "imagePullPolicy": "Never",
-                    "command": ["python3", "-c", SERVER],
-                    "env": [{"name": "NODE", "value": node}],
-                    "readinessProbe": {"httpGet": {"port": 8080}, "periodSeconds": 1},
-                }
-            ],
-        },
-    }
-
-
-def place(product: Product, node: str, name: str = "web") -> None:
-    """Run the pod with this name on this node, and on no other."""
-    kubectl = product.testbed.kubectl
-    kubectl("delete", "pod", name, "--namespace=default", "--ignore-not-found")
-    product.apply(pod(name, node))
-    ready = ("--for=condition=Ready", f"--timeout={scaled(60)}s")
-    kubectl("wait", f"pod/{name}", "--namespace=default", *ready, timeout_s=70)
-
-
-def ask(testbed: Testbed, port: int, address: str = SHARED) -> str:
-    """Return the answer that the client gets on the shared address, or '' if there is none."""
-    with closing(testbed.socket("client", socket.AF_INET, socket.SOCK_STREAM)) as sock:
-        sock.settimeout(2)
-        try:
-            sock.connect((address, port))
-            sock.sendall(f"GET / HTTP/1.0\r\nHost: {address}\r\n\r\n".encode())
-            reply = http.client.HTTPResponse(sock)
-            reply.begin()
-            return reply.read().decode().strip()
-        except (OSError, http.client.HTTPException):
-            return ""
 
 
 def ingress(testbed: Testbed) -> list[dict[str, str]]:
@@ -98,42 +36,6 @@ def ingress(testbed: Testbed) -> list[dict[str, str]]:
 def wait_answers(testbed: Testbed) -> None:
     for name, port in PORTS.items():
         testbed.wait(lambda port=port: ask(testbed, port) == WORD, PATIENCE_S, f"{name} to answer on {SHARED}:{port}")  # type: ignore[misc]
-
-
-@pytest.fixture
-def web(product: Product) -> Iterator[None]:
-    """Run the pod to which the Services lead."""
-    kubectl = product.testbed.kubectl
-    place(product, "node3")
-    yield
-    for what in (("pod", "web", "second"), ("service", "web"), ("service", "web-external")):
-        kubectl("delete", *what, "--namespace=default", "--ignore-not-found")
-
-
-@contextmanager
-def kube_proxy(testbed: Testbed, mode: str) -> Iterator[None]:
-    """Run kube-proxy on all nodes in this mode. The testbed normally uses iptables."""
-    if mode == "iptables":
-        yield
-        return
-
-    def switched(node: str) -> bool:
-        if mode == "ipvs":
-            return "kube-ipvs0" in testbed.exec(node, "ip", "link")
-        tables = testbed.exec(node, "nft", "list", "tables")
-        return "table ip kube-proxy" in tables and "KUBE-SVC" not in testbed.exec(node, "iptables-save")
-
-    try:
-        for node in testbed.nodes:
-            testbed.exec(node, "sed", "-i", f"s/^mode: .*/mode: {mode}/", "/etc/kubernetes/kube-proxy.yaml")
-            testbed.exec(node, "systemctl", "restart", "kube-proxy")
-        testbed.wait(lambda: all(map(switched, testbed.nodes)), PATIENCE_S, f"kube-proxy to use {mode}")
-        yield
-    finally:
-        # kube-proxy does not remove all rules and interfaces of a mode. A boot does, and also restores its settings.
-        for node in testbed.nodes:
-            testbed.fault.power_off(node)
-        testbed.mend()
 
 
 @pytest.fixture(params=["iptables", pytest.param("ipvs", marks=pytest.mark.e2e_long)])

@@ -22,8 +22,8 @@ from typing import NamedTuple
 
 import pytest
 
-from e2e.test_gateway import alarms, example, running
-from e2e.test_services import pod
+from e2e.example_gateway import alarms, example, running
+from e2e.services import pod
 from e2e.watch import Holders
 from testbed import gateway, layout
 from testbed.gateway import INSIDE, NAME, ROUTERS, SERVER

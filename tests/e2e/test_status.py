@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e.test_remote_control import run
-from e2e.test_services import ask, place, web
+from e2e.plugin import run
+from e2e.services import ask, place, web
 from e2e.watch import Holders, stays_available
 from testbed import layout
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, OPERATOR, Manifest, Product, group, manifest

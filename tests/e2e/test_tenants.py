@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from e2e.test_services import pod
+from e2e.services import BALANCER, pod
 from e2e.watch import Holders
 from testbed import layout
 from testbed.product import Manifest, Product, group, manifest
@@ -41,11 +41,6 @@ def own_pod(name: str, container: Manifest | None = None, **spec: object) -> Man
     return body
 
 
-BALANCER: Manifest = {
-    "type": "LoadBalancer",
-    "loadBalancerClass": names.LOAD_BALANCER_CLASS,
-    "allocateLoadBalancerNodePorts": False,
-}
 SLICE = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "x"}, "addressType": "IPv4"}
 REJECTED = {
     "spec.ports.*694": service("sync", 694, externalIPs=ROUTERS),

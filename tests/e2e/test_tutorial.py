@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from documents.reading import ROOT
-from documents.test_run import marked
+from documents.running import marked
 from testbed.shell import quiet
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600)]

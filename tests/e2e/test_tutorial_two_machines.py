@@ -14,7 +14,6 @@ import contextlib
 import functools
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -26,7 +25,8 @@ import pytest
 
 from documents import reading
 from documents.reading import ROOT, Fence
-from documents.test_run import marked
+from documents.running import marked
+from e2e.booting import wait_for_boot, wait_for_success
 from testbed import gateway, layout, lifecycle
 from testbed.gateway import ROUTERS
 from testbed.kind.image import pod_images
@@ -95,17 +95,6 @@ def install(node: str) -> None:
     drop_in.write_text(OOM_DROP_IN)
     bare.power_on(node)
     wait_for_boot(node)
-
-
-def wait_for_boot(node: str, previous_id: str | None = None) -> None:
-    # Until a node has its own root file system, it has the boot ID of this machine.
-    others = (None, previous_id, Path("/proc/sys/kernel/random/boot_id").read_text().strip())
-    wait(lambda: nodes.boot_id(node) not in others, 120, f"{node} to boot", every_s=0.5)
-    wait_for_success(node, "systemctl is-active multi-user.target")
-
-
-def wait_for_success(node: str, command: str) -> None:
-    wait(lambda: quiet(*nodes.command(node, "HOME=/root", *shlex.split(command))), 300, f"{node}: {command}", every_s=2)
 
 
 def reboot(node: str) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Collection
 
 import pytest
 
+from e2e.upgrades import PODS
 from e2e.watch import Holders, stays_available
 from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, group, manifest
 
@@ -17,7 +18,6 @@ pytestmark = pytest.mark.e2e
 
 SHARED, SECOND = "192.168.0.123", "192.168.0.124"
 THREE = ("node1", "node2", "node3")
-PODS = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
 PROBE_MS = 10
 """Probes have real-time priority, so a shorter interval delays the pods."""
 NOTICEABLE_MS = 500

@@ -3,40 +3,27 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 
-from e2e.test_gateway import GREEN
+from e2e.example_gateway import GREEN
+from e2e.upgrades import PREVIOUS, extract
 from e2e.watch import Holders
-from hack.release import archives
 from testbed import gateway, layout
 from testbed.containers.images import IMAGES, VERSION, images_of
 from testbed.gateway import NAME, PUBLIC, ROUTERS
 from testbed.machines import network, nodes
-from testbed.product import AGENT, AGENTS_NAMESPACE, ROOT, Manifest, Product, secret_for
+from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, secret_for
 from testbed.shell import run
 from vyos_api import names
 from vyos_cluster.lab.traffic import Connections
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
-PREVIOUS = "831e2726"
-"""The commit of 0.3.0, and the tag of its images."""
 ADDED = "192.168.0.124"
-
-
-def extract(commit: str, folder: Path) -> None:
-    """Write the sources of a commit to a folder."""
-    with tempfile.NamedTemporaryFile() as archive:
-        done = subprocess.run(["git", "-C", str(ROOT), "archive", commit], stdout=archive, stderr=subprocess.PIPE)
-        if done.returncode != 0:
-            pytest.fail(f"commit {commit} cannot be read: {done.stderr.decode().strip()}", pytrace=False)
-        archives.unpack(Path(archive.name), folder)
 
 
 def load_images(sources: Path, tag: str) -> None:

@@ -12,9 +12,8 @@ from collections.abc import Iterable, Iterator
 
 import pytest
 
-from e2e.test_gateway import assert_stays_green, example, pod_address, running
-from e2e.test_services import PATIENCE_S, kube_proxy
-from e2e.test_tenants import BALANCER
+from e2e.example_gateway import assert_stays_green, example, pod_address, running
+from e2e.services import BALANCER, PATIENCE_S, kube_proxy
 from testbed import gateway, layout, netns
 from testbed.api import Testbed
 from testbed.control_plane.controlplane import SERVICE_API

@@ -17,6 +17,7 @@ import msgspec
 import pytest
 
 from daemon.support.fakes import Clock
+from kube_sync.fake_clock import clock
 from kube_sync.fakes import FakeApi, config, config_map
 from testbed.lan.waiting import until
 from vyos_agent.daemon import witness as desk
@@ -30,6 +31,8 @@ from vyos_agent.kube_sync.state import SharedState
 from vyos_agent.kube_sync.witness import SeenLease, WitnessClient
 from vyos_api.agent.control_protocol import WitnessQuestion
 from vyos_api.states_and_reasons import WitnessAnswer
+
+__all__ = ["clock"]
 
 GRANTED, REFUSED, UNKNOWN = WitnessAnswer.GRANTED, WitnessAnswer.REFUSED, WitnessAnswer.UNKNOWN
 GRANT_MS = 200
@@ -120,15 +123,6 @@ async def carrying(
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await task
-
-
-@pytest.fixture(autouse=True)
-def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
-    """Return the clock of kube-sync, which the test advances. A busy machine must not let a vote expire."""
-    fake = Clock()
-    monkeypatch.setattr(carrier, "now_ms", fake)
-    monkeypatch.setattr(carrier, "ANSWER_MS", 30_000)
-    return fake
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import pytest
 from chart.helm import AGENT_NAMESPACE
 from daemon.support.fakes import Clock
 from kube_sync import fakes
-from kube_sync.test_witness import clock
+from kube_sync.fake_clock import clock
 from testbed.apiserver import CLUSTERS, ApiServer
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.kube_client import Api

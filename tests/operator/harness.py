@@ -391,3 +391,7 @@ def operator(
         process.kill()
         process.wait()
         print(log.read_text()[-8000:])
+
+
+Make = Callable[..., Agents]
+"""The type of the fixture `make`, which creates a VyosCluster and returns its agents."""

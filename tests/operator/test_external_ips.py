@@ -6,7 +6,7 @@ import pytest
 
 from vyos_operator.kube import resources
 
-from .test_load_balancer import service
+from .services import service
 from .watched import Watched, body, child
 from .worlds import Json, group
 

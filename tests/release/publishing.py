@@ -3,16 +3,20 @@
 import os
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 import yaml
 
 from testbed import debian, layout
 from testbed.api import Testbed
 from testbed.machines import daemons
 from testbed.paths import REPO
+from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product
+from testbed.programs import packages
 from testbed.programs.bins import bins
 from testbed.shell import run
 
@@ -29,6 +33,8 @@ _ACCESS = f"""
   password = "password"
 """
 _NOBODY = 65534
+REGISTRY = f"{HOST}/some-owner/routers"
+CTR_IMAGES = ("ctr", "-n", "k8s.io", "images")
 
 
 @contextmanager
@@ -105,3 +111,37 @@ class User:
         assert bool(done.returncode) == fails, done.stdout + done.stderr
         assert "Traceback" not in done.stderr
         return done.stderr if fails else done.stdout
+
+
+@pytest.fixture(scope="module")
+def user(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
+    """Return a user who is logged in to a running registry."""
+    packages.install(["debhelper", "skopeo"])
+    # Only root can enter pytest's directories
+    with registry(testbed, tmp_path_factory.mktemp("registry")), tempfile.TemporaryDirectory() as home:
+        user = User(Path(home), testbed.kubectl("config", "view", "--flatten"))
+        user.run(f"skopeo login --tls-verify=false {LOGIN}; helm registry login --plain-http {LOGIN}")
+        yield user
+
+
+@pytest.fixture
+def bare(testbed: Testbed) -> Iterator[Product]:
+    """Return a cluster that has neither the chart nor an image from the registry."""
+    product = Product(testbed)
+
+    def clear() -> None:
+        testbed.kubectl("delete", "crd", "vyosclusters.cluster.vyos.io", "--ignore-not-found")
+        testbed.helm("uninstall", "vyos-cluster", f"--namespace={NAMESPACE}", "--ignore-not-found", "--no-hooks")
+        testbed.kubectl("delete", "namespace", NAMESPACE, AGENTS_NAMESPACE, "--ignore-not-found", timeout_s=120)
+        testbed.kubectl("label", "nodes", "--all", "cluster.vyos.io/router-")
+        for node in testbed.nodes:
+            testbed.exec(node, "systemctl", "start", "ssh")  # the seed's example stops it
+            rows = [line.split() for line in testbed.exec(node, *CTR_IMAGES, "list").splitlines()]
+            if pulled := {digest for name, _, digest, *_ in rows if name.startswith(HOST)}:
+                testbed.exec(node, *CTR_IMAGES, "remove", "--sync", *(row[0] for row in rows if row[2] in pulled))
+
+    clear()
+    with pull_access(testbed), product.timeline_on_failure():
+        yield product
+        testbed.mend()
+        clear()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from release.test_version import PROJECT, ROOT
+from release.project import PROJECT, ROOT, pinned
 
 OURS = {"vyos_api", "vyos_operator", "vyos_agent", "vyos_cluster"}
 BROUGHT = {"pydantic_core": "pydantic"}
@@ -48,12 +48,6 @@ def _imports(path: Path) -> Iterator[str]:
 def declared(part: str) -> set[str]:
     """Return the distributions in the dependency group of a part."""
     return set(PROJECT["dependency-groups"][part])
-
-
-def pinned(part: str) -> set[str]:
-    """Return the packages of a lock file as name==version."""
-    lock = (ROOT / f"requirements/{part}.lock").read_text()
-    return {f"{name}=={version}" for name, version in re.findall(r"(?m)^([\w.-]+)(?:\[.+\])?==(\S+)", lock)}
 
 
 @pytest.mark.parametrize(("part", "folder"), PARTS)

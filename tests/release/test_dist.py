@@ -15,8 +15,7 @@ import pytest
 
 from hack import generate
 from hack.release import archives
-from release.test_dependencies import pinned
-from release.test_version import PROGRAMS, ROOT, SCRIPTS
+from release.project import PROGRAMS, ROOT, SCRIPTS, pinned
 from vyos_api import __version__
 
 WHEEL = f"vyos_cluster-{__version__}-py3-none-any.whl"

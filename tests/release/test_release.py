@@ -13,7 +13,7 @@ import pytest
 from hack.release import archives, bases, checks, oci
 from hack.release.images import last_stage
 from hack.release.registry import Registry
-from release.test_version import ROOT
+from release.project import ROOT
 from testbed.containers import environment
 from testbed.containers.images import DOCKERFILES
 from testbed.programs import packages, wheels

@@ -3,40 +3,25 @@
 import hashlib
 import json
 import subprocess
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 
 from hack.release import archives, bases
-from release.publishing import HOST, LOGIN, User, pull_access, registry
+from release.publishing import HOST, REGISTRY, User, bare, user
 from testbed import debian
-from testbed.api import Testbed
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product, group, manifest
-from testbed.programs import packages
 from testbed.shell import CAGE, run, wait
 from vyos_api import __version__
 
+__all__ = ["bare", "user"]
+
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
 
-REGISTRY = f"{HOST}/some-owner/routers"
 TARGET = f"REGISTRY={HOST}/Some-Owner/routers PLAIN_HTTP=1"
 SHARED = "192.168.0.123"
 SEED_S = 120  # the intervals of examples/seed.yaml are long
-CTR_IMAGES = ("ctr", "-n", "k8s.io", "images")
-
-
-@pytest.fixture(scope="module")
-def user(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
-    """Return a user who is logged in to a running registry."""
-    packages.install(["debhelper", "skopeo"])
-    # Only root can enter pytest's directories
-    with registry(testbed, tmp_path_factory.mktemp("registry")), tempfile.TemporaryDirectory() as home:
-        user = User(Path(home), testbed.kubectl("config", "view", "--flatten"))
-        user.run(f"skopeo login --tls-verify=false {LOGIN}; helm registry login --plain-http {LOGIN}")
-        yield user
 
 
 @pytest.fixture(scope="module")
@@ -44,29 +29,6 @@ def dist(user: User) -> Path:
     """Publish a release, and return the folder with its files."""
     user.run(f"make publish {TARGET}")
     return user.clone / "dist"
-
-
-@pytest.fixture
-def bare(testbed: Testbed) -> Iterator[Product]:
-    """Return a cluster that has neither the chart nor an image from the registry."""
-    product = Product(testbed)
-
-    def clear() -> None:
-        testbed.kubectl("delete", "crd", "vyosclusters.cluster.vyos.io", "--ignore-not-found")
-        testbed.helm("uninstall", "vyos-cluster", f"--namespace={NAMESPACE}", "--ignore-not-found", "--no-hooks")
-        testbed.kubectl("delete", "namespace", NAMESPACE, AGENTS_NAMESPACE, "--ignore-not-found", timeout_s=120)
-        testbed.kubectl("label", "nodes", "--all", "cluster.vyos.io/router-")
-        for node in testbed.nodes:
-            testbed.exec(node, "systemctl", "start", "ssh")  # the seed's example stops it
-            rows = [line.split() for line in testbed.exec(node, *CTR_IMAGES, "list").splitlines()]
-            if pulled := {digest for name, _, digest, *_ in rows if name.startswith(HOST)}:
-                testbed.exec(node, *CTR_IMAGES, "remove", "--sync", *(row[0] for row in rows if row[2] in pulled))
-
-    clear()
-    with pull_access(testbed), product.timeline_on_failure():
-        yield product
-        testbed.mend()
-        clear()
 
 
 def pods(product: Product) -> dict[str, str]:

@@ -6,7 +6,6 @@ import functools
 import re
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -14,14 +13,9 @@ import pytest
 import yaml
 
 import vyos_operator.settings
+from release.project import PROGRAMS, ROOT
 from vyos_agent.kube_sync import settings as sync_settings
 from vyos_api import __version__
-
-ROOT = Path(__file__).resolve().parents[2]
-PROJECT: dict[str, Any] = tomllib.loads((ROOT / "pyproject.toml").read_text())
-SCRIPTS: dict[str, str] = PROJECT["project"]["scripts"]
-PROGRAMS = [name for name in SCRIPTS if not name.startswith("kubectl_complete-")]
-"""The programs that a person runs. The other one is run by kubectl, and completes any word."""
 
 
 @functools.cache

@@ -17,6 +17,7 @@ from vyos_api.states_and_reasons import Force, Reason, State
 
 D, K = 3000, 500
 UNITS = ("named.service", "ssh.service")
+VALIDITY_MS = max(4 * K, 500)
 
 
 def cluster(

@@ -12,7 +12,7 @@ from unittest import mock
 
 import pytest
 
-from daemon.kernel.test_addresses import Desk, at_work
+from daemon.support.address_worker import Desk, at_work
 from daemon.support.fakes import FakeKernel
 from testbed.instruments.sockets import be_prompt
 from testbed.netns import ip

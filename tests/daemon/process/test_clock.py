@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from daemon.scenarios.test_lan import SHARED, D, two
+from daemon.support.lan_pair import SHARED, D, two
 from testbed.instruments.clock import stepped
 from testbed.lan.routers import LATE_MS, Lan
 from testbed.lan.waiting import wait

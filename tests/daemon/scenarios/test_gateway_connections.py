@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import itertools
 import json
@@ -12,15 +11,13 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from typer.testing import CliRunner
 
+from daemon.support.syncing_gateway import entries, problems, started
 from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
-from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
 from vyos_agent.conntrack.context import MOVE_S
@@ -32,26 +29,6 @@ pytestmark = pytest.mark.netns
 
 COUNT = 1_000
 RULE = "insert rule inet gateway"
-
-
-@contextlib.contextmanager
-def started(
-    tmp_path: Path, *rules: str, names: tuple[str, ...] = ("r1", "r2"), drops_stray: bool = False, **group: Any
-) -> Iterator[Gateway]:
-    packages.install(["conntrack"])
-    with gateway(tmp_path, names, group={"connectionSync": {}, **group}) as routers:
-        routers.load_firewall(*rules, drops_stray=drops_stray)
-        routers.start_all()
-        routers.await_copies()
-        yield routers
-
-
-def entries(router: Router, *match: str) -> list[str]:
-    return router.exec("conntrack", "-L", *match).splitlines()
-
-
-def problems(router: Router) -> dict[str, str]:
-    return {problem.state: problem.message for problem in router.reported("Connections")}
 
 
 @pytest.mark.e2e_long

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from daemon.scenarios.test_gateway_connections import entries
+from daemon.support.syncing_gateway import entries
 from testbed.gateway import PUBLIC, firewall
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
 from testbed.programs import packages

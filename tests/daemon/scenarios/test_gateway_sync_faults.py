@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from conntrack.members import record
-from daemon.scenarios.test_gateway_connections import entries, problems, started
+from daemon.support.syncing_gateway import entries, problems, started
 from testbed.lan.gateway import OUTSIDE, SERVER, Gateway, pair, talk, tcp
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from daemon.scenarios.test_gateway_routes import DEFAULT, FAR, served_by, started
+from daemon.support.routing_gateway import DEFAULT, FAR, served_by, started
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER
 from testbed.lan.mistakes import await_green, client_works, example, internet
 from testbed.lan.routers import Router

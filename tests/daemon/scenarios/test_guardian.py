@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from daemon.scenarios.test_lan import SHARED, SHARED6, reason, took_over_at_once, two
+from daemon.support.lan_pair import SHARED, SHARED6, reason, took_over_at_once, two
 from testbed.lan.routers import START_S, Lan
 from testbed.lan.waiting import wait
 

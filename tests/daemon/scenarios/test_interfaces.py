@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from daemon.scenarios.test_lan import D, K
 from daemon.support import values
+from daemon.support.lan_pair import D, K
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from core.frames import UNKNOWN_OPTION
-from daemon.scenarios.test_lan import SHARED, D, K
-from daemon.scenarios.test_lan_links import run
-from daemon.scenarios.test_lan_moves import reason
 from daemon.support import wire
+from daemon.support.lan_links import run
+from daemon.support.lan_moves import reason
+from daemon.support.lan_pair import SHARED, D, K
 from testbed.lan.routers import lan
 from testbed.lan.waiting import wait
 from vyos_agent.core.model import Drop

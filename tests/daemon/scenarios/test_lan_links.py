@@ -9,13 +9,12 @@ import signal
 import time
 from pathlib import Path
 
-import msgspec
 import pytest
 
-from daemon.scenarios.test_lan import SHARED, D, K, took_over_at_once
-from daemon.scenarios.test_lan_moves import links
 from daemon.support import values, wire
-from testbed.lan.routers import START_S, Lan, lan
+from daemon.support.lan_links import links, run
+from daemon.support.lan_pair import SHARED, D, K, took_over_at_once
+from testbed.lan.routers import START_S, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.lan import announcer
 from vyos_api.agent.node_config import Announcements
@@ -23,15 +22,6 @@ from vyos_api.agent.node_config import Announcements
 pytestmark = pytest.mark.netns
 
 COUNT, INTERVAL_MS = 3, 50
-
-
-def run(network: Lan, *names: str, **changes: object) -> None:
-    for name in names:
-        config = values.config(name, keepalive_ms=K, dead_ms=D, init_dead_ms=4000)
-        network[name].start()
-        network[name].configure(values.entry(msgspec.structs.replace(config, **changes)))  # type: ignore[arg-type]
-    network.held_by("r1")
-    network.all_hear_all()
 
 
 def test_carrier_loss_on_the_address_interface_moves_the_group(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from daemon.scenarios.test_lan import SHARED, D, K
+from daemon.support.lan_pair import SHARED, D, K
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
 

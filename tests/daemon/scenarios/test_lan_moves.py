@@ -10,60 +10,28 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import msgspec
 import pytest
 
-from daemon.scenarios.test_lan import SERVICES, SHARED, D, K
-from daemon.scenarios.test_lan_reload import MANIFEST
 from daemon.support import hosts, values, wire
 from daemon.support.hosts import Host
+from daemon.support.lan_links import links
+from daemon.support.lan_manifest import MANIFEST
+from daemon.support.lan_moves import GATEWAY, GATEWAY6, config, reason, routers, run
+from daemon.support.lan_pair import SHARED, D, K
 from testbed.instruments.probe import Probe
-from testbed.lan.routers import Lan, lan
+from testbed.lan.routers import Lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.health.icmp import ECHO_REPLY
 from vyos_agent.daemon.host import service_lease
-from vyos_api.agent.node_config import NodeConfig
+
+__all__ = ["routers"]
 
 pytestmark = pytest.mark.netns
 
-GATEWAY, GATEWAY6 = "192.168.0.1", "fd00::1"
 UNIT = "sleeper.service"
 TICK_MS = 15
 """Longer than one tick of the kernel's clock (10 ms at 100 Hz), with which a fence ends."""
-
-
-def config(node: str, *, group: dict[str, object] | None = None, **changes: object) -> NodeConfig:
-    built = values.config(
-        node,
-        values.group("cluster", *SERVICES, members=("r1", "r2"), **(group or {})),
-        keepalive_ms=K,
-        dead_ms=D,
-        init_dead_ms=4000,
-        monitor_dead_ms=1000,
-    )
-    return msgspec.structs.replace(built, **changes)  # type: ignore[arg-type]
-
-
-def reason(network: Lan, name: str) -> str:
-    (group,) = network[name].cluster()["groups"]
-    return str(group["reason"])
-
-
-@pytest.fixture
-def routers(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "r1", "r2") as network:
-        for address in (f"{GATEWAY}/24", f"{GATEWAY6}/64"):
-            network.bridge("addr", "add", address, "dev", "br0", *(["nodad"] if ":" in address else []))
-        yield network
-
-
-def run(network: Lan, **changes: object) -> None:
-    for router in network.routers.values():
-        router.start()
-        router.configure(values.entry(config(router.name, **changes)))  # type: ignore[arg-type]
-    network.held_by("r1")
-    network.all_hear_all()
 
 
 def test_lost_monitor_moves_the_group_without_interruption(routers: Lan) -> None:
@@ -128,14 +96,6 @@ def test_planned_moves_wait_for_a_slow_hook_without_losing_a_ping(routers: Lan, 
 
 
 NODES = {"r1": ("192.168.0.11", "fd00::11"), "r2": ("192.168.0.12",)}
-
-
-def links(network: Lan, name: str) -> list[str]:
-    """Return the links over which the router hears its only peer."""
-    reply = network[name].ask("status")
-    assert reply is not None
-    ((peer,),) = [c["peers"] for c in reply["clusters"]]
-    return list(peer["links"])
 
 
 def multicast(network: Lan, *, passes: bool) -> None:

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from daemon.scenarios.test_lan import SHARED, D, K
+from daemon.support.lan_manifest import GATEWAY, MANIFEST
+from daemon.support.lan_pair import SHARED
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components import fence
@@ -17,28 +18,8 @@ from vyos_cluster.__main__ import app
 
 pytestmark = pytest.mark.netns
 
-GATEWAY = "192.168.0.1"
 LATE_S = 20.0
 """Time for an edit to take effect. It is shorter than the monitors' initial dead interval."""
-MANIFEST = f"""
-apiVersion: cluster.vyos.io/v1alpha1
-kind: VyosCluster
-metadata: {{name: edge}}
-spec:
-  interfaces: [eth0]
-  keepaliveInterval: {K}
-  deadInterval: {D}
-  monitorDeadInterval: 29s
-  initDeadInterval: {D}
-  fence: None
-  preSharedSecret: {{value: S3cr#t}}
-  groups:
-    - name: cluster
-      primary: r1
-      secondaries: [r2]
-      monitors: [{GATEWAY}]
-      services: [{SHARED}/24/eth0]
-"""
 
 
 @pytest.fixture

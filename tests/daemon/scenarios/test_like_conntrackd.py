@@ -14,7 +14,7 @@ import yaml
 from typer.testing import CliRunner
 
 from benchmarks.gateway.systems import CONNTRACKD
-from daemon.scenarios.test_like_keepalived import GLOBAL, block, instance
+from daemon.support.keepalived_conf import GLOBAL, block, instance
 from testbed.lan.gateway import INSIDE, OUTSIDE, Gateway, gateway
 from testbed.lan.routers import START_S, Router
 from testbed.lan.waiting import wait

@@ -20,6 +20,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from daemon.support.keepalived_conf import GLOBAL, block, instance
 from testbed.lan.routers import START_S, Lan, Router, lan
 from testbed.lan.waiting import wait
 from testbed.programs import packages
@@ -33,22 +34,8 @@ SCRIPT_QUIET_S = 4.0
 """A script runs every second, and a group with a failed Demote check waits 2.4 s more."""
 LATE_S = 10.0
 SECRET = "---\n{apiVersion: v1, kind: Secret, metadata: {name: edge-psk}, stringData: {secret: not-a-real-secret}}\n"
-GLOBAL = "global_defs {\nvrrp_version 3\nscript_user root\n}\n"
-PRIORITIES = "@r1 priority 150\n@r2 priority 100\n@r3 priority 50"
 ROUTE = "10.9.0.0/16"
 Holders = dict[str, list[str]]
-
-
-def block(name: str, *lines: str) -> str:
-    return "\n".join([f"{name} {{", *lines, "}\n"])
-
-
-def instance(
-    *options: str, vrid: int = 1, link: int = 0, address: str | None = None, priorities: str = PRIORITIES
-) -> str:
-    addresses = block("virtual_ipaddress", address or f"192.168.{link}.10{vrid}/24")
-    basics = (f"interface eth{link}", f"virtual_router_id {vrid}", "advert_int 0.2", priorities)
-    return block(f"vrrp_instance V{vrid}", *basics, addresses, *options)
 
 
 def script(weight: int = 0) -> str:

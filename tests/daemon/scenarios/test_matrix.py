@@ -16,7 +16,7 @@ from typing import NamedTuple
 import pytest
 
 from daemon.support import wire
-from e2e.test_upgrade_from_previous import PREVIOUS, extract
+from e2e.upgrades import PREVIOUS, extract
 from testbed.lan import disturbances
 from testbed.lan.waiting import wait
 from testbed.matrix import faults, runner, trial

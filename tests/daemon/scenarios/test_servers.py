@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from daemon.scenarios.test_lan import SHARED
-from daemon.scenarios.test_lan_moves import routers, run
-from daemon.scenarios.test_lan_reload import MANIFEST
+from daemon.support.lan_manifest import MANIFEST
+from daemon.support.lan_moves import routers, run
+from daemon.support.lan_pair import SHARED
 from testbed import netns
 from testbed.lan.mistakes import example
 from testbed.lan.routers import Lan, lan, port_name

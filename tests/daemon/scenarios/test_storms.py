@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from daemon.scenarios.test_lan import SHARED, D, K, config
 from daemon.support import values
+from daemon.support.lan_pair import SHARED, D, K, config
 from daemon.support.storm import Kind, Storm
 from testbed.lan.routers import LATE_MS, Lan, Router, lan
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from conntrack.record import load
-from daemon.scenarios.test_lan import MANIFEST, SHARED
+from daemon.support.lan_pair import MANIFEST, SHARED
 from testbed import netns
 from testbed.lan.routers import START_S, lan
 from testbed.lan.waiting import wait

@@ -43,3 +43,8 @@ def _open(interface: str) -> socket.socket:
     stamp_packets(sock)
     sock.bind((interface, ETH_P_ALL))  # bind last, so that every received frame has a time stamp
     return sock
+
+
+def is_heartbeat(data: bytes) -> bool:
+    """Return whether this is an IPv4 UDP packet to the cluster's port."""
+    return data[12:14] == b"\x08\x00" and data[23] == 17 and int.from_bytes(data[36:38]) == 694

@@ -14,7 +14,7 @@ import pytest
 from daemon.support import values, wire
 from daemon.support.in_process_daemon import Desk, at_work, first
 from daemon.support.observing import instances
-from daemon.test_claiming import is_heartbeat
+from daemon.support.wire import is_heartbeat
 from testbed.lan.routers import Router, lan
 from testbed.lan.waiting import until, wait
 from testbed.netns import ip

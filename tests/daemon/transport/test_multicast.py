@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import random
 import secrets
 import socket
 import struct
@@ -13,39 +12,23 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from daemon.support.datagrams import V4, A, B, frame, own_sources
 from daemon.support.fakes import ETH0
 from testbed import netns
 from testbed.lan.waiting import wait
 from testbed.netns import ip
 from vyos_agent.core import wire
 from vyos_agent.core.events import Datagram
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
+from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.transport import datagrams as framing
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.daemon.transport.multicast import Multicast, open_socket
-from vyos_agent.daemon.transport.sources import Sources
 from vyos_agent.guardian import process as guardian
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
-A, B = bytes(range(16)), bytes(range(16, 32))
-V4 = Endpoints("239.251.252.253", 694, 1, (), {}, unicast=False, key_id=1, key=b"")
-RNG = random.Random(1)
 V6 = dataclasses.replace(V4, group="ff05::694")
-
-
-def frame(cluster: bytes = A, size: int = 200) -> bytes:
-    """Return data that the socket filter accepts as a frame of the cluster. It cannot be decrypted."""
-    return wire.MAGIC + bytes(8) + cluster + RNG.randbytes(size - 28)
-
-
-def own_sources() -> Sources:
-    """Return the addresses of this thread's namespace as sources."""
-    sources = Sources()
-    with contextlib.closing(Kernel()) as kernel:
-        sources.update(kernel.addresses(), indexes=(), shared=(), named=())
-    return sources
 
 
 class Pair:

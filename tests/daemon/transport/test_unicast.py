@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from daemon.support.datagrams import V4, A, B, frame, own_sources
 from daemon.support.observing import udp_sockets
-from daemon.transport.test_multicast import V4, A, B, frame, own_sources
 from testbed import netns
 from testbed.lan.waiting import until
 from testbed.netns import ip

@@ -1,7 +1,7 @@
 """One bad input stops nothing else: the operator's process with a real API server."""
 
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -11,11 +11,10 @@ from hypothesis import strategies as st
 from vyos_operator.kube.kube_client import MERGE
 
 from .. import harness
-from ..harness import CLUSTERS, Agents, Api, Json, spec, until
+from ..harness import CLUSTERS, Api, Json, Make, spec, until
 from ..status_entries import NODE_ENTRIES, YEAR_ZERO
 
 pytestmark = pytest.mark.apiserver
-Make = Callable[..., Agents]
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -3,7 +3,6 @@
 import base64
 import json
 import socket
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -11,10 +10,9 @@ import pytest
 from vyos_api.keys import heartbeat_key
 
 from .. import harness
-from ..harness import Agents, Api, Operator, ago, spec, until
+from ..harness import Api, Make, Operator, ago, spec, until
 
 pytestmark = [pytest.mark.apiserver, pytest.mark.essential]
-Make = Callable[..., Agents]
 
 
 def test_new_cluster_gets_config_maps_a_key_and_conditions(api: Api, running: Operator, make: Make) -> None:

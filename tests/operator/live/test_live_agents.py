@@ -1,15 +1,14 @@
 """One running operator and a real API server: agents that can no longer report, according to their pods and Nodes."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
 
 from .. import harness
-from ..harness import Agents, Api, Operator, until
+from ..harness import Agents, Api, Make, Operator, until
 
 pytestmark = pytest.mark.apiserver
-Make = Callable[..., Agents]
 CRASHES = {"waiting": {"reason": "CrashLoopBackOff"}}
 
 

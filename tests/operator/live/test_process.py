@@ -23,10 +23,9 @@ from vyos_operator.controllers.cluster.plan import REPORTED_S
 
 from .. import harness
 from ..conftest import ROOT, settled
-from ..harness import Agents, Api, Operator, ago, spec, until
+from ..harness import Agents, Api, Make, Operator, ago, spec, until
 
 pytestmark = pytest.mark.apiserver
-Make = Callable[..., Agents]
 Run = Callable[..., AbstractContextManager[Operator]]
 
 WRITES = ("APPLY", "PATCH", "POST", "PUT", "DELETE")

@@ -2,7 +2,6 @@
 
 import datetime
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -10,10 +9,9 @@ import pytest
 from testbed.instruments.refusing import NO_ANSWER, refusing
 
 from .. import harness
-from ..harness import Agents, Api, spec, until
+from ..harness import Api, Make, spec, until
 
 pytestmark = pytest.mark.apiserver
-Make = Callable[..., Agents]
 
 ILL_S = 20
 """Long enough for an exponential backoff to exceed CATCH_UP_S by far."""

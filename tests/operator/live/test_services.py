@@ -11,10 +11,9 @@ import pytest
 from vyos_api import names
 
 from .. import harness
-from ..harness import Agents, Api, Json, Operator, spec, until
+from ..harness import Api, Json, Make, Operator, spec, until
 
 pytestmark = pytest.mark.apiserver
-Make = Callable[..., Agents]
 NAMESPACE = "op-shop"
 PATH = f"/api/v1/namespaces/{NAMESPACE}/services"
 SHARED, OTHER = "192.168.0.123", "192.168.0.124"

@@ -6,10 +6,9 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from ..harness import Agents, Api, Json, Operator, spec, until
+from ..harness import Api, Json, Make, Operator, spec, until
 
 pytestmark = pytest.mark.apiserver
-Make = Callable[..., Agents]
 Run = Callable[..., AbstractContextManager[Operator]]
 
 PUBLIC, NEXT_PUBLIC, PUBLIC6 = "203.0.113.2", "203.0.113.6", "2001:db8::2"

@@ -17,8 +17,7 @@ from vyos_operator.kube import election
 
 from .. import harness
 from ..conftest import settled
-from ..harness import AGENT_NS, OPERATOR_NS, Api, Json, Operator, spec, until
-from .test_process import Make
+from ..harness import AGENT_NS, OPERATOR_NS, Api, Json, Make, Operator, spec, until
 
 pytestmark = pytest.mark.apiserver
 

@@ -15,7 +15,7 @@ from vyos_operator.controllers.services import load_balancer
 from vyos_operator.controllers.services.controller import ALL as SERVICES
 from vyos_operator.kube import resources
 
-from ..test_load_balancer import CLUSTERS, V4B, V6, service
+from ..services import CLUSTERS, V4B, V6, service
 from ..watched import Watched, body, child
 from ..worlds import carried_out, cluster, group, plan_for, world
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from sim.build import SHARED, group
-from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
+from sim.cluster import MOTIVES, UNITS, VALIDITY_MS, D, K, cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
 from sim.machine.kernel import LATE_MS
 from sim.schedules import sampled
@@ -15,8 +15,6 @@ from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Fence, Force, Reason, State
 
 pytestmark = pytest.mark.essential
-
-VALIDITY_MS = max(4 * K, 500)
 
 
 @pytest.mark.rule("HAND-13")

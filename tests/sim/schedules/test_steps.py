@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from sim.cluster import UNITS, D, cluster, hand_over, transcript
+from sim.cluster import UNITS, VALIDITY_MS, D, cluster, hand_over, transcript
 from sim.schedules import sampled
-from sim.schedules.test_handover import VALIDITY_MS
 from sim.world import World
 from vyos_api.states_and_reasons import State
 
