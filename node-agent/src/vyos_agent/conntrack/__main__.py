@@ -1,4 +1,8 @@
-"""The sync process. It reads configurations from stdin, writes reports to stdout, and exits when stdin closes."""
+"""The sync process. It reads configurations from stdin, writes reports to stdout, and exits when stdin closes.
+
+The heartbeat daemon is at the other end of both pipes. For each group that this node owns, the `Sender` streams
+conntrack entries to the standbys. For each group that a peer owns, a `Receiver` writes them into this node's kernel.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +82,8 @@ class Sync:
         context.apply_config(config)
         for part in (self._expiry, self._writer, self._merges, self._listener, self._sender, self._stale_nat):
             part.apply_config()
-        owners = {key: g.owner for key, g in context.groups.items() if context.receives(key)}
+
+        owners = {key: group.owner for key, group in context.groups.items() if context.receives(key)}
         for key, receiver in list(self._receivers.items()):
             if owners.get(key) == receiver.owner:
                 receiver.apply_config()
@@ -104,10 +109,12 @@ class Sync:
             return
         for ended in entry.usable(expired):
             key = context.classifier.group(ended.ends)
+            if key not in self._receivers or self._receivers[key].incomplete or not ended.is_lasting:
+                continue
             # Ignore broadcasts and the connections of this node's pods, because their entries are created locally.
-            matters = ended.is_lasting and (ended.seen_reply or context.classifier.has_shared_snat(ended.ends))
-            if matters and key in self._receivers and not self._receivers[key].incomplete:
-                self._receivers[key].incomplete = not any(map(context.topology.is_hosted, ended.hosts))
+            is_unicast = ended.seen_reply or context.classifier.has_shared_snat(ended.ends)
+            if is_unicast and not any(map(context.topology.is_hosted, ended.hosts)):
+                self._receivers[key].incomplete = True
 
     def _notice_local_connections(self) -> None:
         """Pass the entries that packets have created here to the receivers of their groups."""
@@ -121,6 +128,7 @@ class Sync:
             self._receivers[key].start_again()
 
     async def _report(self) -> None:
+        """Do the periodic checks and write a report: after each change, and at least every REPORT_S."""
         context = self._context
         review_s = 0.0
         while True:
@@ -128,6 +136,7 @@ class Sync:
                 async with asyncio.timeout(REPORT_S):
                     await context.changed.wait()
             context.changed.clear()
+
             if time.monotonic() >= review_s or self._listener.problems:
                 review_s = time.monotonic() + REVIEW_S
                 context.review()
@@ -137,17 +146,17 @@ class Sync:
             self._merges.forget_unneeded()
             self._notice_lost_copies()
             self._notice_local_connections()
-            states = tuple(map(self._state, context.groups))
+
             report = SyncReport(
-                states,
-                dict(context.errors),
-                context.listings.request,
-                self._expiry.has_copies,
-                socket_buffers.capped,
-                context.rulesets.unreported,
+                groups=tuple(map(self._state, context.groups)),
+                errors=dict(context.errors),
+                listing=context.listings.request,
+                has_copies=self._expiry.has_copies,
+                capped_buffers=socket_buffers.capped,
+                firewalls=context.rulesets.unreported,
             )
             context.rulesets.unreported = None
-            context.problems = {g.key: "; ".join(p.message for p in g.problems)[:PROBLEM_MAX] for g in report.groups}
+            context.problems = {state.key: _problems_for_peers(state) for state in report.groups}
             # This blocks if the daemon hangs. Its groups move then, so the configuration is out of date anyway.
             with contextlib.suppress(BrokenPipeError):
                 sys.stdout.buffer.write(msgspec.json.encode(report) + b"\n")
@@ -164,7 +173,7 @@ class Sync:
         effect = FailoverEffect.LOSES_CONNECTIONS if context.owns(key) else FailoverEffect.LOSES_SOME_CONNECTIONS
         if self._unsupported:
             yield SyncProblem(FailoverReason.KERNEL_UNSUPPORTED, effect, self._unsupported)
-        if why := self._listener.problems.get(context.clusters[key[0]].port):
+        if why := self._listener.problems.get(context.cluster_of(key).port):
             yield SyncProblem(FailoverReason.NOT_RUNNING, effect, why)
 
     def _state(self, key: GroupKey) -> GroupState:
@@ -173,14 +182,17 @@ class Sync:
         count = self._sender.entry_counts.get(key)
         problems = tuple(self._problems(key))
         has_copy = all(problem.effect is not FailoverEffect.LOSES_CONNECTIONS for problem in problems)
+
         entries = None if count is None else max(0, count)
         lag_ms = self._sender.lag_ms(key)
         if receiver is not None:
             entries = None if receiver.pong is None else receiver.pong.entries
             lag_ms = None if receiver.lag_s is None else round(receiver.lag_s * 1000)
+
         peers = self._sender.problems(key) if context.owns(key) else {}
         if receiver is not None and receiver.pong is not None:
             peers[receiver.owner] = receiver.pong.problem[:PROBLEM_MAX]
+
         counted = {field: context.counters[key, field] for field in ("sent", "received", "refused")}
         return GroupState(
             key,
@@ -191,6 +203,10 @@ class Sync:
             merged=self._merges.results.get(key, MergeResult()),
             peer_problems=peers,
         )
+
+
+def _problems_for_peers(state: GroupState) -> str:
+    return "; ".join(problem.message for problem in state.problems)[:PROBLEM_MAX]
 
 
 async def _run() -> None:

@@ -2,6 +2,15 @@
 
 If the replies pass here, the local entry has seen a reply, and the owner's entry has not. If the requests pass here,
 they create a local entry that never sees a reply.
+
+A stateful firewall drops such connections, so the status reports them. The group's `Receiver` supplies the entries.
+Replies that pass here are found like this:
+
+    the owner sends a new entry without a reply    `observe` takes it as a sample
+    a PONG arrives; the local entry has a reply    the sample is a suspect
+    the next PONG arrives; nothing has changed     the problem is reported
+
+A PONG follows all events that the owner has read. If the owner sees a reply, that event ends the sample.
 """
 
 from __future__ import annotations
@@ -10,9 +19,10 @@ import ipaddress
 import socket
 import time
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from vyos_agent.conntrack.context import Context
-from vyos_agent.conntrack.entry import Entry
+from vyos_agent.conntrack.entry import CREATED, DELETED, Entry
 
 SAMPLES_MAX = 32
 WATCH_S = 5.0
@@ -29,22 +39,31 @@ REPORT_S = 300.0
 """How long an asymmetric path stays reported, unless a group moves. The alert needs 2 minutes."""
 
 
+class _Sample(NamedTuple):
+    entry: Entry
+    at_s: float
+    """When it was taken, by `time.monotonic`."""
+
+
 class Asymmetry:
     """Watches a sample of the connections of one group that have had no reply on the owner."""
 
     def __init__(self, context: Context, owner: str) -> None:
         self._context = context
         self._owner = owner
-        self._samples: dict[bytes, tuple[Entry, float]] = {}
-        """The watched entries and their arrival times, by `Entry.key`."""
+        self._samples: dict[bytes, _Sample] = {}
+        """The owner's entries that are watched, by `Entry.key`."""
         self._suspects: set[bytes] = set()
+        """The keys of the samples that had a reply here at the previous check."""
         self._exact: set[bytes] = set()
         """The keys of the samples whose copied entry was marked as unreplied again."""
-        self._forwarded: dict[bytes, tuple[Entry, float]] = {}
-        """Connections whose first packet this standby has forwarded, with that time, by `Entry.key`."""
+        self._forwarded: dict[bytes, _Sample] = {}
+        """Connections whose first packet this standby has forwarded, by `Entry.key`."""
         self._unreplied = 0
+        """How many of those in a row have had no reply."""
         self._message = ""
         self._seen_s = 0.0
+        """When an asymmetric connection was last found."""
 
     @property
     def problem(self) -> str:
@@ -55,10 +74,10 @@ class Asymmetry:
         """Sample the owner's new entries, and drop the samples that have ended or have seen a reply on the owner."""
         for received in entries:
             self._exact.discard(received.key)
-            if received.change < 0 or received.seen_reply:
+            if received.change == DELETED or received.seen_reply:
                 self._samples.pop(received.key, None)
-            elif received.change > 0 and len(self._samples) < SAMPLES_MAX:
-                self._samples[received.key] = received, time.monotonic()
+            elif received.change == CREATED and len(self._samples) < SAMPLES_MAX:
+                self._samples[received.key] = _Sample(received, time.monotonic())
 
     def observe_local(self, entries: Iterable[Entry]) -> None:
         """Sample the TCP connections between other machines that this standby routes without NAT."""
@@ -69,17 +88,18 @@ class Asymmetry:
         for local in entries:
             is_routed = not local.has_nat and context.classifier.shared.keys().isdisjoint(local.hosts)
             if local.protocol == socket.IPPROTO_TCP and is_routed and len(self._forwarded) < SAMPLES_MAX:
-                self._forwarded.setdefault(local.key, (local, now_s))
+                self._forwarded.setdefault(local.key, _Sample(local, now_s))
 
     def check(self) -> None:
         """Compare the samples with the local entries. Call this at each PONG, when all earlier events have arrived."""
         now_s = time.monotonic()
-        self._samples = {key: sample for key, sample in self._samples.items() if now_s < sample[1] + WATCH_S}
+        self._samples = {key: sample for key, sample in self._samples.items() if now_s < sample.at_s + WATCH_S}
         self._exact &= self._samples.keys()
         for key, (sample, at_s) in self._samples.items():
             if now_s >= at_s + HANDSHAKE_S and key not in self._exact and self._hides_reply(sample):
                 self._context.table.replace_exactly(sample)
                 self._exact.add(key)
+
         # During a move, both members get packets for a moment.
         suspects = {
             key
@@ -87,12 +107,12 @@ class Asymmetry:
             if self._context.was_settled(at_s) and self._has_reply_here(sample)
         }
         for key in suspects & self._suspects:
-            client, server = map(ipaddress.ip_address, self._samples[key][0].hosts)
-            self._message = self.problem or (
+            client, server = map(ipaddress.ip_address, self._samples[key].entry.hosts)
+            self._record(
+                now_s,
                 f"replies from {server} to {client} arrive there, but the requests pass {self._owner}, so a stateful "
-                "firewall drops them: put the gateway addresses of both networks into one group, and use them"
+                "firewall drops them: put the gateway addresses of both networks into one group, and use them",
             )
-            self._seen_s = now_s
         self._suspects = suspects
         self._check_forwarded(now_s)
 
@@ -100,9 +120,16 @@ class Asymmetry:
         """Drop the samples, because events of the owner were missed."""
         self._samples.clear()
 
+    def _record(self, now_s: float, message: str) -> None:
+        """Begin or prolong the problem. Its first message stays, because each new one causes a write to the status."""
+        if not self.problem:
+            self._message = message
+        self._seen_s = now_s
+
     def _check_forwarded(self, now_s: float) -> None:
         due = [key for key, (_, at_s) in self._forwarded.items() if now_s >= at_s + UNREPLIED_S]
-        for sample, _ in map(self._forwarded.pop, due):
+        for key in due:
+            sample = self._forwarded.pop(key).entry
             local = self._context.table.get(sample)
             if local is None or not self._is_between_clients(sample):
                 continue
@@ -110,17 +137,18 @@ class Asymmetry:
             if self._unreplied < UNREPLIED_MIN:
                 continue
             client, server = map(ipaddress.ip_address, sample.hosts)
-            self._message = self.problem or (
+            self._record(
+                now_s,
                 f"requests from {client} to {server} pass this standby, and no reply does: route through the group's "
-                f"shared addresses, so that both directions pass {self._owner}"
+                f"shared addresses, so that both directions pass {self._owner}",
             )
-            self._seen_s = now_s
 
     def _is_between_clients(self, sample: Entry) -> bool:
         topology = self._context.topology
         return not any(topology.is_pod(host) or topology.is_hosted(host) for host in sample.hosts)
 
     def _hides_reply(self, sample: Entry) -> bool:
+        """Return whether the local copy was written as replied in advance, so that a real reply would not show."""
         if self._context.classifier.has_shared_snat(sample.ends):  # its replies go to the owner
             return False
         local = self._context.table.get(sample, by_reply=True)
@@ -130,8 +158,6 @@ class Asymmetry:
         local = self._context.table.get(sample, by_reply=True)
         if local is None:
             return False
-        if not (
-            local.seen_reply or (local.presumes_reply and sample.key in self._exact) or local.is_reverse_of(sample)
-        ):
-            return False
-        return self._is_between_clients(sample)
+        # An exact copy was written as unreplied, so only a packet can have marked it.
+        has_reply = local.seen_reply or (local.presumes_reply and sample.key in self._exact)
+        return (has_reply or local.is_reverse_of(sample)) and self._is_between_clients(sample)

@@ -1,4 +1,8 @@
-"""The state that all parts of the sync process share."""
+"""The state that all parts of the sync process share.
+
+That process copies the conntrack entries of each group from its owner (the *originals*) to its standbys. A new
+configuration from the daemon is applied here first. The other parts then read it, and what has changed, from here.
+"""
 
 from __future__ import annotations
 
@@ -60,37 +64,64 @@ class Context:
 
     def apply_config(self, config: SyncConfig) -> None:
         """Apply a new configuration."""
-        before = {key: (group.addresses, group.networks) for key, group in self.groups.items()}
-        owned = list(filter(self.owns, self.groups))
+        definitions_before = _definitions(self.groups)
+        owned_before = list(filter(self.owns, self.groups))
         if _ownership(config) != _ownership(self.config):
             self.moved_s = time.monotonic()
-        self.config, self.groups = config, {key: group for key, group in config.groups.items() if group.members}
-        self.redefined = {key for key, g in self.groups.items() if before.get(key) != (g.addresses, g.networks)}
-        self.clusters = {c.id: c for c in config.clusters if any(g.members for g in c.groups)}
-        if not all(map(self.owns, owned)):
-            self.released_s = time.monotonic()
-        released = self.awaiting_copy_s | dict.fromkeys(owned, self.released_s)
-        self.awaiting_copy_s = {
-            key: at_s for key, at_s in released.items() if key in self.groups and not self.owns(key)
+
+        self.config = config
+        self.groups = {key: group for key, group in config.groups.items() if group.members}
+        self.clusters = {
+            cluster.id: cluster for cluster in config.clusters if any(group.members for group in cluster.groups)
         }
+        self.redefined = {
+            key for key, definition in _definitions(self.groups).items() if definition != definitions_before.get(key)
+        }
+        self._record_releases(owned_before)
+
         known = {credentials.keys: credentials for credentials in self.credentials.values()}
-        self.credentials = {i: known.get(c.keys) or Credentials(c.keys) for i, c in self.clusters.items()}
+        self.credentials = {
+            cluster.id: known.get(cluster.keys) or Credentials(cluster.keys) for cluster in self.clusters.values()
+        }
+
         earlier = self.classifier
         self.classifier = Classifier(config)
         self.reclassified = self.classifier.may_extend(earlier)
+
         self.listings.apply_config(config)
         self.rulesets.apply_config(config)
         self.topology = Topology(self._rtnetlink, config, self.classifier)
-        self.counters = collections.Counter({key: n for key, n in self.counters.items() if key[0] in self.groups})
+        for key, field in list(self.counters):
+            if key not in self.groups:
+                del self.counters[key, field]
+
+    def _record_releases(self, owned_before: list[GroupKey]) -> None:
+        for key in owned_before:
+            if not self.owns(key):
+                self.released_s = time.monotonic()
+                self.awaiting_copy_s[key] = self.released_s
+        self.awaiting_copy_s = {
+            key: at_s for key, at_s in self.awaiting_copy_s.items() if key in self.groups and not self.owns(key)
+        }
 
     def review(self) -> None:
         """Read the node's settings and routes again."""
         self.settings = host.ConntrackSettings(self.rulesets.nat)
         self.topology = Topology(self._rtnetlink, self.config, self.classifier)
 
+    def cluster_of(self, key: GroupKey) -> ClusterSyncConfig:
+        """Return the cluster of one of `groups`."""
+        cluster_id, _ = key
+        return self.clusters[cluster_id]
+
+    def credentials_of(self, key: GroupKey) -> Credentials:
+        """Return the TLS credentials for the streams of one of `groups`."""
+        cluster_id, _ = key
+        return self.credentials[cluster_id]
+
     def owns(self, key: GroupKey) -> bool:
         """Return whether this node owns a group."""
-        return key in self.groups and self.groups[key].owner == self.clusters[key[0]].node
+        return key in self.groups and self.groups[key].owner == self.cluster_of(key).node
 
     def receives(self, key: GroupKey | None) -> bool:
         """Return whether this node is a standby of a group that has an owner."""
@@ -98,7 +129,9 @@ class Context:
 
     def has_originals(self, key: GroupKey) -> bool:
         """Return whether this node owns a group, or did within MERGE_S and has received no copy since."""
-        return self.owns(key) or time.monotonic() < self.awaiting_copy_s.get(key, -MERGE_S) + MERGE_S
+        if self.owns(key):
+            return True
+        return key in self.awaiting_copy_s and time.monotonic() < self.awaiting_copy_s[key] + MERGE_S
 
     def was_settled(self, at_s: float) -> bool:
         """Return whether the last move had settled by `at_s`, which is a value of `time.monotonic`."""
@@ -107,6 +140,10 @@ class Context:
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task. If the task fails, this process exits, and the daemon restarts it."""
         return self._tasks.create_task(work)
+
+
+def _definitions(groups: dict[GroupKey, GroupSyncConfig]) -> dict[GroupKey, object]:
+    return {key: (group.addresses, group.networks) for key, group in groups.items()}
 
 
 def _ownership(config: SyncConfig) -> object:

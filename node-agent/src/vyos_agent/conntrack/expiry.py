@@ -1,7 +1,14 @@
-"""Expire what the entries of a group can no longer rely on when a stream has ended.
+"""Adjust a group's conntrack entries when no stream between its owner and a standby keeps them up to date any more.
 
-Copies that no owner updates get shorter timeouts: they hold NAT ports, and keep the firewall open ([SYNC-15]).
-The originals lose their TCP windows, which the member with the copies may advance unseen ([SYNC-18]).
+A standby's copies have timeouts of two hours or more, because the owner reports when a connection ends. After a
+takeover, nobody does. Unused copies would then hold NAT ports and keep the firewall open, so they get ordinary timeouts
+(docs/protocol.md [SYNC-15]).
+
+The owner's originals check TCP windows. If another member forwards a connection for a while, the window advances
+unseen, and this kernel would reject all later packets. So these checks are turned off ([SYNC-18]).
+
+One scan of the table does both. A copy may no longer match its group after an edit, so the scan also uses the
+classifiers of earlier configurations.
 """
 
 from __future__ import annotations
@@ -29,6 +36,7 @@ class Expiry:
         self._context = context
         self._classifier = context.classifier
         self._receives: dict[GroupKey, bool] = {}
+        """Whether this node receives each group's entries from an owner."""
         self._due: dict[GroupKey, collections.deque[Classifier]] = {}
         """The groups that need a scan, each with the classifiers that were in use while its entries were copied."""
         self._wake = asyncio.Event()
@@ -46,7 +54,7 @@ class Expiry:
         for key, received in before.items():
             if received != context.receives(key) or (received and key in context.redefined):
                 self.request(key)
-        self._classifier = context.classifier
+        self._classifier = context.classifier  # only now, because the requests above need the previous one
         for key in self._receives.keys() - before.keys():  # an earlier process may have left copies
             self.request(key)
 
@@ -66,7 +74,8 @@ class Expiry:
                 await asyncio.sleep(MOVE_S)
                 if not self._wake.is_set():
                     break
-            edited = any(c.definitions != self._classifier.definitions for due in self._due.values() for c in due)
+
+            edited = any(known.definitions != self._classifier.definitions for known in self._due_classifiers())
             if edited or not all(map(self._gets_copies, self._due)):
                 await context.listings.scan(self._shortener(ending=False))
             if not self._wake.is_set():
@@ -83,20 +92,27 @@ class Expiry:
                     for part in parts:  # a scan would yield to the streams, which write more copies
                         await shorten(part)
 
+    def _due_classifiers(self) -> set[Classifier]:
+        return {classifier for due in self._due.values() for classifier in due}
+
     def _shortener(self, *, ending: bool) -> Visitor:
+        """Return the function that adjusts one batch of a dump. If this process is `ending`, no copy is renewed."""
         context = self._context
         limits_s = timeouts.with_policies()
-        classifiers = {classifier for due in self._due.values() for classifier in due}
+        classifiers = self._due_classifiers()
         keys = set(self._due)
 
         async def shorten(messages: list[bytes]) -> None:
             renewed = set() if ending else set(filter(context.receives, context.groups))
             entries = list(entry.usable(messages))
             self._ignore_windows(entries, keys)
-            copies = [e for e in entries if e.has_timeout_of_copy(limits_s)]
+
+            copies = [local for local in entries if local.has_timeout_of_copy(limits_s)]
             if renewed:
                 copies = [copy for copy in copies if context.classifier.group(copy.ends) not in renewed]
-            orphans = {copy: None for known in classifiers for copy in copies if known.group(copy.ends) in keys}
+            orphans: dict[entry.Entry, None] = {}  # an ordered set
+            for classifier in classifiers:
+                orphans |= {copy: None for copy in copies if classifier.group(copy.ends) in keys}
             context.table.shorten(orphans, limits_s)
 
         return shorten

@@ -1,7 +1,10 @@
 """Read the administrator's part of the nftables ruleset, as a digest of each chain and of each static set or map.
 
-It is read by netlink, because a node need not have nft. The rules of ignored chains are not even requested, so those of
-kube-proxy cost little. The numbers of attributes are those of linux/netfilter/nf_tables.h.
+The members of a gateway compare these digests, to report a standby whose firewall differs from the owner's. Whatever
+differs between two correct routers is therefore left out: the chains of other programs, and sets that packets fill.
+
+The ruleset is read by netlink, because a node need not have nft. The rules of ignored chains are not even requested, so
+those of kube-proxy cost little. The numbers of attributes are those of linux/netfilter/nf_tables.h.
 """
 
 from __future__ import annotations
@@ -40,10 +43,16 @@ _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTE
 """Matches the rules that network plugins and Docker add to the built-in chains of iptables."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 _DORMANT = 1
-_ANONYMOUS, _DYNAMIC = 1, 0x30
-"""Flags of a set. `_DYNAMIC` combines NFT_SET_TIMEOUT and NFT_SET_EVAL."""
-_INTERFACE_INDEX, _INTERFACE_NAME, _TYPE_BITS = 20, 41, 6
-"""Key types from nft's datatype.h. The type of a concatenated key has `_TYPE_BITS` bits for each part."""
+"""The flag of a table that is switched off."""
+_ANONYMOUS = 1
+"""The flag of a set that is written inside a rule."""
+_DYNAMIC = 0x30
+"""The flags of a set whose elements come and go: NFT_SET_TIMEOUT and NFT_SET_EVAL."""
+# Key types, from nft's datatype.h.
+_INTERFACE_INDEX = 20
+_INTERFACE_NAME = 41
+_TYPE_BITS = 6
+"""The type of a concatenated key has this many bits for each part."""
 _ACCEPT = (1).to_bytes(4)
 _TABLE_NAME = 1
 _TABLE_FLAGS = 2
@@ -63,8 +72,9 @@ _ELEMENT_DATA = 2
 _ELEMENT_FLAGS = 3
 _ELEMENT_OBJECT = 9
 _ELEMENT_KEY_END = 10
-_IN_TABLE, _IN_CHAIN_OR_SET = 1, 2
-"""The attributes that narrow a dump of rules, sets or elements."""
+# The attributes that narrow a dump of rules, sets or elements.
+_IN_TABLE = 1
+_IN_CHAIN_OR_SET = 2
 _ATTRIBUTE_HEADER_BYTES = 4
 
 Attributes = dict[int, bytes]
@@ -85,12 +95,16 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
         is_dormant = int.from_bytes(attributes[_TABLE_FLAGS]) & _DORMANT
         if not (is_dormant or pattern.match(text(name))):
             tables[family, name] = _Table(netlink, family, text(name), pattern.match)
+
     for family in {family for family, _ in tables}:
         for reply in netlink.dump(message(nft.GET_CHAIN, NLM_F_DUMP, family=family)):
-            chain = {} if b"\0KUBE-" in reply else dict(unpack(reply))  # there may be thousands
+            if b"\0KUBE-" in reply:  # there may be thousands, so they are not even decoded
+                continue
+            chain = dict(unpack(reply))
             if table := tables.get((family, chain.get(_CHAIN_TABLE, b""))):
                 table.add_chain(chain, firewall)
-    for table in tables.values():
+
+    for table in tables.values():  # last, because the rules show which sets packets fill
         table.add_sets(firewall)
     return firewall
 
@@ -100,7 +114,24 @@ def _summary(rule: NftRule) -> RuleSummary:
     return RuleSummary(frozenset(rule.interfaces), frozenset(rule.constants), rule.source_nat, uses_conntrack)
 
 
+def _content(rule: NftRule) -> list[tuple[str, list[tuple[int, bytes]]]]:
+    """Return what is hashed of a rule. Newer kernels list more attributes, which are zero unless the rule uses them."""
+    content = []
+    for name, attributes in rule.expressions:
+        nonzero = sorted((kind, value) for kind, value in attributes.items() if any(value))
+        content.append((name, nonzero))
+    return content
+
+
+def _key_parts(key_type: int) -> list[int]:
+    """Return the type of each part of a set's key. A concatenation such as `iif . ip saddr` has several."""
+    mask = (1 << _TYPE_BITS) - 1
+    return [(key_type >> shift) & mask for shift in range(0, key_type.bit_length(), _TYPE_BITS)]
+
+
 class _Table:
+    """Adds the chains and sets of one table to a `Firewall`. `matches(name)` is true for a name to ignore."""
+
     def __init__(self, netlink: NetlinkSocket, family: int, name: str, matches: Callable[[str], object]) -> None:
         self._netlink = netlink
         self._family = family
@@ -121,28 +152,20 @@ class _Table:
     def add_chain(self, chain: Attributes, firewall: Firewall) -> None:
         if self._ignores(text(chain[_CHAIN_NAME])):
             return
-        listed = self._dump(nft.GET_RULE, text(chain[_CHAIN_NAME]))
-        encoded = (
-            rule.get(_RULE_EXPRESSIONS, b"") for rule in listed if not _FOREIGN_RULE.search(b"".join(rule.values()))
-        )
-        parsed = (nft_rule.parse(rule, lambda name: self._sets.get(name, Elements())) for rule in encoded)
-        rules = [rule for rule in parsed if rule.expressions and not self._uses_ignored(rule)]
-        if rules and rules[-1].only_returns:
-            rules.pop()
-        for name in (name for rule in rules for name in rule.updates):
-            self._compared_sets.pop(name, None)
-        # iptables creates its built-in chains when they are first used.
-        if rules or chain.get(_CHAIN_POLICY, _ACCEPT) != _ACCEPT:
-            title = f"chain {self._title} {nft_rule.chain_name(chain[_CHAIN_NAME])}"
-            hook_policy_type = [chain.get(kind) for kind in (_CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE)]
-            # Newer kernels list more attributes, which are zero unless the rule uses them.
-            content = [
-                [(name, sorted(item for item in fields.items() if any(item[1]))) for name, fields in rule.expressions]
-                for rule in rules
-            ]
-            firewall.digests[title] = digest((title, firewall.digests.get(title), hook_policy_type, content))
-            if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
-                firewall.rules[title] = [_summary(rule) for rule in rules if rule.interfaces or rule.source_nat]
+        rules = self._rules(text(chain[_CHAIN_NAME]))
+        for rule in rules:
+            for name in rule.updates:
+                self._compared_sets.pop(name, None)
+        # An empty chain counts as missing, because iptables creates its built-in chains when they are first used.
+        if not rules and chain.get(_CHAIN_POLICY, _ACCEPT) == _ACCEPT:
+            return
+
+        title = f"chain {self._title} {nft_rule.chain_name(chain[_CHAIN_NAME])}"
+        earlier = firewall.digests.get(title)  # all anonymous chains of a table have the same title
+        hook_policy_type = [chain.get(kind) for kind in (_CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE)]
+        firewall.digests[title] = digest((title, earlier, hook_policy_type, [_content(rule) for rule in rules]))
+        if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
+            firewall.rules[title] = [_summary(rule) for rule in rules if rule.interfaces or rule.source_nat]
 
     def add_sets(self, firewall: Firewall) -> None:
         for name, kind in self._compared_sets.items():
@@ -150,6 +173,19 @@ class _Table:
             firewall.digests[title] = digest((title, self._sets[name].digest))
         large = (name for name, elements in self._sets.items() if elements is _LARGE)
         firewall.large_sets.extend(f"{self._compared_sets.get(name, 'set')} {self._title} {name}" for name in large)
+
+    def _rules(self, chain_name: str) -> list[NftRule]:
+        """Return the administrator's rules in a chain, except a final `return`, which has no effect."""
+        rules = []
+        for attributes in self._dump(nft.GET_RULE, chain_name):
+            if _FOREIGN_RULE.search(b"".join(attributes.values())):
+                continue
+            rule = nft_rule.parse(attributes.get(_RULE_EXPRESSIONS, b""), lambda name: self._sets.get(name, Elements()))
+            if rule.expressions and not self._uses_ignored(rule):
+                rules.append(rule)
+        if rules and rules[-1].only_returns:
+            rules.pop()
+        return rules
 
     def _uses_ignored(self, rule: NftRule) -> bool:
         return rule.calls == _DOCKER_USER or any(map(self._ignores, filter(None, (rule.calls, *rule.ipsets))))
@@ -163,8 +199,7 @@ class _Table:
         return (dict(unpack(reply)) for reply in self._netlink.dump(request))
 
     def _elements(self, name: str, key_type: int) -> Elements:
-        parts = [key_type >> shift & (1 << _TYPE_BITS) - 1 for shift in range(0, key_type.bit_length(), _TYPE_BITS)]
-        total, interfaces = 0, set()  # a sum, because each kernel lists a hash table in another order
+        """Read a set, and summarize it. Interface indexes differ between nodes, so they are not hashed."""
         request = message(
             nft.GET_ELEMENTS, NLM_F_DUMP, {_IN_TABLE: self._name, _IN_CHAIN_OR_SET: name}, family=self._family
         )
@@ -173,6 +208,10 @@ class _Table:
             encoded = list(itertools.islice((item for items in lists for _, item in nested(items)), ELEMENTS_MAX + 1))
         if len(encoded) > ELEMENTS_MAX:
             return _LARGE
+
+        parts = _key_parts(key_type)
+        total = 0  # a sum, because each kernel lists a hash table in another order
+        interfaces = set()
         for element in (dict(nested(item)) for item in encoded):
             key = element.get(_ELEMENT_KEY, b"")[_ATTRIBUTE_HEADER_BYTES:]
             key_end = element.get(_ELEMENT_KEY_END)
@@ -181,7 +220,8 @@ class _Table:
                 key_end = None
             if key_type in (_INTERFACE_INDEX, _INTERFACE_NAME):
                 interfaces.add(text(key))
-            if key_type == _INTERFACE_NAME and any(element.get(_ELEMENT_FLAGS, b"")) and (end := text(key)):
+            ends_interval = any(element.get(_ELEMENT_FLAGS, b""))
+            if key_type == _INTERFACE_NAME and ends_interval and (end := text(key)):
                 interfaces.add(f"{end[:-1]}{chr(ord(end[-1]) - 1)}*")  # the interval for eth1* ends at eth2
             values = map(element.get, (_ELEMENT_DATA, _ELEMENT_FLAGS, _ELEMENT_OBJECT))
             total += int.from_bytes(digest((key, key_end, *values)))

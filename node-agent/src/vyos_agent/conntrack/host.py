@@ -1,4 +1,8 @@
-"""Compare the NAT and conntrack settings of a standby with those of the owner."""
+"""Compare the NAT and conntrack settings of a standby with those of the owner.
+
+Copied conntrack entries are useless on a standby that lacks the NAT rules or the room for them. So the owner sends its
+settings (`Host`) over the sync stream, and the standby reports each difference as a problem in the status.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +72,10 @@ def owner_problems(mine: Host, group: GroupSyncConfig) -> Iterator[SyncProblem]:
 
 
 def compare(mine: Host, owners: Host, owner: str) -> Iterator[SyncProblem]:
-    """Compare what the gateway's profile lacks: NAT of iptables-legacy, SNAT for each address, and the table's size."""
+    """Yield the differences in NAT (including iptables-legacy), in SNAT for each address, and in the table's size.
+
+    The daemon compares the other settings of a gateway's members.
+    """
     hint = f"load the same firewall as on {owner}"
     if owners.translates and not mine.translates:
         yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, f"it has no NAT rules: {hint}")

@@ -1,4 +1,8 @@
-"""Accept the streams of standbys. Connections from non-member addresses are closed before the TLS handshake."""
+"""Accept the streams of standbys. Connections from non-member addresses are closed before the TLS handshake.
+
+A standby connects, names its cluster, authenticates by TLS, and asks for a group in its HELLO record. The `Sender` then
+takes the stream, and sends that group's conntrack entries.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +26,12 @@ A member's pods share its address. At the limit, the oldest connection is theref
 HELLO_MAX = 4096
 BACKLOG = 4096
 """The default of net.core.somaxconn. If a burst fills the queue, a standby's SYN is dropped."""
-_SAVE_SYN, _SAVED_SYN = 27, 28
-"""Socket options, from linux/tcp.h."""
+# The socket options that keep and return the headers of a connection's SYN, from linux/tcp.h.
+_SAVE_SYN = 27
+_SAVED_SYN = 28
+_SYN_BYTES = 512
+_IPV4_TTL_AT = 8
+_IPV6_HOP_LIMIT_AT = 7
 
 
 class Listener:
@@ -41,14 +49,16 @@ class Listener:
     def apply_config(self) -> None:
         """Listen on exactly the configured ports. Call it again from time to time if there are `problems`."""
         loop = asyncio.get_running_loop()
-        wanted = {(f, c.port) for c in self._context.clusters.values() for f in (socket.AF_INET, socket.AF_INET6)}
+        ports = [cluster.port for cluster in self._context.clusters.values()]
+        wanted = {(family, port) for port in ports for family in (socket.AF_INET, socket.AF_INET6)}
         for where in self._sockets.keys() - wanted:
             loop.remove_reader(self._sockets[where])
             self._sockets.pop(where).close()
         self.problems = {}
         for family, port in wanted - self._sockets.keys():
             try:
-                sock = self._sockets[family, port] = _listen(family, port)
+                sock = _listen(family, port)
+                self._sockets[family, port] = sock
                 loop.add_reader(sock, self._accept, sock)
             except OSError as error:
                 if error.errno != errno.EAFNOSUPPORT:
@@ -56,17 +66,20 @@ class Listener:
 
     def _accept(self, listening: socket.socket) -> None:
         try:
-            sock, peer = listening.accept()
+            sock, (scoped_address, *_) = listening.accept()
         except OSError:  # the connection was already reset
             return
-        if not any(peer[0].partition("%")[0] in cluster.peers for cluster in self._context.clusters.values()):
+        address, _, _ = scoped_address.partition("%")
+        if not any(address in cluster.peers for cluster in self._context.clusters.values()):
             self._context.errors[SyncError.STRANGER] += 1
             sock.close()
             return
         self._handshakes[sock] = _is_direct(sock)
         self._context.spawn(self._serve(sock))
         if len(self._handshakes) > HANDSHAKES_MAX:
-            evicted = min(self._handshakes, key=self._handshakes.__getitem__)
+            oldest = next(iter(self._handshakes))
+            forwarded = (pending for pending, is_direct in self._handshakes.items() if not is_direct)
+            evicted = next(forwarded, oldest)
             del self._handshakes[evicted]
             with contextlib.suppress(OSError):
                 evicted.shutdown(socket.SHUT_RDWR)  # the socket's task then reads EOF and closes it
@@ -76,7 +89,8 @@ class Listener:
             async with asyncio.timeout(stream.SILENCE_S):
                 cluster, secured = await self._authenticate(sock)
         except (OSError, EOFError, Malformed):
-            self._context.errors[SyncError.UNAUTHENTICATED if sock in self._handshakes else SyncError.BUSY] += 1
+            was_evicted = sock not in self._handshakes
+            self._context.errors[SyncError.BUSY if was_evicted else SyncError.UNAUTHENTICATED] += 1
             return
         finally:
             self._handshakes.pop(sock, None)
@@ -96,9 +110,8 @@ class Listener:
             sock.setblocking(False)
             preamble = b""
             while len(preamble) < stream.PREAMBLE_BYTES:
-                if not (
-                    more := await asyncio.get_running_loop().sock_recv(sock, stream.PREAMBLE_BYTES - len(preamble))
-                ):
+                more = await asyncio.get_running_loop().sock_recv(sock, stream.PREAMBLE_BYTES - len(preamble))
+                if not more:
                     raise EOFError
                 preamble += more
             cluster = preamble.removeprefix(stream.MAGIC).hex()
@@ -111,8 +124,9 @@ class Listener:
 def _is_direct(sock: socket.socket) -> bool:
     """Return whether a connection's SYN arrived without being forwarded. Returns False if a SYN cookie was used."""
     try:
-        ttl_at = 8 if sock.family == socket.AF_INET else 7
-        return sock.getsockopt(socket.IPPROTO_TCP, _SAVED_SYN, 512)[ttl_at] == stream.HOP_LIMIT
+        ttl_at = _IPV4_TTL_AT if sock.family == socket.AF_INET else _IPV6_HOP_LIMIT_AT
+        headers = sock.getsockopt(socket.IPPROTO_TCP, _SAVED_SYN, _SYN_BYTES)
+        return headers[ttl_at] == stream.HOP_LIMIT
     except (OSError, IndexError):
         return False
 

@@ -2,6 +2,14 @@
 
 A CPU handles no packets while it searches for the next part of a dump, so the node can look dead. The search visits the
 entries of all network namespaces and all empty buckets, so smaller parts would not limit its duration.
+
+With fast takeover, even such a short silence would make the standby take the group. So this process asks the daemon:
+
+    sync process                          daemon
+    report with listing=7         ->      disarms fast takeover, and sends a heartbeat that says so
+                                  <-      configuration with listing=7
+    waits FRAME_S, and dumps
+    report with listing=0         ->      may arm fast takeover again
 """
 
 from __future__ import annotations
@@ -27,7 +35,10 @@ class Listings:
     def __init__(self, changed: asyncio.Event) -> None:
         """Setting the event `changed` makes this process send a report to the daemon."""
         self._changed = changed
-        self._active = self._number = 0
+        self._active = 0
+        """How many callers are inside `announced`."""
+        self._number = 0
+        """The ID of the latest request."""
         self._must_disarm = False
         self._disarmed = asyncio.Event()
         """Set when the daemon has disarmed fast takeover for the current request."""
@@ -58,7 +69,8 @@ class Listings:
     def announced(self) -> Iterator[None]:
         """Ask the daemon to disarm fast takeover until the `with` block ends."""
         if not self._active:
-            self._number, self._disarmed = self._number + 1, asyncio.Event()
+            self._number += 1
+            self._disarmed = asyncio.Event()  # a timer of the previous request may still set the old event
         self._count(1)
         try:
             yield

@@ -1,6 +1,17 @@
 """Send a previous owner's conntrack entries to the current owner, for example after a partition ([SYNC-11]).
 
 In this module, the *loser* is the previous owner, and the *winner* is the current owner.
+
+During a partition, both members own the group, and each gets connections that the other does not know. Afterwards, the
+loser connects as a standby. A complete copy from the winner would delete its entries, so it passes them on first:
+
+    loser                                   winner
+    HELLO, which offers a merge     ->
+                                    <-      MERGE
+    `send`: ENTRIES ..., END        ->      `receive` adds them to its table
+    `finish`                        <-      MERGED, with the number of entries that it could not add
+
+The kernel deletes masqueraded entries as soon as the loser removes their address. `remember` keeps them for the merge.
 """
 
 from __future__ import annotations
@@ -63,7 +74,10 @@ class Merges:
     def is_due(self, key: GroupKey) -> bool:
         """Return whether this node still has to pass on its entries of a group."""
         group = self._context.groups.get(key)
-        return group is not None and group.merge not in (0, self.results.get(key, MergeResult()).merge)
+        if group is None or not group.merge:
+            return False
+        finished = self.results.get(key, MergeResult())
+        return group.merge != finished.merge
 
     def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
         """Buffer entries or events for a possible merge, or for the return of their address."""
@@ -73,7 +87,8 @@ class Merges:
             # The event of an entry that has expired has no timeout.
             entries = [message for message in map(entry.as_dumped, messages) if any(entry.usable([message]))]
             late.messages += entries[:room]
-            late.complete &= len(entries) <= room
+            if len(entries) > room:
+                late.complete = False
 
     def events_lost(self) -> None:
         """Record that the kernel has dropped events that `remember` may have needed."""
@@ -85,11 +100,13 @@ class Merges:
         """Send the loser's entries of a group. Raises what `Stream` raises."""
         async with self._context.listings.dump() as parts:
             for part in parts:
-                await _send(stream, [m for m in part if self._context.classifier.group(entry.ends(m)) == key])
+                of_group = [message for message in part if self._context.classifier.group(entry.ends(message)) == key]
+                await _send(stream, of_group)
+
         await asyncio.sleep(SETTLE_S)
         late = self._late.get(key, _Late()).messages
         sent = 0
-        while batch := late[sent : sent + table.BATCH_MAX]:
+        while batch := late[sent : sent + table.BATCH_MAX]:  # the list may grow meanwhile
             sent += len(batch)
             await _send(stream, batch)
         stream.send(Kind.END)
@@ -118,8 +135,10 @@ class Merges:
         """Merge the entries that a standby offers, if this owner may lack them. Raises what `Stream` raises."""
         # A late or repeated merge would only restore connections that have ended.
         lacking = self._context.groups[key].without_copy and time.monotonic() < self._context.moved_s + MERGE_S
-        if not (hello.merge or (hello.started and lacking and (key, hello.member) not in self._merged)):
+        may_fill_gap = hello.started and lacking and (key, hello.member) not in self._merged
+        if not (hello.merge or may_fill_gap):
             return
+
         stream.send(Kind.MERGE)
         lost = 0
         async with asyncio.timeout(MERGE_S):
@@ -134,6 +153,7 @@ class Merges:
                     lost += len(errors) + self._writer.merge(entries)
                     self._context.counters[key, "received"] += len(entries)
                 await asyncio.sleep(0)  # `receive` does not wait while records are queued
+
         self._context.counters[key, "refused"] += lost
         self._merged.add((key, hello.member))
         stream.send(Kind.MERGED, Merged(lost))

@@ -31,12 +31,20 @@ _RULE_CHAIN = 2
 _CHAIN_NAME = 3
 _CHAIN_HOOK = 4
 _CHAIN_TYPE = 7
-_POSTROUTING = pack({1: 4})
+_HOOK_NUMBER = 1
+_NAME = 1
+_VERDICT_CODE = 1
+_NF_INET_POST_ROUTING = 4
+_NFT_JUMP = -3
+_NFT_GOTO = -4
+_POSTROUTING = pack({_HOOK_NUMBER: _NF_INET_POST_ROUTING})
 """How NFTA_CHAIN_HOOK begins for the postrouting hook."""
-_SNAT = pack({1: "nat"}), pack({1: "SNAT"})
+_SNAT = pack({_NAME: "nat"}), pack({_NAME: "SNAT"})
 """The encoded names of the nftables expression and the iptables target for SNAT."""
-_MASQUERADE = pack({1: "masq"}), pack({1: "MASQUERADE"})
-_JUMP = re.compile(b"(?:%b|%b)....([^\0]+\0)" % (pack({1: -3}), pack({1: -4})), re.DOTALL)
+_MASQUERADE = pack({_NAME: "masq"}), pack({_NAME: "MASQUERADE"})
+_JUMP = re.compile(
+    b"(?:%b|%b)....([^\0]+\0)" % (pack({_VERDICT_CODE: _NFT_JUMP}), pack({_VERDICT_CODE: _NFT_GOTO})), re.DOTALL
+)
 """The verdict NFT_JUMP or NFT_GOTO, and the attribute with the name of the chain."""
 
 
@@ -87,6 +95,7 @@ def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
             listed = netlink.dump(message(GET_RULE, NLM_F_DUMP, {_TABLE: table}, family=0))
             rules += b"".join(rule for rule in listed if chain in rule)
     with contextlib.suppress(OSError):
+        # IPVS lists an endpoint as "-> 0A000001:0050", or as "-> [2001:0db8:...]:0050".
         ipvs = Path("/proc/net/ip_vs").read_text().lower().replace(":", "").replace("[", "")
     return {address for address in addresses if address in rules or f"-> {address.hex()}" in ipvs}
 

@@ -2,6 +2,15 @@
 
 That excludes counters, comments, the port ranges of source NAT, and the numbers of interfaces and anonymous sets. The
 numbers of attributes are those of linux/netfilter/nf_tables.h.
+
+The kernel stores a rule as expressions that pass values in registers. `iif eth1 counter snat to 192.0.2.1:1000-1999`:
+
+    meta        loads the interface's index
+    cmp         compares it with a number       the number becomes "eth1"
+    counter                                     dropped
+    immediate   loads the address
+    immediate   loads a port (twice)            dropped, because each router may have its own range
+    nat         uses these registers            loses the registers of the ports
 """
 
 from __future__ import annotations
@@ -27,8 +36,9 @@ _PORTS_SPECIFIED = 2
 _PORT_ATTRIBUTES = {"nat": (5, 6, 7), "masq": (2, 3, 1)}
 """The numbers of the attributes that hold the lowest port's register, the highest port's register, and the flags."""
 _SET_NAME = {"lookup": 1, "dynset": 1, "objref": 4}
+"""The attribute with the name of the set, by expression."""
 _DEVICE_REGISTER = {"fwd": 1, "dup": 2}
-"""The attribute with the name of the set, and that with the register of the interface index, by expression."""
+"""The attribute with the register of the interface index, by expression."""
 _EXPRESSION_NAME = 1
 _EXPRESSION_DATA = 2
 _META_KEY = 2
@@ -44,15 +54,22 @@ _VERDICT_CHAIN = 2
 _QUOTA_FLAGS = 2
 _QUOTA_CONSUMED = 4
 _QUOTA_INVERTED = 1
-_EXTENSION_NAME, _EXTENSION_INFO = 1, 3
-"""The attributes of a match or a target of iptables (linux/netfilter/nf_tables_compat.h)."""
+# The attributes of a match or a target of iptables (linux/netfilter/nf_tables_compat.h).
+_EXTENSION_NAME = 1
+_EXTENSION_INFO = 3
 _RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
 """The contents of the verdict NFT_RETURN."""
 _IPSET_INDEX_BYTES = 2
-_IPSET_REQUEST, _SO_IP_SET, _GET_BY_INDEX, _IPSET_PROTOCOL = struct.Struct("=II32s"), 83, 7, 6
-"""struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h."""
-_NAT_RANGE_BYTES, _NAT_RANGE_ADDRESSES, _IPV4_RANGE_ADDRESSES = 40, slice(4, 36), slice(8, 16)
-"""The size and the addresses of struct nf_nat_range, and the addresses of nf_nat_ipv4_multi_range_compat."""
+# struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h.
+_IPSET_REQUEST = struct.Struct("=II32s")
+_SO_IP_SET = 83
+_GET_BY_INDEX = 7
+_IPSET_PROTOCOL = 6
+# The size and the addresses of struct nf_nat_range.
+_NAT_RANGE_BYTES = 40
+_NAT_RANGE_ADDRESSES = slice(4, 36)
+_IPV4_RANGE_ADDRESSES = slice(8, 16)
+"""The addresses of the shorter struct nf_nat_ipv4_multi_range_compat."""
 
 
 class Elements(NamedTuple):
@@ -91,7 +108,7 @@ class NftRule:
 def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
     """Decode NFTA_RULE_EXPRESSIONS. `elements(name)` returns a set of the rule's table."""
     rule = NftRule()
-    loaded = ""
+    loaded = ""  # the interface property that the previous expression has loaded
     for _, item in nested(expressions):
         fields = dict(nested(item))
         name = text(fields[_EXPRESSION_NAME])
@@ -105,13 +122,11 @@ def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
             rule.interfaces |= elements(set_name).interfaces
             if name == "dynset":
                 rule.updates.add(set_name)
-            if set_name.startswith("__"):
+            if set_name.startswith("__"):  # an anonymous set, whose name has a serial number
                 operands[_SET_NAME[name]] = elements(set_name).digest
         else:
             _statement(rule, name, operands)
-        loaded = _META_KEYS.get(int.from_bytes(operands[_META_KEY]), "") if name == "meta" else ""
-        if name == "fib" and operands[_FIB_RESULT] == _FIB_OIF:
-            loaded = "index"
+        loaded = _loaded_property(name, operands)
         rule.expressions.append((name, operands))
     return rule
 
@@ -129,10 +144,21 @@ def chain_name(value: bytes) -> str:
     return re.sub(r"^__chain\d+$", "__chain", text(value))
 
 
+def _loaded_property(name: str, operands: dict[int, bytes]) -> str:
+    """Return what an expression loads of an interface: "index", "name", "group", or "" for nothing."""
+    if name == "meta":
+        return _META_KEYS.get(int.from_bytes(operands[_META_KEY]), "")
+    if name == "fib" and operands[_FIB_RESULT] == _FIB_OIF:
+        return "index"
+    return ""
+
+
 def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
+    """Normalize the operands of a comparison in place, and record its value in `rule`."""
     value = dict(nested(operands[_CMP_DATA]))[_DATA_VALUE]
     if loaded == "index":
-        value = operands[_CMP_DATA] = interface_name(value).encode() + b"\0"
+        value = interface_name(value).encode() + b"\0"
+        operands[_CMP_DATA] = value
     if loaded == "group":
         rule.interfaces.add("*")
     elif loaded:  # a name without its NUL is a prefix
@@ -141,6 +167,7 @@ def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
 
 
 def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
+    """Normalize the operands of any other expression in place, and record in `rule` what it does."""
     if name == "immediate":
         data = dict(nested(operands[_IMMEDIATE_DATA]))
         rule.constants.add(data.get(_DATA_VALUE, b""))
@@ -179,10 +206,12 @@ def _ipset_name(index: bytes) -> str:
     size = ctypes.c_uint(_IPSET_REQUEST.size)
     with socket.socket(type=socket.SOCK_DGRAM) as sock:  # Python's getsockopt cannot pass a request
         failed = ctypes.CDLL(None).getsockopt(sock.fileno(), socket.SOL_IP, _SO_IP_SET, request, ctypes.byref(size))
-    return "" if failed else text(_IPSET_REQUEST.unpack(request.raw)[2])
+    _, _, name = _IPSET_REQUEST.unpack(request.raw)
+    return "" if failed else text(name)
 
 
 def _drop_assignments(rule: NftRule, *registers: bytes | None) -> None:
+    """Remove the expressions at the end of the rule that load constants into these registers."""
     while rule.expressions:
         name, operands = rule.expressions[-1]
         if name != "immediate" or operands[_IMMEDIATE_REGISTER] not in registers:

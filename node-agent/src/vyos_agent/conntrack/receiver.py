@@ -1,11 +1,22 @@
-"""The standby's side: connect to the owner of one group, and write its entries straight into the kernel."""
+"""The standby's side: connect to the owner of one group, and write its entries straight into the kernel.
+
+The owner's records have these effects (docs/protocol.md, section 29):
+
+    BEGIN      A complete copy of the conntrack entries begins. From now on, each received entry is marked.
+    ENTRIES    Entries of that copy, or changes at any time, are written.
+    END        The standby is in sync. The `Sweeper` deletes the unmarked copies, which the owner no longer has.
+    LOST       The owner has missed events. The standby is out of sync until the END after the next BEGIN.
+    PONG       It follows all changes that the owner has read, so the time since the PING is the lag.
+
+If the stream ends, the receiver connects again, over the next network path. If the group moves, the receiver is
+*finishing*: it still reads the connections that clients have opened during the move, but ignores deletions.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import errno
-import itertools
 import os
 import socket
 import ssl
@@ -15,7 +26,7 @@ from collections.abc import Iterable, Iterator
 from vyos_agent.conntrack import host, stream
 from vyos_agent.conntrack.asymmetry import Asymmetry
 from vyos_agent.conntrack.context import Context
-from vyos_agent.conntrack.entry import Entry, Malformed
+from vyos_agent.conntrack.entry import DELETED, Entry, Malformed
 from vyos_agent.conntrack.merge import Merges
 from vyos_agent.conntrack.stream import Hello, Kind, Merged, Ping, Pong, Stream
 from vyos_agent.conntrack.sweeper import Marks, Sweeper
@@ -27,11 +38,13 @@ from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, SyncErro
 PING_S = 0.5
 LAG_MAX_S = 1.0
 """The maximum lag behind the owner at which a standby still counts as in sync."""
-RETRY_MS, RETRY_MAX_MS = 10, 1_000
-"""The first and longest retry delay. A first attempt often fails, as the new owner's sync process may not be ready."""
-GRACE_S, EXPLAIN_AGAIN_S = 2.0, 30.0
-"""The delay before a connection failure is reported, and the minimum time before the reported reason changes. The
-owner's sync process may still be starting, and each new reason causes a write to the status."""
+RETRY_MS = 10
+"""The first retry delay. A first attempt often fails, as the new owner's sync process may not be ready."""
+RETRY_MAX_MS = 1_000
+GRACE_S = 2.0
+"""The delay before a connection failure is reported. The owner's sync process may still be starting."""
+EXPLAIN_AGAIN_S = 30.0
+"""The minimum time before the reported reason changes. Each new reason causes a write to the status."""
 SKIPPED_SHARE = 100
 """A standby is out of sync if it skips more than 1 in this many entries. A single skipped entry is tolerated."""
 CAUSES = {
@@ -50,7 +63,7 @@ class Receiver:
         self.pong: Pong | None = None
         """The owner's latest reply to a PING."""
         self.incomplete = False
-        """Whether copies may have been lost since the last BEGIN ([SYNC-14])."""
+        """Whether copies may have been lost since the last BEGIN. PINGs then ask for an early repeat ([SYNC-14])."""
         self._context = context
         self._writer = writer
         self._sweeper = sweeper
@@ -62,11 +75,16 @@ class Receiver:
         """Why the copy is incomplete; "" if it is complete."""
         self._finishing = False
         self._marks: Marks | None = None
+        """The entries received since the last BEGIN; None if no sweep needs them."""
         self._lag_s = 0.0
         self._ping_s: float | None = None
         """When the unanswered PING was sent."""
-        self._skipped = self._skipped_before = self._error = 0
-        """The number of entries skipped in the current and in the previous complete copy, and the last errno."""
+        self._skipped = 0
+        """The number of entries that could not be written since the last BEGIN."""
+        self._skipped_before = 0
+        """That number for the previous complete copy. It counts until the current one has ended."""
+        self._error = 0
+        """The errno of the last skipped entry."""
         self._task = context.spawn(self._run())
 
     @property
@@ -74,7 +92,9 @@ class Receiver:
         """How long a change takes from the owner into this kernel; None if there is no stream."""
         if self._stream is None:
             return None
-        return max(self._lag_s, 0.0 if self._ping_s is None else time.monotonic() - self._ping_s)
+        if self._ping_s is None:
+            return self._lag_s
+        return max(self._lag_s, time.monotonic() - self._ping_s)
 
     def problems(self) -> Iterator[SyncProblem]:
         """Yield why this node could not carry the connections."""
@@ -101,18 +121,20 @@ class Receiver:
             return self._missing
         if (self.lag_s or 0) > LAG_MAX_S:
             return f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
-        if skipped * SKIPPED_SHARE > max(SKIPPED_SHARE, (self.pong and self.pong.entries) or 0):
+        entries = None if self.pong is None else self.pong.entries
+        if skipped > 1 and skipped * SKIPPED_SHARE > (entries or 0):
             return "it skips too many conntrack entries"
         return ""
 
     def apply_config(self) -> None:
         """Apply a new configuration with the same owner."""
-        self.incomplete |= self._context.reclassified
+        if self._context.reclassified:
+            self.incomplete = True
         # Configurations can be skipped, so this node may have owned the group since the last applied configuration.
         if self._key in self._context.redefined or (self._merges.is_due(self._key) and not self._missing):
             self.start_again()
         elif self._stream is not None:
-            self._stream.close_unless(self._context.credentials[self._key[0]].trusted)
+            self._stream.close_unless(self._context.credentials_of(self._key).trusted)
 
     def start_again(self) -> None:
         """Close the stream, so that the receiver reconnects and gets a complete copy."""
@@ -127,12 +149,17 @@ class Receiver:
 
     async def _run(self) -> None:
         backoff = Backoff(RETRY_MS, RETRY_MAX_MS)
-        attempts = itertools.count()
+        attempts = 0
         explain_s = time.monotonic() + GRACE_S
         while not self._finishing:
             paths = self._context.groups[self._key].paths
-            why = await self._attempt(paths[next(attempts) % len(paths)]) if paths else self._no_path()
-            if not self._missing:
+            if paths:
+                why = await self._attempt(paths[attempts % len(paths)])
+                attempts += 1
+            else:
+                why = f"no heartbeat of {self.owner} has arrived on an interface that connectionSync may use"
+
+            if not self._missing:  # the stream that has just ended had delivered a complete copy
                 backoff.worked()
                 explain_s = time.monotonic() + GRACE_S
                 self._set_missing(COPYING)
@@ -141,12 +168,9 @@ class Receiver:
                 self._set_missing(why)
             await asyncio.sleep(backoff.failed() / 1000)
 
-    def _no_path(self) -> str:
-        return f"no heartbeat of {self.owner} has arrived on an interface that connectionSync may use"
-
     async def _attempt(self, path: PeerPath) -> str:
         """Connect, and receive entries until the stream ends. Returns a message with the cause and the fix."""
-        cluster = self._context.clusters[self._key[0]]
+        cluster = self._context.cluster_of(self._key)
         group = self._context.groups[self._key]
         try:
             async with asyncio.timeout(stream.SILENCE_S):
@@ -158,11 +182,19 @@ class Receiver:
             why = os.strerror(error.errno) if error.errno else "timeout"
             hint = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
             return f"it cannot connect to {self.owner} ({why}): {hint}"
+
         self._stream = secured
         self._ping_s = None
         self._lag_s = 0.0
-        offers = self._merges.is_due(self._key), group.without_copy or self._context.has_originals(self._key)
-        secured.send(Kind.HELLO, Hello(group.name, cluster.node, self.owner, group.epoch, *offers))
+        hello = Hello(
+            group=group.name,
+            member=cluster.node,
+            owner=self.owner,
+            epoch=group.epoch,
+            merge=self._merges.is_due(self._key),
+            started=group.without_copy or self._context.has_originals(self._key),
+        )
+        secured.send(Kind.HELLO, hello)
         pinging = self._context.spawn(self._ping(secured))
         try:
             await self._receive(secured)
@@ -172,7 +204,8 @@ class Receiver:
         except (OSError, EOFError):
             pass
         finally:
-            self._stream = self.pong = None
+            self._stream = None
+            self.pong = None
             self._cancel_sweep()
             self._asymmetry.reset()
             pinging.cancel()
@@ -196,19 +229,14 @@ class Receiver:
                 self._write(body)
                 await asyncio.sleep(0)  # `receive` does not wait while records are queued
             elif kind == Kind.PONG and self._ping_s is not None:
-                self.pong, self._lag_s, self._ping_s = stream.decode(body, Pong), time.monotonic() - self._ping_s, None
+                self.pong = stream.decode(body, Pong)
+                self._lag_s = time.monotonic() - self._ping_s
+                self._ping_s = None
                 if not self._finishing:
                     self._asymmetry.check()
             elif kind == Kind.BEGIN and not self._finishing:
-                self._cancel_sweep()
-                self._context.awaiting_copy_s.pop(self._key, None)
-                self._marks = Marks()
                 whole = True
-                # Late packets that reach a previous owner reset its copied entries to their normal, short timeouts.
-                self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S
-                self._skipped_before = self._skipped
-                self._skipped = 0
-                self._set_missing(self._missing and COPYING)
+                self._begin_copy()
             elif kind == Kind.END and whole and self._marks is not None:
                 self._writer.retain(self._key, self._marks.has)
                 self._sweeper.request(self._key, self._marks)
@@ -219,6 +247,17 @@ class Receiver:
                 self._asymmetry.reset()
                 self._set_missing(COPYING)
             kind, body = await secured.receive(stream.SILENCE_S)
+
+    def _begin_copy(self) -> None:
+        self._cancel_sweep()
+        self._context.awaiting_copy_s.pop(self._key, None)
+        self._marks = Marks()
+        # Late packets that reach a previous owner reset its copied entries to their normal, short timeouts.
+        self.incomplete = time.monotonic() < self._context.released_s + stream.LINGER_S
+        self._skipped_before = self._skipped
+        self._skipped = 0
+        if self._missing:  # a standby that is in sync stays so during a repeated copy
+            self._set_missing(COPYING)
 
     async def _merge(self, secured: Stream) -> tuple[int, bytes]:
         """Pass this node's entries to the owner if it asks for them ([SYNC-11]). Returns the last record read."""
@@ -241,16 +280,21 @@ class Receiver:
         if self._marks is not None:
             for received in entries:
                 self._marks.add(received.key)
+
         if not self._finishing:
             errors += self._writer.copy(self._key, entries)
             self._asymmetry.observe(entries)
         elif self._context.owns(self._key):
-            self._context.counters[self._key, "refused"] += self._writer.merge(entries)
+            lost = self._writer.merge(entries)
+            self._context.counters[self._key, "refused"] += lost
         elif self._key in self._context.groups and self._context.groups[self._key].owner is None:
             # This node may be the next owner. If another member is, it also gets these entries and passes them on.
-            errors += self._writer.copy(self._key, [received for received in entries if received.change >= 0])
+            errors += self._writer.copy(self._key, [received for received in entries if received.change != DELETED])
+
         self._context.counters[self._key, "refused"] += len(errors)
-        self._skipped, self._error = self._skipped + len(errors), errors[-1] if errors else self._error
+        self._skipped += len(errors)
+        if errors:
+            self._error = errors[-1]
 
     def _set_missing(self, why: str) -> None:
         if why != self._missing:
@@ -267,7 +311,7 @@ async def _connect(path: PeerPath, port: int, cluster: str, context: ssl.SSLCont
     """Connect from the source address of this node's heartbeats, which is never a shared address. Raises OSError."""
     loop = asyncio.get_running_loop()
     v6 = ":" in path.address
-    scope = (0, path.index) if v6 else ()
+    scope = (0, path.index) if v6 else ()  # the flow info and the scope ID
     with contextlib.ExitStack() as failed:
         sock = failed.enter_context(stream.tcp_socket(socket.AF_INET6 if v6 else socket.AF_INET))
         sock.bind((path.source, 0, *scope))

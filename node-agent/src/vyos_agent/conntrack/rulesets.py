@@ -1,4 +1,8 @@
-"""Read the nftables ruleset again after each change: its NAT for this process, and its summary for the daemon."""
+"""Read the nftables ruleset again after each change: its NAT for this process, and its summary for the daemon.
+
+The members of a gateway compare their summaries, to find a standby with another firewall. Each cluster can exclude
+chains from that (`spec.ignoredChains`), so there is one reading for each such list.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +35,7 @@ class Rulesets:
         """The summaries, if the daemon does not have them yet."""
         self._changed = changed
         self._wanted: set[tuple[str, ...]] = set()
+        """The lists of ignored chains that need a reading."""
         self._readings: dict[tuple[str, ...], FirewallReading] = {}
         self._generation = b""
         self._wake = asyncio.Event()
@@ -52,7 +57,8 @@ class Rulesets:
                 if not any(reading.is_outdated for reading in readings.values()):
                     self._generation = generation
                 if readings != self._readings:
-                    self._readings, self.unreported = readings, tuple(readings.values())
+                    self._readings = readings
+                    self.unreported = tuple(readings.values())
                     self._changed.set()
                 pause_s = max(POLL_S, READ_PAUSE * cpu_s)
             with contextlib.suppress(TimeoutError):

@@ -1,4 +1,15 @@
-"""The owner's side: read the kernel's events and dumps, and send each entry to the standbys of its group."""
+"""The owner's side: read the kernel's events and dumps, and send each entry to the standbys of its group.
+
+Each standby opens one stream for each group. `serve` replies to its PINGs, and one task, `run`, feeds all streams:
+
+    a standby connects           It gets a *complete copy*: BEGIN, a dump of the conntrack table, END.
+    connections change           The events are sent every BATCH_S, also during a dump.
+    the kernel drops events      All standbys get LOST, and then a complete copy.
+    a standby cannot keep up     It is disconnected, so that it delays no other, and starts again.
+    the group moves away         Events are sent for another LINGER_S, but no deletions: the connections go on there.
+
+The rules are in docs/protocol.md, section 29.
+"""
 
 from __future__ import annotations
 
@@ -28,16 +39,21 @@ PAUSE_S = 0.2
 """The minimum time between two complete copies, regardless of how often standbys request them."""
 STALL_S = 2.0
 """How long a complete copy waits for a slow standby. This wait also delays the events for all other standbys."""
-UNSENT_MAX, ALL_UNSENT_MAX = 8 << 20, 24 << 20
-"""The send buffer limits for one standby and for all. 8 MiB holds 2 s of 20,000 changes per second."""
+UNSENT_MAX = 8 << 20
+"""The send buffer limit for one standby, in bytes. It holds 2 s of 20,000 changes per second."""
+ALL_UNSENT_MAX = 24 << 20
+"""The limit for all standbys together. Each gets an equal share."""
 QUIET_S = 10.0
 """A standby that sends no PING for this long is gone."""
 PINGS_MAX = 100
 """The maximum number of records that a standby may send within QUIET_S. It normally sends 20."""
+PING_BYTES_MAX = 1024
 
 
 @dataclasses.dataclass(slots=True, eq=False)
 class _Standby:
+    """One stream. `incomplete`, `lag_ms` and `problem` are those of its latest `Ping`."""
+
     key: GroupKey
     member: str
     stream: Stream
@@ -68,6 +84,7 @@ class Sender:
         self._wake = asyncio.Event()
         self._schedule = Schedule(context)
         self._pause_s = 0.0
+        """When the next complete copy may begin."""
 
     def apply_config(self) -> None:
         """Apply a new configuration."""
@@ -78,8 +95,9 @@ class Sender:
             if standby.key not in context.groups or standby.member not in context.groups[standby.key].members:
                 standby.stream.close()
                 continue
-            standby.stream.close_unless(context.credentials[standby.key[0]].trusted)
-            standby.waits |= standby.key in context.redefined and not standby.released
+            standby.stream.close_unless(context.credentials_of(standby.key).trusted)
+            if standby.key in context.redefined and not standby.released:
+                standby.waits = True
             if not (standby.released or context.owns(standby.key)):
                 standby.released = True
                 standby.waits = False
@@ -94,6 +112,7 @@ class Sender:
         if hello.owner not in (group.owner, group.owner_alias) or hello.member not in group.members:
             return
         await self._merges.receive(key, hello, stream)
+
         standby = _Standby(key, hello.member, stream)
         others = self._standbys.setdefault(key, {})
         if hello.member in others:
@@ -113,7 +132,7 @@ class Sender:
 
     def problems(self, key: GroupKey) -> dict[str, str]:
         """Return the problem that each peer in a group reports, or "". A missing stream also counts as a problem."""
-        cluster = self._context.clusters[key[0]]
+        cluster = self._context.cluster_of(key)
         standbys = self._standbys.get(key, {})
         absent = f"its sync process is not connected to {cluster.node}: allow TCP port {cluster.port}, or see its log"
         others = (member for member in self._context.groups[key].members if member != cluster.node)
@@ -121,8 +140,6 @@ class Sender:
 
     async def run(self) -> None:
         """Send events and complete copies until cancelled."""
-        loop = asyncio.get_running_loop()
-        events = self._context.table.events
         listings = self._context.listings
         while True:
             if time.monotonic() >= self._schedule.check_s:
@@ -133,13 +150,21 @@ class Sender:
                         await self._send_batch()
                     await self._copy(self._waiting())
                 self._pause_s = time.monotonic() + PAUSE_S
-            elif not (await self._send_batch() or self._waiting()):
-                self._wake.clear()
-                loop.add_reader(events, self._wake.set)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(self._schedule.check_s - time.monotonic()):
-                        await self._wake.wait()
-                loop.remove_reader(events)
+            else:
+                had_events = await self._send_batch()
+                if not had_events and not self._waiting():
+                    await self._idle()
+
+    async def _idle(self) -> None:
+        """Wait for an event, a new standby, a new configuration, or the next `_check`."""
+        loop = asyncio.get_running_loop()
+        events = self._context.table.events
+        self._wake.clear()
+        loop.add_reader(events, self._wake.set)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._schedule.check_s - time.monotonic()):
+                await self._wake.wait()
+        loop.remove_reader(events)
 
     async def _send_batch(self) -> bool:
         """Send the pending events, and wait for more to accumulate. Returns whether any events were pending."""
@@ -149,6 +174,7 @@ class Sender:
         return bool(events)
 
     def _check(self) -> None:
+        """Decide which standbys need another complete copy."""
         self._select_events()
         self.uncopied.forget_ended()
         missing = self._schedule.missing()
@@ -183,7 +209,7 @@ class Sender:
     async def _reply_to_pings(self, standby: _Standby) -> None:
         times_s: collections.deque[float] = collections.deque(maxlen=PINGS_MAX)
         while True:
-            kind, body = await standby.stream.receive(QUIET_S, body_max=1024)
+            kind, body = await standby.stream.receive(QUIET_S, body_max=PING_BYTES_MAX)
             times_s.append(time.monotonic())
             if len(times_s) == PINGS_MAX and times_s[-1] - times_s[0] < QUIET_S:
                 raise Malformed("too many records")
@@ -210,6 +236,7 @@ class Sender:
         for standby in standbys:
             standby.waits = False
             self._send(standby, Kind.BEGIN)
+
         entry_counts = dict.fromkeys(self._standbys, 0)
         begun_s = time.monotonic()
         undumped: dict[bytes, bytes] = {}  # new entries, which the dump misses if it is past their bucket
@@ -218,18 +245,16 @@ class Sender:
                 # The kernel has already read the next part. Newer events must be sent after that part, or it would undo
                 # them. Older events may also be sent after it, because the newer events still come last.
                 events = self._read_all_events()
-                if len(undumped) < UNDUMPED_MAX:
-                    undumped |= {entry.original(message): message for message in events if entry.change(message) > 0}
-                if (part := next(parts, None)) is not None:
+                part = next(parts, None)
+                if part is not None:
                     self._send_entries(standbys, self._classify(part, entry_counts, dumped=True))
-                if undumped:
-                    for message in (*(part or ()), *(event for event in events if entry.change(event) < 0)):
-                        undumped.pop(entry.original(message), None)
+                _track_undumped(undumped, events, part or [])
                 self._send_events(events)
                 if part is None:
                     break
                 await self._drain(standbys)
-        self._classify(list(undumped.values()), entry_counts, dumped=True)
+
+        self._classify(list(undumped.values()), entry_counts, dumped=True)  # they were sent as events, but not counted
         self.uncopied.forget_before(begun_s)
         self.entry_counts |= {key: count for key, count in entry_counts.items() if key in self._standbys}
         for standby in standbys:
@@ -249,7 +274,10 @@ class Sender:
 
     def _read_all_events(self) -> list[bytes]:
         events = self._read_events()
-        while len(events) % table.EVENTS_MAX == 0 and (more := events and self._read_events()):
+        last_count = len(events)
+        while last_count == table.EVENTS_MAX:
+            more = self._read_events()
+            last_count = len(more)
             events += more
         return events
 
@@ -258,7 +286,8 @@ class Sender:
         try:
             events = self._context.table.read_events()
         except table.EventsLost:
-            self._on_deleted(() if any(owned) else self._context.groups)
+            if not any(owned):  # a standby normally gets only the events of other programs, such as `conntrack -F`
+                self._on_deleted(self._context.groups)
             self._context.errors[SyncError.EVENTS_LOST] += 1
             self._merges.events_lost()
             self._await_copies(self._all())
@@ -266,9 +295,8 @@ class Sender:
                 self._send(standby, Kind.LOST)
             return []
         if not all(owned):
-            self._on_deleted(
-                {self._context.classifier.group(entry.ends(e)) for e in events if entry.is_deleted_by_program(e)}
-            )
+            deletions = filter(entry.is_deleted_by_program, events)
+            self._on_deleted({self._context.classifier.group(entry.ends(event)) for event in deletions})
         return events
 
     def _send_events(self, events: list[bytes]) -> None:
@@ -280,16 +308,31 @@ class Sender:
             owns = self._context.owns(key)
             orphans = self._deleted_with_address(messages)
             if orphans or not owns:
-                by_group[key] = [m for m in messages if entry.change(m) >= 0 or (owns and m not in orphans)]
-                self._merges.remember(key, [*(() if owns else by_group[key]), *orphans])
+                by_group[key] = self._withhold_deletions(key, messages, orphans)
         self._send_entries(self._all(), by_group)
+
+    def _withhold_deletions(self, key: GroupKey, events: list[bytes], orphans: set[bytes]) -> list[bytes]:
+        """Return the events without the deletions of connections that may go on at the next owner ([SYNC-8]).
+
+        `orphans` is the result of `_deleted_with_address`. What the next owner may lack is kept for a merge.
+        """
+        if self._context.owns(key):
+            self._merges.remember(key, orphans)
+            return [event for event in events if event not in orphans]
+        kept = [event for event in events if entry.change(event) != entry.DELETED]
+        self._merges.remember(key, [*kept, *orphans])
+        return kept
 
     def _deleted_with_address(self, events: list[bytes]) -> set[bytes]:
         """Return the deletions of entries that had SNAT to a shared address that is gone.
 
         The kernel deletes masqueraded entries with their address or link, before this process learns of the move.
         """
-        snat = {event: entry.ends(event)[3] for event in events if entry.change(event) < 0}
+        snat = {}
+        for event in events:
+            if entry.change(event) == entry.DELETED:
+                _, _, _, reply_destination = entry.ends(event)
+                snat[event] = reply_destination
         shared = self._context.classifier.shared.keys() & snat.values()
         gone = {address for address in shared if not self._context.topology.is_active(address)}
         return {event for event, address in snat.items() if address in gone}
@@ -302,11 +345,13 @@ class Sender:
         by_group = collections.defaultdict[GroupKey | None, list[bytes]](list)
         for message in messages:
             by_group[context.classifier.group(entry.ends(message))].append(message)
+
         for key, of_group in by_group.items():
             if key in entry_counts:
                 entry_counts[key] += len(of_group) if dumped else sum(map(entry.change, of_group))
             if dumped and key in entry_counts and context.owns(key):
                 self._schedule.sample(of_group)
+            # No standby gets the entries without a synced group, or those that packets create here for a peer's group.
             if key not in context.groups or not (dumped or context.owns(key)):
                 self.uncopied.observe(of_group)
         return {key: of_group for key, of_group in by_group.items() if key in context.groups}
@@ -324,3 +369,13 @@ class Sender:
         streams = sum(map(len, self._standbys.values())) or 1
         if standby.stream.unsent_bytes > min(UNSENT_MAX, ALL_UNSENT_MAX // streams):
             self._disconnect(standby)
+
+
+def _track_undumped(undumped: dict[bytes, bytes], events: list[bytes], dumped: list[bytes]) -> None:
+    """Add the new entries to `undumped`, by original tuple. Remove those that have ended or were dumped after all."""
+    if len(undumped) < UNDUMPED_MAX:
+        undumped.update({entry.original(event): event for event in events if entry.change(event) == entry.CREATED})
+    if undumped:
+        deletions = [event for event in events if entry.change(event) == entry.DELETED]
+        for message in dumped + deletions:
+            undumped.pop(entry.original(message), None)

@@ -2,6 +2,13 @@
 
 The kernel chooses the NAT of a flow at its first packet, and each packet keeps the entry alive. A flow that never
 pauses would therefore stay dead. Without the entry, its next packet gets the right NAT.
+
+There are three cases:
+
+    lost SNAT       A pod's flow got SNAT to a shared address, which has moved. Its replies now reach the new owner.
+    removed SNAT    A flow has SNAT to an address that an edit or the provider has taken from the group.
+    missing NAT     A flow began before this owner had its addresses, routes and rules. The rules are not evaluated
+                    here, so the usual sign is that it has no SNAT to a shared address, and gets no reply in REPLY_S.
 """
 
 from __future__ import annotations
@@ -24,6 +31,8 @@ ROUTE_S = 0.1
 """How long an uplink's DHCP or PPP client may take to add its route after it has added the address."""
 SUSPECTS_MAX = 10_000
 """The maximum number of entries that wait for a reply at the same time. This limits memory use."""
+_IPV4_BYTES = 4
+_IPV6_BYTES = 16
 
 
 class StaleNat:
@@ -33,6 +42,7 @@ class StaleNat:
         self._context = context
         self._merges = merges
         self._inputs: object = None
+        """The addresses and NAT settings as last seen. They are only compared, to detect a change."""
         self._wake = asyncio.Event()
         self._shared = context.classifier.shared
         self._removed: set[bytes] = set()
@@ -40,7 +50,7 @@ class StaleNat:
         loop = asyncio.get_running_loop()
         routes = route_lookup.subscribe()
         rules = nat.subscribe()
-        loop.add_reader(routes, self._read_changes, routes, bool)
+        loop.add_reader(routes, self._read_changes, routes, bool)  # every event of this socket matters
         loop.add_reader(rules, self._read_changes, rules, self._adds_nat)
 
     def apply_config(self) -> None:
@@ -51,7 +61,10 @@ class StaleNat:
         self._shared = self._context.classifier.shared
         self._removed |= {address for address, key in before.items() if key in groups}
         self._removed -= self._shared.keys()
-        inputs = rules.enabled, [(a, a in g.held, rules.has_snat_to(a)) for g in groups.values() for a in g.addresses]
+
+        inputs: list[object] = [rules.enabled]
+        for group in groups.values():
+            inputs += [(address, address in group.held, rules.has_snat_to(address)) for address in group.addresses]
         if inputs != self._inputs:
             self._inputs = inputs
             self._wake.set()
@@ -70,8 +83,7 @@ class StaleNat:
         absent = {address for address in context.classifier.shared if not context.topology.route(address).local}
 
         def is_stale(ends: Ends) -> bool:
-            source = ends[0]
-            snat = ends[3]
+            source, _, _, snat = ends
             is_ours = snat in absent and (source in context.classifier.own or context.topology.is_hosted(source))
             return is_ours and not context.topology.route(snat).local  # the address may have returned meanwhile
 
@@ -94,7 +106,7 @@ class StaleNat:
         self._removed = set()
 
         def is_stale(local: Entry) -> bool:
-            is_removed = local.ends[3] in removed and local.protocol != socket.IPPROTO_TCP
+            is_removed = local.reply_destination in removed and local.protocol != socket.IPPROTO_TCP
             return is_removed or self._context.classifier.has_replaced_nat(local.ends)
 
         async def delete(messages: list[bytes]) -> None:
@@ -111,7 +123,9 @@ class StaleNat:
             return
 
         async def collect(messages: list[bytes]) -> None:
-            without_snat = (m for m in messages if not context.classifier.has_shared_snat(entry.ends(m)))
+            without_snat = (
+                message for message in messages if not context.classifier.has_shared_snat(entry.ends(message))
+            )
             suspects.extend(filter(self._lacks_nat, entry.usable(without_snat)))
             if len(suspects) >= SUSPECTS_MAX:
                 await self._delete_after_wait(suspects)
@@ -126,14 +140,15 @@ class StaleNat:
         self._context.table.delete(filter(self._lacks_nat, current), notify=True)
 
     def _lacks_nat(self, local: Entry) -> bool:
+        """Return whether an entry without SNAT to a shared address may have missed the NAT of a group held here."""
         context = self._context
         (source, destination, reply_source, reply_destination) = local.ends
         classifier = context.classifier
         topology = context.topology
         if local.seen_reply:
-            return local.protocol != socket.IPPROTO_TCP and self._leaves_without_snat(
-                source, reply_source, reply_destination
-            )
+            if local.protocol == socket.IPPROTO_TCP:
+                return False
+            return self._leaves_without_snat(source, reply_source, reply_destination)
         if local.is_unused_copy(context.settings.timeouts_s):
             return False
         key = classifier.group(local.ends) or classifier.shared.get(destination) or classifier.subnets.group(source)
@@ -143,12 +158,15 @@ class StaleNat:
     def _has_egress_address(self) -> bool:
         """Return whether this node owns a group with SNAT on its only network, so that the LAN is also the uplink."""
         rules = self._context.settings.nat
-        return any(
-            sum((":" in subnet) == (":" in address) for subnet in group.subnets) == 1 and rules.has_snat_to(address)
-            for group in self._context.config.groups.values()
-            if group.has_routes
-            for address in group.held
-        )
+        for group in self._context.config.groups.values():
+            if not group.has_routes:
+                continue
+            for address in group.held:
+                is_ipv6 = ":" in address
+                subnets = [subnet for subnet in group.subnets if (":" in subnet) == is_ipv6]
+                if len(subnets) == 1 and rules.has_snat_to(address):
+                    return True
+        return False
 
     def _leaves_without_snat(self, source: bytes, peer: bytes, sent_from: bytes) -> bool:
         """Return whether a flow of this node or its pods has moved from another owner to the uplink, and lacks SNAT."""
@@ -158,7 +176,9 @@ class StaleNat:
         if not (source in classifier.own or topology.is_hosted(source)):
             return False
         # A rule with masquerade names no address, so IPv4 is assumed to need NAT.
-        needs_nat = len(peer) == 4 or any(len(address) == 16 and address in rules for address in classifier.shared)
+        needs_nat = len(peer) == _IPV4_BYTES or any(
+            len(address) == _IPV6_BYTES and address in rules for address in classifier.shared
+        )
         route = topology.route(peer)
         if not (needs_nat and route.of_group):
             return False

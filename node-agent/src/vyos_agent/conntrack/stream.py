@@ -32,12 +32,13 @@ from vyos_agent.conntrack.entry import LIFETIME_S, Malformed
 from vyos_agent.conntrack.host import Host
 
 MAGIC = b"VYCS"
-PREAMBLE_BYTES = len(MAGIC) + 16
+CLUSTER_ID_BYTES = 16
+PREAMBLE_BYTES = len(MAGIC) + CLUSTER_ID_BYTES
 BODY_MAX = 1 << 18
 PROBLEM_MAX = 240
 """The longest problem text, in characters of up to four bytes. It must fit into a PING of 1 KiB."""
 SILENCE_S = 3.0
-"""The time limit for a connection and its handshake, and for each record of an owner."""
+"""The timeout for a connection and its handshake, and for each record of an owner."""
 LINGER_S = 2.0
 """How long a previous owner keeps sending entries, because clients open connections until a handover is complete."""
 SOCKET_BYTES = 1 << 18
@@ -101,6 +102,7 @@ class Pong(msgspec.Struct, frozen=True, rename="camel"):
     """The reply to a PING. The owner sends it after all changes that it has read so far."""
 
     entries: int | None
+    """The number of the group's entries on the owner; None until a complete copy has counted them."""
     host: Host
     problem: str = ""
 

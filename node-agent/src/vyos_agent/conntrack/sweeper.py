@@ -1,4 +1,8 @@
-"""Delete the local entries that are not in the owner's complete copy, because their deletion events were missed."""
+"""Delete the local entries that are not in the owner's complete copy, because their deletion events were missed.
+
+This is mark and sweep, on a standby. A `Receiver` marks each conntrack entry that it gets, and requests a sweep when
+the copy is complete. The sweep spares the unmarked entries that traffic through this standby may need.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +28,9 @@ class Marks:
 
     def __init__(self) -> None:
         self.valid = True
+        """False once the sweep is done or cancelled."""
         self._bits = mmap.mmap(-1, MARK_BITS // 8, mmap.MAP_PRIVATE)  # unused pages take no memory
-        self._salt = secrets.token_bytes(8)
+        self._salt = secrets.token_bytes(8)  # so that each sweep has other false positives
 
     def add(self, key: bytes) -> None:
         """Mark a connection."""
@@ -35,7 +40,7 @@ class Marks:
     def has(self, key: bytes) -> bool:
         """Return whether a connection is marked."""
         bit = hash(self._salt + key) % MARK_BITS
-        return bool(self._bits[bit >> 3] & 1 << (bit & 7))
+        return bool(self._bits[bit >> 3] & (1 << (bit & 7)))
 
 
 class Sweeper:
@@ -66,7 +71,8 @@ class Sweeper:
     async def _sweep(self, groups: dict[GroupKey, Marks], timeouts_s: Timeouts, messages: list[bytes]) -> None:
         for marks in groups.values():  # most entries are marked, and need no decoding
             messages = [message for message in messages if not marks.has(entry.original(message))]
-        self._context.table.delete(e for e in entry.usable(messages) if self._is_stale(e, groups, timeouts_s))
+        stale = (local for local in entry.usable(messages) if self._is_stale(local, groups, timeouts_s))
+        self._context.table.delete(stale)
 
     def _is_stale(self, local: Entry, groups: dict[GroupKey, Marks], timeouts_s: Timeouts) -> bool:
         classifier = self._context.classifier
@@ -77,4 +83,6 @@ class Sweeper:
             return True
         # This node may itself forward any connection without SNAT to a shared address ([SYNC-9]). For the rest, check
         # the route, because a new owner's kernel has the address before this process gets the new configuration.
-        return classifier.has_shared_snat(local.ends) and not self._context.topology.route(local.ends[3]).local
+        return (
+            classifier.has_shared_snat(local.ends) and not self._context.topology.route(local.reply_destination).local
+        )

@@ -29,6 +29,11 @@ EVENTS_MAX = 2_000
 """The maximum number of events to read at a time, so that other work is not delayed."""
 
 _CAP_ACK = 10
+"""NETLINK_CAP_ACK: an error reply does not repeat the whole request."""
+_KERNEL_PORT = 0
+"""The netlink port in the events that packets and timeouts cause. Other events have the port of the program."""
+_MESSAGE_BYTES = 4096
+"""The buffer for one event or reply."""
 _ERRORS_BYTES = 4096
 """The space that the error replies for one entry, at most three, take in the receive buffer."""
 _EVENT_GROUPS = 0b111
@@ -41,6 +46,7 @@ _DUMP_BYTES = 1 << 15
 """The maximum size of one datagram of a dump."""
 
 Step = Callable[[Entry, int], bytes]
+"""A method of `Entry` that encodes a request with a sequence number."""
 _CREATION_FIRST: Step = functools.partial(Entry.creation)
 """A distinct alias of `Entry.creation` for the first attempt, so that it has its own entry in _NEXT_STEP."""
 _NEXT_STEP: dict[Step, Step] = {
@@ -61,15 +67,17 @@ class Table:
     """
 
     def __init__(self) -> None:
-        self._quiet, self._notifying = _open(), _open()
-        """The sockets for requests. This process gets no events for the changes that it makes with `_quiet`."""
-        self._fills = False
+        self._quiet = _open()
+        """The socket for requests whose events this process filters out."""
+        self._notifying = _open()
+        """The socket for requests with `notify`."""
+        self._expects_new = False
         """Whether most entries of the last batch were new here. Trying updates first would then take twice as long."""
         # A standby also subscribes, because an entry causes events only if a listener existed when it was created.
         self.events = _open(_EVENT_GROUPS, EVENT_BYTES)
         self.want_events(wanted=False)
         self._expired = _open(_DELETIONS, EXPIRED_BYTES)
-        socket_filter.attach(self._expired, socket_filter.program(socket_filter.netlink_event_of(0)))
+        socket_filter.attach(self._expired, socket_filter.program(socket_filter.netlink_event_of(_KERNEL_PORT)))
         self._created = _open(_CREATIONS, CREATED_BYTES)
         self.want_created(wanted=False)
 
@@ -79,12 +87,15 @@ class Table:
 
     def want_events(self, *, wanted: bool) -> None:
         """Enable or disable the events caused by packets and timeouts. Changes by other programs always arrive."""
-        own, of_kernel = map(socket_filter.netlink_event_of, (self._quiet.getsockname()[0], 0))
-        socket_filter.attach(self.events, socket_filter.all_except(own, *([] if wanted else [of_kernel])))
+        quiet_port, _ = self._quiet.getsockname()
+        ignored = [socket_filter.netlink_event_of(quiet_port)]
+        if not wanted:
+            ignored.append(socket_filter.netlink_event_of(_KERNEL_PORT))
+        socket_filter.attach(self.events, socket_filter.all_except(*ignored))
 
     def want_created(self, *, wanted: bool) -> None:
         """Enable or disable the events of `read_created`."""
-        of_kernel = socket_filter.program(socket_filter.netlink_event_of(0))
+        of_kernel = socket_filter.program(socket_filter.netlink_event_of(_KERNEL_PORT))
         socket_filter.attach(self._created, of_kernel if wanted else socket_filter.NOTHING)
 
     def read_events(self) -> list[bytes]:
@@ -92,7 +103,7 @@ class Table:
         events: list[bytes] = []
         try:
             for _ in range(EVENTS_MAX):
-                events.append(self.events.recv(4096))
+                events.append(self.events.recv(_MESSAGE_BYTES))
         except BlockingIOError:
             pass
         except OSError as error:
@@ -112,27 +123,37 @@ class Table:
         return _sample(self._created)
 
     def write(self, entries: Collection[Entry]) -> list[Entry]:
-        """Apply received entries to the local table. Returns the entries that failed and need `replace`."""
-        blocked: list[Entry] = []
-        guess = _CREATION_FIRST if self._fills else Entry.update
-        first_steps = {-1: Entry.deletion, 0: guess, 1: Entry.creation}
+        """Apply received entries to the local table. Returns the entries that failed and need `replace`.
+
+        An entry of a dump or an update may or may not exist here, and the kernel needs another request in each case.
+        So this guesses, and tries the other request after an error. During a standby's first copy, nearly all entries
+        are new; later, nearly all exist. The guess therefore changes when it was wrong for most of a batch.
+        """
+        guess = _CREATION_FIRST if self._expects_new else Entry.update
+        first_steps = {entry.DELETED: Entry.deletion, entry.UPDATED: guess, entry.CREATED: Entry.creation}
         pending = [(received, first_steps[received.change]) for received in entries]
-        wrong = 0
+
+        blocked: list[Entry] = []
+        wrong_guesses = 0
         while pending:
             tried = pending
             pending = []
             for received, step, error in self._change(tried):
-                wrong += step is guess
-                if step in _NEXT_STEP and error != errno.ENOMEM:
+                if step is guess:
+                    wrong_guesses += 1
+                if step in _NEXT_STEP and error != errno.ENOMEM:  # ENOMEM: the table is full
                     pending.append((received, _NEXT_STEP[step]))
                 elif step is not Entry.deletion:
                     blocked.append(received)
-        self._fills ^= 2 * wrong > len(entries)
+
+        if wrong_guesses > len(entries) / 2:
+            self._expects_new = not self._expects_new
         return blocked
 
     def replace(self, entries: Iterable[Entry], *, notify: bool = False) -> list[int]:
         """Create entries after deleting any conflicting entries. Returns the errno of each rejected entry."""
         rejected = self._change([(received, Entry.replacement) for received in entries], notify=notify)
+        # The kernel rejects an entry whose master connection it does not have.
         rejected = self._change([(received, Entry.unrelated_creation) for received, _, _ in rejected], notify=notify)
         return [error for _, _, error in rejected]
 
@@ -182,20 +203,21 @@ class Table:
 
     def _query(self, request: bytes) -> bytes:
         self._quiet.send(request)
-        reply = self._quiet.recv(4096)
+        reply = self._quiet.recv(_MESSAGE_BYTES)
         kind, _, error = _REPLY.unpack_from(reply)
         if kind == NLMSG_ERROR:
             raise OSError(-error, os.strerror(-error))
         return reply
 
     def _change(self, changes: Sequence[tuple[Entry, Step]], *, notify: bool = False) -> list[tuple[Entry, Step, int]]:
-        """Send requests, and return the rejected ones. The kernel has replied when `send` returns."""
+        """Send requests, and return each rejected one with its errno. The kernel has replied when `send` returns."""
         sock = self._notifying if notify else self._quiet
         rejected = []
         batch_size = min(BATCH_MAX, sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) // _ERRORS_BYTES)
         for begin in range(0, len(changes), batch_size):
             batch = changes[begin : begin + batch_size]
             sock.send(b"".join([step(subject, number) for number, (subject, step) in enumerate(batch, 1)]))
+            # Only failed requests get a reply. Those with the number 0 may fail.
             errors = {number: -error for _, number, error in map(_REPLY.unpack_from, _queued(sock)) if number}
             rejected += [(*batch[number - 1], error) for number, error in errors.items()]
         return rejected
@@ -214,9 +236,10 @@ def dump() -> Generator[list[bytes], None, None]:
             kind, _, error = _REPLY.unpack_from(messages[-1])
             if kind in (NLMSG_ERROR, NLMSG_DONE) and error:
                 raise OSError(-error, os.strerror(-error))
-            yield messages[:-1] if kind == NLMSG_DONE else messages
             if kind == NLMSG_DONE:
+                yield messages[:-1]
                 return
+            yield messages
 
 
 def _open(groups: int = 0, receive_bytes: int = 2 << 20) -> socket.socket:
@@ -242,4 +265,4 @@ def _sample(sock: socket.socket) -> list[bytes]:
 def _queued(sock: socket.socket) -> Iterator[bytes]:
     with contextlib.suppress(BlockingIOError):
         while True:
-            yield sock.recv(4096)
+            yield sock.recv(_MESSAGE_BYTES)

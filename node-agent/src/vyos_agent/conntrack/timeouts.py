@@ -1,4 +1,8 @@
-"""Read the timeouts that packets can set on this node's entries. An entry with a longer timeout must be a copy."""
+"""Read the timeouts that packets can set on this node's entries. An entry with a longer timeout must be a copy.
+
+A standby writes the owner's conntrack entries with timeouts of hours, and the first packet resets that. The results
+here map (protocol, whether the entry is established or assured) to the longest ordinary timeout in seconds.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +12,7 @@ from pathlib import Path
 from vyos_agent.conntrack import timeout_policies
 from vyos_agent.conntrack.entry import DNS_QUERIES, OTHER_PROTOCOLS, Timeouts
 
+_IPPROTO_DCCP = 33
 _SYSCTL_NAMES = {
     socket.IPPROTO_TCP: "tcp",
     socket.IPPROTO_UDP: "udp",
@@ -16,7 +21,7 @@ _SYSCTL_NAMES = {
     socket.IPPROTO_ICMPV6: "icmpv6",
     socket.IPPROTO_GRE: "gre",
     socket.IPPROTO_SCTP: "sctp",
-    33: "dccp",
+    _IPPROTO_DCCP: "dccp",
     OTHER_PROTOCOLS: "generic",
     DNS_QUERIES: "udp",
 }
@@ -44,5 +49,7 @@ def with_policies() -> Timeouts:
 
 
 def _extend(timeouts_s: dict[tuple[int, bool], int], protocol: int, timeout_s: int, *, only_established: bool) -> None:
-    for kind in ((protocol, True), (protocol, only_established)):
-        timeouts_s[kind] = max(timeouts_s.get(kind, 0), timeout_s)
+    """Raise a protocol's timeouts to at least `timeout_s`."""
+    timeouts_s[protocol, True] = max(timeouts_s.get((protocol, True), 0), timeout_s)
+    if not only_established:
+        timeouts_s[protocol, False] = max(timeouts_s.get((protocol, False), 0), timeout_s)

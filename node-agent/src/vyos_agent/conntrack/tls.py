@@ -28,9 +28,10 @@ class Credentials:
         self.keys = tuple(keys)
         pairs = [_derive(key) for key in keys]
         self.trusted = frozenset(certificate.public_bytes(serialization.Encoding.DER) for _, certificate in pairs)
-        self.server = self._context(ssl.PROTOCOL_TLS_SERVER, *pairs[0])
+        own_key, own_certificate = pairs[0]
+        self.server = self._context(ssl.PROTOCOL_TLS_SERVER, own_key, own_certificate)
         self.server.num_tickets = 0
-        self.client = self._context(ssl.PROTOCOL_TLS_CLIENT, *pairs[0])
+        self.client = self._context(ssl.PROTOCOL_TLS_CLIENT, own_key, own_certificate)
 
     def _context(self, side: ssl._SSLMethod, key: Ed25519PrivateKey, certificate: x509.Certificate) -> ssl.SSLContext:
         context = ssl.SSLContext(side)
@@ -53,4 +54,12 @@ def _derive(heartbeat_key: bytes) -> tuple[Ed25519PrivateKey, x509.Certificate]:
     # The certificate never expires, because a router may start with any time on its clock.
     since = datetime.datetime(1970, 1, 1)
     until = datetime.datetime(9999, 12, 31, 23, 59, 59)
-    return key, x509.CertificateBuilder(name, name, key.public_key(), 1, since, until).sign(key, None)
+    builder = x509.CertificateBuilder(
+        issuer_name=name,
+        subject_name=name,
+        public_key=key.public_key(),
+        serial_number=1,
+        not_valid_before=since,
+        not_valid_after=until,
+    )
+    return key, builder.sign(key, algorithm=None)

@@ -1,4 +1,8 @@
-"""Where a host is, according to this node's routes. A conntrack entry names addresses, but no interface."""
+"""Where a host is, according to this node's routes. A conntrack entry names addresses, but no interface.
+
+The sync process must tell a group's clients, whose traffic moves with the group, from pods and local VMs, whose traffic
+does not. A route is *specific* if it is not a default route, and *of a group* if it moves with the group.
+"""
 
 from __future__ import annotations
 
@@ -65,19 +69,23 @@ class Topology:
     @functools.cached_property
     def listed(self) -> set[tuple[GroupKey, int]]:
         """The groups that list client networks in connectionSync.networks, as (group, address length) pairs."""
-        return {
-            (key, network.max_prefixlen // 8)
-            for key, group in self._config.groups.items()
-            if group.networks != group.subnets
-            for network in map(ipaddress.ip_network, group.networks)
-            if key in self.groups_toward(network[network.num_addresses // 2].packed)
-            or any(network.overlaps(ipaddress.ip_network(subnet)) for subnet in group.subnets)
-        }
+        listed = set()
+        for key, group in self._config.groups.items():
+            if group.networks == group.subnets:  # the default
+                continue
+            for network in map(ipaddress.ip_network, group.networks):
+                some_host = network[network.num_addresses // 2]
+                is_behind_group = key in self.groups_toward(some_host.packed)
+                if is_behind_group or any(network.overlaps(ipaddress.ip_network(subnet)) for subnet in group.subnets):
+                    listed.add((key, len(some_host.packed)))
+        return listed
 
     @functools.cached_property
     def _shared_interfaces(self) -> dict[str, list[GroupKey]]:
         """The interfaces to networks that all members are on, and the groups that have an address there."""
-        groups: dict[str, list[GroupKey]] = {name: [] for c in self._config.clusters for name in c.interfaces}
+        groups: dict[str, list[GroupKey]] = {}
+        for cluster in self._config.clusters:
+            groups |= {name: [] for name in cluster.interfaces}
         for key, group in self._config.groups.items():
             routes = (
                 self.route(ip.packed) for ip in map(ipaddress.ip_address, group.addresses) if not ip.is_link_local

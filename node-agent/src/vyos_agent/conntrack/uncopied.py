@@ -1,4 +1,13 @@
-"""Find the connections of clients that would not survive a move because they are not copied, and say why."""
+"""Find the connections of clients that would not survive a move because they are not copied, and say why.
+
+On an owner, the `Sender` passes in the conntrack entries that no standby gets. Most are harmless, such as those of the
+node itself, of pods and of Services. The others are kept as examples of a problem in the status, until they end:
+
+    OWN_ADDRESS         NAT to the owner's own address, which does not move
+    NAT_NOT_SYNCED      NAT to an address of a group without connection sync
+    ASYMMETRIC_PATH     NAT to an address of a group that another member owns
+    UNLISTED_NETWORK    a client outside of connectionSync.networks
+"""
 
 from __future__ import annotations
 
@@ -23,13 +32,22 @@ RECOUNT_S = 30.0
 Cause = tuple[GroupKey, FailoverReason]
 
 
+class _Diagnosis(NamedTuple):
+    key: GroupKey
+    """The client's group."""
+    reason: FailoverReason
+    address: bytes
+    """The address that causes the problem."""
+
+
 class _Example(NamedTuple):
-    cause: bytes
-    """The address that the message names."""
+    address: bytes
+    """The address that causes the problem."""
     target: bytes
     """The destination after DNAT; empty without DNAT."""
     seen_s: float
     message: bytes
+    """The entry, as the kernel has reported it."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -37,6 +55,7 @@ class _Evidence:
     examples: dict[bytes, _Example] = dataclasses.field(default_factory=dict)
     """The affected connections, by their original tuple."""
     message: str = ""
+    """The text for the status. It stays the same until `recount_s`."""
     recount_s: float = 0.0
 
 
@@ -52,21 +71,26 @@ class Uncopied:
 
     def observe(self, messages: Iterable[bytes]) -> None:
         """Examine events or dumped entries that this node does not send to any standby."""
-        # A verdict needs several route lookups, and a busy pod must not delay the copy.
         now_s = time.monotonic()
+        # A diagnosis needs several route lookups, and a busy pod must not delay the copy.
         diagnose = functools.cache(self._diagnose)
         for message in messages:
             original = entry.original(message)
             ends = entry.ends(message)
-            if entry.change(message) < 0:
+            if entry.change(message) == entry.DELETED:
                 for evidence in self._evidence.values():
                     evidence.examples.pop(original, None)
-            elif (verdict := diagnose(ends)) and self._is_evidence(verdict[1], message):
-                key, reason, cause = verdict
-                examples = self._evidence.setdefault((key, reason), _Evidence()).examples
-                target = ends[2] if ends[2] != ends[1] else b""
-                if (len(examples) < EXAMPLES_MAX or original in examples) and not self._is_endpoint.get(target):
-                    examples[original] = _Example(cause, target, now_s, message)
+                continue
+            diagnosis = diagnose(ends)
+            if diagnosis is None or not self._is_evidence(diagnosis.reason, message):
+                continue
+
+            examples = self._evidence.setdefault((diagnosis.key, diagnosis.reason), _Evidence()).examples
+            _, destination, reply_source, _ = ends
+            target = reply_source if reply_source != destination else b""
+            has_room = len(examples) < EXAMPLES_MAX or original in examples
+            if has_room and not self._is_endpoint.get(target):
+                examples[original] = _Example(diagnosis.address, target, now_s, message)
 
     def forget_before(self, dump_s: float) -> None:
         """Forget the connections that were missing from the dump that began at `dump_s`."""
@@ -88,7 +112,7 @@ class Uncopied:
                 continue
             self._drop_services(evidence)
             addresses = [
-                example.cause for example in evidence.examples.values() if self._applies(reason, example.cause)
+                example.address for example in evidence.examples.values() if self._applies(reason, example.address)
             ]
             if addresses and time.monotonic() >= evidence.recount_s:
                 evidence.message = self._explain(key, reason, addresses[0], len(addresses))
@@ -104,15 +128,18 @@ class Uncopied:
                 self._is_endpoint = {b"": False}
             endpoints = nat.service_endpoints(unknown)
             self._is_endpoint |= {target: target in endpoints for target in unknown}
-        evidence.examples = {n: kept for n, kept in evidence.examples.items() if not self._is_endpoint.get(kept.target)}
+        evidence.examples = {
+            name: kept for name, kept in evidence.examples.items() if not self._is_endpoint.get(kept.target)
+        }
 
-    def _diagnose(self, ends: Ends) -> tuple[GroupKey, FailoverReason, bytes] | None:
-        """Return the group of the client, the reason, and the address that causes it; None if there is no problem."""
+    def _diagnose(self, ends: Ends) -> _Diagnosis | None:
+        """Return why a connection is not copied; None if that is no problem."""
         context = self._context
         classifier = self._context.classifier
         source, destination, reply_source, reply_destination = ends
         if any(host in classifier.members or host in classifier.shared for host in (source, reply_source)):
             return None
+
         client = source
         key = self._client_group(source)
         if key is None:
@@ -120,26 +147,29 @@ class Uncopied:
             key = self._client_group(reply_source)
         if key is None or not context.owns(key) or classifier.has_replaced_nat(ends):
             return None
+
         nat_address = reply_destination if reply_destination != source else destination
         if nat_address in classifier.own:
             reason = FailoverReason.OWN_ADDRESS
-            cause = nat_address
+            address = nat_address
         elif nat_address in classifier.shared and classifier.shared[nat_address] not in context.groups:
             reason = FailoverReason.NAT_NOT_SYNCED
-            cause = nat_address
+            address = nat_address
         elif reply_destination in classifier.shared:
             reason = FailoverReason.ASYMMETRIC_PATH
-            cause = nat_address
+            address = nat_address
         elif classifier.group(ends) is None:
             reason = FailoverReason.UNLISTED_NETWORK
-            cause = client
+            address = client
         else:
             return None
-        return (key, reason, cause) if self._applies(reason, cause) and not self._is_of_kubernetes(ends) else None
+        if not self._applies(reason, address) or self._is_of_kubernetes(ends):
+            return None
+        return _Diagnosis(key, reason, address)
 
     def _is_evidence(self, reason: FailoverReason, message: bytes) -> bool:
         if reason == FailoverReason.ASYMMETRIC_PATH:  # older entries may be copies, or left over from a move
-            return entry.change(message) > 0 and self._context.was_settled(time.monotonic())
+            return entry.change(message) == entry.CREATED and self._context.was_settled(time.monotonic())
         if reason == FailoverReason.UNLISTED_NETWORK:  # a broadcast has an entry, too
             return any(local.seen_reply for local in entry.usable([message]))
         return True
@@ -162,10 +192,13 @@ class Uncopied:
         context = self._context
         if key := context.classifier.networks.group(host):
             return key
-        nearby = [key] if (key := context.classifier.subnets.group(host)) else context.topology.groups_toward(host)
-        return next(
-            (key for key in nearby if key in context.groups and (key, len(host)) not in context.topology.listed), None
-        )
+        of_subnet = context.classifier.subnets.group(host)
+        nearby = [of_subnet] if of_subnet else context.topology.groups_toward(host)
+        for key in nearby:
+            # A group that lists its clients of this IP version has left this host out on purpose.
+            if key in context.groups and (key, len(host)) not in context.topology.listed:
+                return key
+        return None
 
     def _is_of_kubernetes(self, ends: Ends) -> bool:
         source, destination, reply_source, reply_destination = ends
@@ -193,17 +226,24 @@ class Uncopied:
     def _explain(self, key: GroupKey, reason: FailoverReason, packed: bytes, count: int) -> str:
         group = self._context.groups[key]
         address = ipaddress.ip_address(packed)
-        amount = (
-            "1 connection is" if count == 1 else f"{'at least ' * (count == EXAMPLES_MAX)}{count:,} connections are"
-        )
+        if count == 1:
+            amount = "1 connection is"
+        elif count == EXAMPLES_MAX:
+            amount = f"at least {count:,} connections are"
+        else:
+            amount = f"{count:,} connections are"
+
         if reason == FailoverReason.UNLISTED_NETWORK:
             return f"{amount} not copied, for hosts such as {address}: list all clients in connectionSync.networks"
         amount += " using NAT to"
         if reason == FailoverReason.OWN_ADDRESS:
             subnets = [subnet for subnet in map(ipaddress.ip_network, group.subnets) if address in subnet]
-            hints = (f"use `snat to {a}`" for a in group.addresses for s in subnets if ipaddress.ip_address(a) in s)
-            hint = next(hints, "add an address of that network to the group, and use `snat to`; or see uplinks")
+            hint = "add an address of that network to the group, and use `snat to`; or see uplinks"
+            for shared in group.addresses:
+                if any(ipaddress.ip_address(shared) in subnet for subnet in subnets):
+                    hint = f"use `snat to {shared}`"
+                    break
             return f"{amount} {group.owner}'s own address {address}: {hint}"
-        other = self._context.classifier.shared[packed][1]
+        _, other = self._context.classifier.shared[packed]
         has = "no connectionSync" if reason == FailoverReason.NAT_NOT_SYNCED else "another owner"
         return f"{amount} {address}, whose group {other} has {has}: move that address to group {group.name}"

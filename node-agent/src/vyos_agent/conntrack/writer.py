@@ -1,4 +1,15 @@
-"""Write another member's entries into the kernel, and resolve conflicts with local entries."""
+"""Write another member's entries into the kernel, and resolve conflicts with local entries.
+
+On a standby (`copy`), the owner's conntrack entry wins, unless traffic through the standby needs the local one. For
+example, a pod on the standby reaches the internet through the owner, so both track its connection. Only the owner's
+entry has SNAT to the shared address, and that entry would break the connection here. It is therefore *deferred*: kept
+in memory, and written when this node takes the group.
+
+On an owner (`merge`), the entries come from a previous owner, and both sides may have been in use. Of two entries for
+one connection, the more advanced one usually wins. Of two connections with the same NAT port, the local one stays.
+
+An entry is *unused* if it is a copy that no packet has matched. The rules are in docs/protocol.md, section 29.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +76,8 @@ class Writer:
         """Write the owner's entries, except for connections that this node forwards ([SYNC-9]). Returns errors."""
         table = self._context.table
         deferred = self._deferred.setdefault(key, {})
-        hosted = set(filter(self._context.topology.is_hosted, {host for e in entries for host in e.hosts}))
+        hosts = {host for received in entries for host in received.hosts}
+        hosted = set(filter(self._context.topology.is_hosted, hosts))  # this node's pods and VMs
         writable = list[Entry]()
         replacing = list[Entry]()
         errors = list[int]()
@@ -75,11 +87,15 @@ class Writer:
             if (earlier := deferred.pop(received.key, None)) is not None:
                 received.supersede(earlier)
             if hosted and not hosted.isdisjoint(received.hosts):
-                errors += self._defer(key, received) if received.change >= 0 else ()
-            elif received.change >= 0 or self._may_delete(received):
+                if received.change != entry.DELETED:
+                    errors += self._defer(key, received)
+            elif received.change != entry.DELETED or self._may_delete(received):
                 writable.append(received)
-        for received in self._write(key, writable):
-            if self._is_stray(received, local := table.get(received)):
+
+        conflicting = self._write(key, writable)
+        for received in conflicting:
+            local = table.get(received)
+            if self._is_stray(received, local):
                 continue
             if self._may_carry(local) or self._may_carry(table.get(received, by_reply=True)):
                 errors += self._defer(key, received)
@@ -99,21 +115,26 @@ class Writer:
         matching = list[Entry]()
         blocked = list[Entry]()
         for received in entries:
-            local = context.table.get(received) if received.change == 0 else None
-            (blocked if local is not None and local.reply != received.reply else matching).append(received)
+            local = context.table.get(received) if received.change == entry.UPDATED else None
+            if local is not None and local.reply != received.reply:
+                blocked.append(received)
+            else:
+                matching.append(received)
         return blocked + context.table.write(matching)
 
     def _may_delete(self, ended: Entry) -> bool:
-        context = self._context
-        return context.classifier.has_shared_snat(ended.ends) or not self._may_carry(
-            context.table.get(ended, by_reply=True)
-        )
+        if self._context.classifier.has_shared_snat(ended.ends):
+            return True
+        local = self._context.table.get(ended, by_reply=True)
+        return not self._may_carry(local)
 
     def _may_carry(self, local: Entry | None) -> bool:
         """Return whether traffic through this standby may depend on a local entry."""
-        return local is not None and not (
-            self._context.classifier.has_shared_snat(local.ends) or local.is_closed or self._is_unused(local)
-        )
+        if local is None:
+            return False
+        if self._context.classifier.has_shared_snat(local.ends):  # its replies go to the owner
+            return False
+        return not local.is_closed and not self._is_unused(local)
 
     def _defer(self, key: GroupKey, received: Entry) -> list[int]:
         count = sum(map(len, self._deferred.values()))
@@ -121,7 +142,7 @@ class Writer:
             return []
         if count >= DEFERRED_MAX:
             return [errno.ENOBUFS]
-        received.change = 0  # so that its next event may update the local entry
+        received.change = entry.UPDATED  # so that its next event may update the local entry
         self._deferred[key][received.key] = received
         return []
 
@@ -133,17 +154,21 @@ class Writer:
         updates = list[Entry]()
         replacing = list[Entry]()
         lost = 0
-        for received in (received for received in entries if received.change >= 0):
+        for received in entries:
+            if received.change == entry.DELETED:
+                continue
             local = table.get(received)
             if local is not None and (local.original, local.reply) == (received.original, received.reply):
                 updates += self._merged_state(received, local)
             elif local is None or self._supersedes(received, local):
                 if self._is_port_free(received):
                     replacing.append(received)
-                else:
-                    lost += received.seen_reply and not (received.is_closed or self._is_unused(received))
+                elif received.seen_reply and not received.is_closed and not self._is_unused(received):
+                    lost += 1  # only a working connection is a loss
+
         table.update(updates, notify=True)
-        return lost + len(table.replace(replacing, notify=True))
+        errors = table.replace(replacing, notify=True)
+        return lost + len(errors)
 
     def _merged_state(self, received: Entry, local: Entry) -> list[Entry]:
         """Return the state to write, if any, for a connection that both members have with the same NAT."""
@@ -161,10 +186,14 @@ class Writer:
             return True
         if self._is_stray(received, local):
             return False
-        outdated = self._is_unused(local) and not self._is_unused(received)
+        if local.is_closed:
+            return True
+        if self._is_unused(local) and not self._is_unused(received):
+            return True
+        if local.seen_reply and local.protocol == socket.IPPROTO_TCP:  # it works with the local mapping
+            return False
         # A UDP flow becomes assured after 2 s, so an older flow is ahead of an entry that was just created here.
-        older = received.is_ahead_of(local) and not (local.seen_reply and local.protocol == socket.IPPROTO_TCP)
-        return local.is_closed or outdated or (older and not received.is_closed)
+        return received.is_ahead_of(local) and not received.is_closed
 
     def _is_port_free(self, received: Entry) -> bool:
         rival = self._context.table.get(received, by_reply=True)
