@@ -1,5 +1,8 @@
 """Start, connect and stop the loops of kube-sync.
 
+    ConfigMaps -> Informer -> SharedState -> Configurer -> heartbeat daemon
+    heartbeat daemon -> ReportListener -> SharedState -> Publisher -> status of the VyosClusters
+
 If a loop fails, the process ends and the kubelet restarts it. The daemon is not affected.
 """
 
@@ -118,21 +121,24 @@ class KubeSync:
         self.shared.changed.notify()
 
     def _config_maps(self, objects: Mapping[str, WatchedObject]) -> None:
+        """Decode this node's ConfigMaps into the shared state, and wake the loops if that has changed."""
         node = self._settings.node
-        mine = {
-            cluster: o
-            for o in objects.values()
-            if (cluster := o.labels.get(names.LABEL_CLUSTER)) and o.name == names.config_map(cluster, node)
-        }
-        configs = {cluster: desired.config_of(o.labels, o.data, node) for cluster, o in mine.items()}
+        mine = {}
+        for watched in objects.values():
+            cluster = watched.labels.get(names.LABEL_CLUSTER)
+            if cluster and watched.name == names.config_map(cluster, node):
+                mine[cluster] = watched
+        configs = {cluster: desired.config_of(watched.labels, watched.data, node) for cluster, watched in mine.items()}
         keys = {
             cluster: desired.keys_of(config, mine[cluster].data, self._private_key)
             for cluster, config in configs.items()
             if isinstance(config, desired.PartialNodeConfig)
         }
+
         before = self.shared.configs or {}
         if self.shared.configs is None or (configs, keys) != (before, self.shared.keys):
-            self._clusters.invalidate(c for c in {*before, *configs} if before.get(c) != configs.get(c))
+            changed = [cluster for cluster in {*before, *configs} if before.get(cluster) != configs.get(cluster)]
+            self._clusters.invalidate(changed)
             self.shared.configs = configs
             self.shared.keys = keys
             self.shared.changed.notify()

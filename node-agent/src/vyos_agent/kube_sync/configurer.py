@@ -2,6 +2,9 @@
 
 This loop also checks whether clusters without a ConfigMap were deleted, and passes on owners and epochs in the status
 that the daemon does not know.
+
+A running cluster without a ConfigMap is an *orphan*. A ConfigMap that is deleted by mistake must not take the
+addresses down, so an orphan keeps running until its VyosCluster is gone, too, or no longer has this node as a member.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ IDLE_MS = 30_000
 ASK_AGAIN_MS = 5_000
 """Delay before checking again whether a cluster without a ConfigMap was deleted."""
 TIMEOUT_S = 15.0
-"""Time limit for `configure`; the daemon writes its state to disk before it replies."""
+"""The timeout for `configure`; the daemon writes its state to disk before it replies."""
 
 Claims = Mapping[str, Mapping[str, status_entries.RecordedClaim]]
 """Owners and epochs from the status, by cluster and group."""
@@ -47,11 +50,15 @@ class Configurer:
         self._socket = socket
         self._mark_active = mark_active
         self._instance: str | None = None
+        """The run of the daemon that has received `_sent` and `_passed_on`. A restarted daemon gets them again."""
         self._sent: dict[str, desired.ClusterRequest] = {}
         self._passed_on: Claims = {}
         self._gone: set[tuple[str, str]] = set()
+        """The orphans that the daemon must release, as (cluster, uid)."""
         self._stays: dict[tuple[str, str], int] = {}
+        """When to check each of the other orphans again."""
         self._units_due_ms: dict[str, int] = {}
+        """When to check again which host services a cluster lists, if this node no longer serves it."""
         self._problems: Mapping[str, str] = {}
         self._attempts = Attempts(logger, "cannot configure the daemon")
         self._rejections: tuple[Refusal, ...] = ()
@@ -81,15 +88,21 @@ class Configurer:
         if shared.report.node != self._node:
             self._log_problems({"": f"the daemon on the socket is node {shared.report.node!r}, not {self._node!r}"})
             return IDLE_MS
+
         known = self._known(shared.report)
         self._forget_gone(shared.configs, known)
         self._clusters.keep({*shared.configs, *known})
         want = desired.desired(shared.configs, shared.keys, known, self._gone)
         self._log_problems(want.problems)
+
+        # The host services of a cluster that this node has left stay stopped while its other members may run them.
         from_file = (cluster.cluster for cluster in shared.report.clusters if cluster.uid == names.FILE_UID)
         configured = {*shared.configs, *from_file, *(entry.config.cluster for entry in want.entries)}
         left = {cluster: units for cluster, units in shared.report.listed_units.items() if cluster not in configured}
-        await self._configure(want.entries, shared.report, await self._unlisted_units(left))
+        report = shared.report  # the one that `want` is based on; a newer one may arrive during the next request
+        unlisted = await self._unlisted_units(left)
+        await self._configure(want.entries, report, unlisted)
+
         wait_ms = await self._check_orphans(want.ask)
         return min(wait_ms, ASK_AGAIN_MS) if left else wait_ms
 
@@ -108,7 +121,11 @@ class Configurer:
         return unlisted
 
     def _known(self, current: Report) -> dict[str, desired.Known]:
-        known = {c.cluster: desired.Known(c.uid, None) for c in current.clusters if c.uid != names.FILE_UID}
+        known = {
+            cluster.cluster: desired.Known(cluster.uid, None)
+            for cluster in current.clusters
+            if cluster.uid != names.FILE_UID
+        }
         for cluster, entry in self._sent.items():
             # Until the daemon's first report after a restart, assume that it restored the last configuration from disk.
             known[cluster] = desired.Known(entry.config.uid, entry)
@@ -118,12 +135,9 @@ class Configurer:
         sent = {entry.config.cluster: entry for entry in entries}
         claims = self._claims(sent, current)
         same = current.instance == self._instance and sent == self._sent
-        if (
-            same
-            and not unlisted
-            and all(self._passed_on.get(c, {}).get(g) == claim for c, gs in claims.items() for g, claim in gs.items())
-        ):
+        if same and not unlisted and self._has_passed_on(claims):
             return
+
         with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
             request = ConfigureRequest(**desired.configure_fields(entries, claims), unlisted_units=unlisted)
             reply = await session.ask(request, ConfigureAnswer, TIMEOUT_S)
@@ -132,29 +146,42 @@ class Configurer:
         self._passed_on = claims
         self._log_rejections(reply.refused)
         if not same:
-            text = ", ".join(f"{c} (generation {i.config.generation})" for c, i in sent.items() if i.keys is not None)
-            logger.info("configured the daemon: %s", text or "none")
+            texts = [
+                f"{cluster} (generation {entry.config.generation})"
+                for cluster, entry in sent.items()
+                if entry.keys is not None
+            ]
+            logger.info("configured the daemon: %s", ", ".join(texts) or "none")
+
+    def _has_passed_on(self, claims: Claims) -> bool:
+        for cluster, by_group in claims.items():
+            passed_on = self._passed_on.get(cluster, {})
+            if any(passed_on.get(group) != claim for group, claim in by_group.items()):
+                return False
+        return True
 
     def _claims(self, sent: Mapping[str, desired.ClusterRequest], current: Report) -> Claims:
         """Return owners and epochs in the status that the daemon does not know, for the clusters that it serves."""
-        reports = {c.cluster: c for c in current.clusters}
+        reports = {cluster.cluster: cluster for cluster in current.clusters}
         claims: dict[str, dict[str, status_entries.RecordedClaim]] = {}
         for cluster, entry in sent.items():
             view = self._clusters.last(cluster)
             if view is None or view.uid != entry.config.uid:
                 continue
-            mine = {g.name for g in entry.config.groups if self._node in g.members}
+            mine = {group.name for group in entry.config.groups if self._node in group.members}
             unknown = status_entries.unknown_claims(self._node, reports.get(cluster), view)
             claims[cluster] = {group: claim for group, claim in unknown.items() if group in mine}
         return claims
 
     async def _check_orphans(self, orphans: frozenset[tuple[str, str]]) -> int:
+        """Ask the API whether the orphans are gone. Returns the delay until the next run, in milliseconds."""
         self._stays = {key: until_ms for key, until_ms in self._stays.items() if key in orphans}
         for orphan in sorted(orphans):
             if self._stays.get(orphan, 0) > now_ms():
                 continue
-            if not await self._clusters.is_member(orphan[0]):
-                ClusterLogger(logger, orphan[0]).info("deleted, or this node is no longer a member: releasing it")
+            cluster, _ = orphan
+            if not await self._clusters.is_member(cluster):
+                ClusterLogger(logger, cluster).info("deleted, or this node is no longer a member: releasing it")
                 self._gone.add(orphan)
                 return 0
             self._stays[orphan] = now_ms() + ASK_AGAIN_MS
@@ -162,7 +189,12 @@ class Configurer:
 
     def _forget_gone(self, configs: Mapping[str, object], known: Mapping[str, desired.Known]) -> None:
         """Clear the "deleted" mark of clusters that the daemon has released, or that have a ConfigMap again."""
-        self._gone &= {(c, k.uid) for c, k in known.items() if getattr(configs.get(c), "uid", None) != k.uid}
+        without_config = set()
+        for cluster, running in known.items():
+            config = configs.get(cluster)
+            if not isinstance(config, desired.PartialNodeConfig) or config.uid != running.uid:
+                without_config.add((cluster, running.uid))
+        self._gone &= without_config
 
     def _log_problems(self, problems: Mapping[str, str]) -> None:
         for cluster, problem in problems.items():

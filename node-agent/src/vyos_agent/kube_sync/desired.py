@@ -111,7 +111,10 @@ def desired(
     known: Mapping[str, Known],
     gone: Collection[tuple[str, str]],
 ) -> Desired:
-    """Determine what the daemon must serve. `known` clusters are running; `gone` has (cluster, uid) of deleted ones."""
+    """Determine what the daemon must serve. `known` clusters are running; `gone` has (cluster, uid) of deleted ones.
+
+    A string in `configs` or `keys` says why that part of the cluster's ConfigMap cannot be used.
+    """
     entries: list[ClusterRequest] = []
     ask: set[tuple[str, str]] = set()
     problems: dict[str, str] = {}
@@ -120,10 +123,14 @@ def desired(
         its_keys = keys.get(cluster, "")
         runs = known.get(cluster)
         if isinstance(config, PartialNodeConfig):
-            entries.append(ClusterRequest(config, its_keys if isinstance(its_keys, Keys) else None))
-            if not isinstance(its_keys, Keys):
+            if isinstance(its_keys, Keys):
+                entries.append(ClusterRequest(config, its_keys))
+            else:
+                entries.append(ClusterRequest(config, None))
                 problems[cluster] = its_keys
             continue
+
+        # The ConfigMap is invalid or missing.
         if config is not None:
             problems[cluster] = config
         if runs is None or (cluster, runs.uid) in gone:
@@ -137,7 +144,8 @@ def desired(
 
 def _unchanged(cluster: str, uid: str) -> ClusterRequest:
     """Return a request to keep a cluster running unchanged, because its configuration is not known here."""
-    return ClusterRequest(PartialNodeConfig(cluster, uid, 0, "", (), raw={"cluster": cluster, "uid": uid}), None)
+    config = PartialNodeConfig(cluster, uid, generation=0, node="", groups=(), raw={"cluster": cluster, "uid": uid})
+    return ClusterRequest(config, keys=None)
 
 
 def configure_fields(

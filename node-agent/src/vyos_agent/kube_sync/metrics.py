@@ -191,7 +191,7 @@ class MetricsPage:
     def _own(self) -> Iterator[Metric]:
         counts = self._counts
         yield CONNECTED.of([((), self._shared.connected)])
-        yield API_ERRORS.of(((code,), n) for code, n in sorted(counts.errors.items()))
+        yield API_ERRORS.of(((code,), count) for code, count in sorted(counts.errors.items()))
         yield WRITES.of([((), counts.writes)])
         if counts.success_s:
             yield SUCCESS.of([((), counts.success_s)])
@@ -206,70 +206,124 @@ class _Snapshot(Collector):
 
 
 def _families(metrics: protocol.Metrics) -> list[Metric]:
+    return [
+        *_process(metrics),
+        *_state(metrics),
+        *_heartbeats(metrics),
+        *_gateways(metrics),
+        *_connection_sync(metrics),
+    ]
+
+
+def _groups(metrics: protocol.Metrics) -> list[tuple[tuple[str, str], protocol.GroupStatus]]:
+    """Return the groups of all clusters, each after the values of its labels `cluster` and `group`."""
+    return [((cluster.cluster, group.name), group) for cluster in metrics.clusters for group in cluster.groups]
+
+
+def _process(metrics: protocol.Metrics) -> list[Metric]:
     process = metrics.process
-    clusters = metrics.clusters
-    groups = [((c.cluster, g.name), g) for c in clusters for g in c.groups]
+    reasons = {problem.state for problem in status_entries.daemon_problems(metrics)}
     return [
         INFO.of([((metrics.agent_version,), 1)]),
         REJECTED.of([((), metrics.refused)]),
         LOCKED.of([((), process.memory_locked)]),
         REAL_TIME.of([((), process.real_time)]),
-        PROBLEM.of(
-            ((reason,), 1) for reason in sorted({problem.state for problem in status_entries.daemon_problems(metrics)})
-        ),
+        PROBLEM.of(((reason,), 1) for reason in sorted(reasons)),
         LAG.of([((), process.loop_lag_ms / 1000)]),
         LATE.of([((), process.loop_late)]),
         COLLECT.of([((), process.collect_ms / 1000)]),
-        GENERATION.of(((c.cluster,), c.generation) for c in clusters),
-        STATE.of(((*key, g.state), 1) for key, g in groups),
-        OWNING.of((key, g.state in states_and_reasons.OWNING) for key, g in groups),
-        EPOCH.of((key, g.epoch or 0) for key, g in groups),
-        ADDRESSES.of((key, len(g.addresses)) for key, g in groups),
-        PEER.of(((c.cluster, p.name, p.state), 1) for c in clusters for p in c.peers),
-        INTERFACE.of(((c.cluster, name), up) for c in clusters for name, up in c.interfaces.items()),
-        MONITOR.of(((c.cluster, name), up) for c in clusters for name, up in c.monitors.items() if up is not None),
+    ]
+
+
+def _state(metrics: protocol.Metrics) -> list[Metric]:
+    clusters = metrics.clusters
+    groups = _groups(metrics)
+    votes = [((cluster.cluster,), cluster.votes) for cluster in clusters if cluster.votes is not None]
+    return [
+        GENERATION.of(((cluster.cluster,), cluster.generation) for cluster in clusters),
+        STATE.of(((*key, group.state), 1) for key, group in groups),
+        OWNING.of((key, group.state in states_and_reasons.OWNING) for key, group in groups),
+        EPOCH.of((key, group.epoch or 0) for key, group in groups),
+        ADDRESSES.of((key, len(group.addresses)) for key, group in groups),
+        PEER.of(((cluster.cluster, peer.name, peer.state), 1) for cluster in clusters for peer in cluster.peers),
+        INTERFACE.of(((cluster.cluster, name), up) for cluster in clusters for name, up in cluster.interfaces.items()),
+        MONITOR.of(
+            ((cluster.cluster, name), up)
+            for cluster in clusters
+            for name, up in cluster.monitors.items()
+            if up is not None
+        ),
         CHECK.of(
             ((*key, name), check.passes)
-            for key, g in groups
-            for name, check in g.checks.items()
+            for key, group in groups
+            for name, check in group.checks.items()
             if check.passes is not None
         ),
-        QUORUM.of(((c.cluster,), c.votes.present >= c.votes.needed) for c in clusters if c.votes is not None),
-        VOTES.of(((c.cluster,), c.votes.present) for c in clusters if c.votes is not None),
-        NEEDED.of(((c.cluster,), c.votes.needed) for c in clusters if c.votes is not None),
-        MOVES.of(((c.cluster, m.group, m.state, m.reason), m.count) for c in clusters for m in c.transitions),
-        DROPS.of(((c.cluster, reason), n) for c in clusters for reason, n in c.drops.items()),
-        UNSENT.of(
-            ((c.cluster, path, error), n)
-            for c in clusters
-            for path, errors in c.send_errors.items()
-            for error, n in errors.items()
+        QUORUM.of((key, count.present >= count.needed) for key, count in votes),
+        VOTES.of((key, count.present) for key, count in votes),
+        NEEDED.of((key, count.needed) for key, count in votes),
+        MOVES.of(
+            ((cluster.cluster, move.group, move.state, move.reason), move.count)
+            for cluster in clusters
+            for move in cluster.transitions
         ),
-        GAPS.histogram(
-            ((c.cluster, peer), c.gaps.bounds_ms, gaps.counts, gaps.sum_ms)
-            for c in clusters
-            for peer, gaps in c.gaps.peers.items()
-        ),
-        ARMING.of(((c.cluster, c.fast_takeover.state), 1) for c in clusters if c.fast_takeover),
-        FALSE_TAKEOVERS.of(((c.cluster,), c.fast_takeover.false_takeovers) for c in clusters if c.fast_takeover),
-        SILENCES.histogram(((c.cluster,), s.bounds_ms, s.counts, s.sum_ms) for c in clusters if (s := c.silences)),
-        REJECTED_OBJECTS.of(
-            ((c.cluster, g.name), sum((d.kind, d.group) == (ProblemKind.ROUTING, g.name) for d in c.problems))
-            for c in clusters
-            for g in c.groups
-            if OBJECTS_CHECK in g.checks
-        ),
-        UPLINK_ADDRESSES.of(
-            ((c.cluster, g.name), len(g.uplinks)) for c in metrics.clusters for g in c.groups if g.uplinks is not None
-        ),
-        GATEWAY_PROBLEM.of(
-            {
-                (c.cluster, d.group, d.state): 1 for c in clusters for d in c.problems if d.kind == ProblemKind.GATEWAY
-            }.items()
-        ),
-        FAILOVER_PROBLEM.of(dict.fromkeys(_failover_problems(metrics), 1).items()),
-        *_connection_sync(metrics),
     ]
+
+
+def _heartbeats(metrics: protocol.Metrics) -> list[Metric]:
+    drops: list[Sample] = []
+    unsent: list[Sample] = []
+    gaps: list[Histogram] = []
+    arming: list[Sample] = []
+    false_takeovers: list[Sample] = []
+    silences: list[Histogram] = []
+    for cluster in metrics.clusters:
+        name = cluster.cluster
+        drops += [((name, reason), count) for reason, count in cluster.drops.items()]
+        for path, errors in cluster.send_errors.items():
+            unsent += [((name, path, error), count) for error, count in errors.items()]
+        for peer, of_peer in cluster.gaps.peers.items():
+            gaps.append(((name, peer), cluster.gaps.bounds_ms, of_peer.counts, of_peer.sum_ms))
+        if cluster.fast_takeover:
+            arming.append(((name, cluster.fast_takeover.state), 1))
+            false_takeovers.append(((name,), cluster.fast_takeover.false_takeovers))
+        if cluster.silences:
+            silences.append(((name,), cluster.silences.bounds_ms, cluster.silences.counts, cluster.silences.sum_ms))
+    return [
+        DROPS.of(drops),
+        UNSENT.of(unsent),
+        GAPS.histogram(gaps),
+        ARMING.of(arming),
+        FALSE_TAKEOVERS.of(false_takeovers),
+        SILENCES.histogram(silences),
+    ]
+
+
+def _gateways(metrics: protocol.Metrics) -> list[Metric]:
+    rejected: list[Sample] = []
+    for cluster in metrics.clusters:
+        affected = [problem.group for problem in cluster.problems if problem.kind == ProblemKind.ROUTING]
+        for group in cluster.groups:
+            if OBJECTS_CHECK in group.checks:
+                rejected.append(((cluster.cluster, group.name), affected.count(group.name)))
+    return [
+        REJECTED_OBJECTS.of(rejected),
+        UPLINK_ADDRESSES.of((key, len(group.uplinks)) for key, group in _groups(metrics) if group.uplinks is not None),
+        GATEWAY_PROBLEM.of(_once_each(_problems(metrics, ProblemKind.GATEWAY))),
+        FAILOVER_PROBLEM.of(_once_each(_failover_problems(metrics))),
+    ]
+
+
+def _once_each(labels: Iterable[tuple[str, ...]]) -> Iterable[Sample]:
+    """Return the sample 1 for each distinct set of label values. Several problems can have the same."""
+    return dict.fromkeys(labels, 1).items()
+
+
+def _problems(metrics: protocol.Metrics, kind: ProblemKind) -> Iterator[tuple[str, ...]]:
+    for cluster in metrics.clusters:
+        for problem in cluster.problems:
+            if problem.kind == kind:
+                yield cluster.cluster, problem.group, problem.state
 
 
 def _failover_problems(metrics: protocol.Metrics) -> Iterator[tuple[str, ...]]:
@@ -281,11 +335,10 @@ def _failover_problems(metrics: protocol.Metrics) -> Iterator[tuple[str, ...]]:
 
 
 def _connection_sync(metrics: protocol.Metrics) -> list[Metric]:
-    groups = [((c.cluster, g.name), g, g.connections) for c in metrics.clusters for g in c.groups if g.connections]
-    problems = [(c.cluster, d) for c in metrics.clusters for d in c.problems if d.kind == ProblemKind.CONNECTIONS]
+    groups = [(key, group, group.connections) for key, group in _groups(metrics) if group.connections]
     return [
-        IN_SYNC.of((key, g.in_sync) for key, g, _ in groups if g.in_sync is not None),
-        SYNC_PROBLEM.of(((cluster, d.group, d.state), 1) for cluster, d in problems),
+        IN_SYNC.of((key, group.in_sync) for key, group, _ in groups if group.in_sync is not None),
+        SYNC_PROBLEM.of((labels, 1) for labels in _problems(metrics, ProblemKind.CONNECTIONS)),
         ENTRIES.of((key, counts.entries) for key, _, counts in groups if counts.entries is not None),
         SYNC_LAG.of((key, counts.lag_ms / 1000) for key, _, counts in groups if counts.lag_ms is not None),
         CHANGES.of(
@@ -293,5 +346,5 @@ def _connection_sync(metrics: protocol.Metrics) -> list[Metric]:
             for key, _, counts in groups
             for result in ("sent", "received", "refused")
         ),
-        SYNC_ERRORS.of(((reason,), n) for reason, n in metrics.sync_errors.items()),
+        SYNC_ERRORS.of(((reason,), count) for reason, count in metrics.sync_errors.items()),
     ]

@@ -114,7 +114,10 @@ class SharedState:
         """
         if self.configs is None or not self.connected or self.report is None:
             return False
-        readable = {c for c, config in self.configs.items() if isinstance(config, PartialNodeConfig)}
-        processed = {c.cluster for c in self.report.clusters} | {r.cluster for r in self.report.refused}
-        listening = any(g.state == State.LISTENING for c in self.report.clusters for g in c.groups)
-        return readable <= processed and not listening and not any(c.catching_up for c in self.report.clusters)
+        clusters = self.report.clusters
+        readable = {name for name, config in self.configs.items() if isinstance(config, PartialNodeConfig)}
+        served = {cluster.cluster for cluster in clusters}
+        rejected = {rejection.cluster for rejection in self.report.refused}
+        listening = any(group.state == State.LISTENING for cluster in clusters for group in cluster.groups)
+        catching_up = any(cluster.catching_up for cluster in clusters)
+        return readable.issubset(served | rejected) and not listening and not catching_up

@@ -2,6 +2,11 @@
 
 The vote is one Lease for each cluster, which the operator creates. Nothing is watched or written for clusters that do
 not use it.
+
+Members that do not hear each other use this vote as a tiebreaker. The daemon has no access to the API, so this process
+polls it for questions, and sends the replies with the next poll. A node has the vote if its write to the Lease
+succeeds. It may replace another holder only after it has itself seen no renewal for the Lease's duration, so the
+clocks of the nodes need not agree.
 """
 
 from __future__ import annotations
@@ -32,7 +37,7 @@ GRACE_S = 10.0
 RELEASED_MS = 1_000
 """The duration of a Lease without a holder, as in the leader election of Kubernetes' Go client."""
 ANSWER_MS = 2_500
-"""Time limit for one question. The daemon waits for 3 s (daemon/witness.py)."""
+"""The timeout for one question. The daemon waits for 3 s (daemon/witness.py)."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -59,9 +64,8 @@ class SeenLease:
             return "the Lease belongs to another cluster of this name"
         if lease.generation > question.generation:
             return f"this member has generation {question.generation}, and the newest is {lease.generation}"
-        if lease.holder == node or at_ms - self.since_ms >= max(lease.duration_ms, question.grant_ms):
-            return ""
-        if lease.released:
+        has_expired = at_ms - self.since_ms >= max(lease.duration_ms, question.grant_ms)
+        if lease.holder == node or has_expired or lease.released:
             return ""
         return f"{lease.holder} holds the Lease" if lease.holder else "the Lease is too new"
 
@@ -110,11 +114,12 @@ class WitnessClient:
         """Replace the known Leases with the complete set from the watch."""
         at_ms = now_ms()
         leases = [watched for watched in objects.values() if isinstance(watched, Lease)]
-        self._seen = {
-            lease.name: before.next(lease, at_ms) if (before := self._seen.get(lease.name)) else SeenLease(lease, at_ms)
-            for lease in leases
-        }
-        self._logged = {c: text for c, text in self._logged.items() if names.witness_lease(c) in self._seen}
+        seen = {}
+        for lease in leases:
+            before = self._seen.get(lease.name)
+            seen[lease.name] = before.next(lease, at_ms) if before else SeenLease(lease, at_ms)
+        self._seen = seen
+        self._logged = {cluster: text for cluster, text in self._logged.items() if names.witness_lease(cluster) in seen}
         self._changed.notify()
 
     async def _serve(self, mark_active: MarkActive) -> None:
@@ -141,7 +146,8 @@ class WitnessClient:
             vote = WitnessAnswer.UNKNOWN
             why = "the request to the API server timed out"
         except ApiProblem as problem:
-            vote, why = WitnessAnswer.UNKNOWN, str(problem)
+            vote = WitnessAnswer.UNKNOWN
+            why = str(problem)
         text = f"{vote} ({why})" if why else str(vote)
         level = logging.DEBUG if text == self._logged.get(question.cluster) else logging.INFO
         self._logged[question.cluster] = text

@@ -7,7 +7,7 @@ before a write and periodically.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, NoSuchCluster, NoSuchType
 from vyos_agent.kube_sync.state import Signal, now_ms
@@ -17,6 +17,12 @@ from vyos_api import host_units
 NO_TYPE_MS = 10_000
 """How long the API server must report that it does not know VyosClusters before they count as deleted. It also reports
 this briefly while the CustomResourceDefinition is replaced."""
+_LONG_AGO_MS = -(1 << 62)
+
+
+class _Cached(NamedTuple):
+    view: status_entries.NodeView
+    read_ms: int
 
 
 class Clusters:
@@ -26,18 +32,18 @@ class Clusters:
         self._api = api
         self._node = node
         self._changed = changed
-        self._views: dict[str, tuple[status_entries.NodeView, int]] = {}
+        self._views: dict[str, _Cached] = {}
         self._no_type_since_ms: int | None = None
 
     def view(self, cluster: str, age_ms_max: int) -> status_entries.NodeView | None:
         """Return a cached cluster, or None if it is missing or was read more than `age_ms_max` ago."""
         cached = self._views.get(cluster)
-        return cached[0] if cached is not None and now_ms() - cached[1] <= age_ms_max else None
+        return cached.view if cached is not None and now_ms() - cached.read_ms <= age_ms_max else None
 
     def last(self, cluster: str) -> status_entries.NodeView | None:
         """Return a cluster as last read, regardless of its age."""
         cached = self._views.get(cluster)
-        return cached[0] if cached is not None else None
+        return cached.view if cached is not None else None
 
     def keep(self, clusters: Collection[str]) -> None:
         """Remove all clusters from the cache except these."""
@@ -47,7 +53,7 @@ class Clusters:
         """Require these clusters to be read again before the next write."""
         for cluster in clusters:
             if cluster in self._views:
-                self._views[cluster] = (self._views[cluster][0], -(1 << 62))
+                self._views[cluster] = _Cached(self._views[cluster].view, _LONG_AGO_MS)
 
     async def read(self, cluster: str) -> status_entries.NodeView | None:
         """Read a cluster from the API; None if it does not exist. Raises ApiProblem."""
@@ -86,8 +92,11 @@ class Clusters:
         if resource is None:
             return set()
         # While an edit is paused or rejected, an owner still runs units that only the status has.
-        groups = (group for part in ("spec", "status") for group in (resource.get(part) or {}).get("groups") or ())
-        services = (service for group in groups for service in group.get("services") or ())
+        services: list[str] = []
+        for part in ("spec", "status"):
+            for group in (resource.get(part) or {}).get("groups") or ():
+                services += group.get("services") or ()
+        # An entry with a slash is a shared address.
         return {host_units.full_name(service) for service in services if "/" not in service}
 
     async def _existing(self, cluster: str) -> Mapping[str, Any] | None:
@@ -109,7 +118,7 @@ class Clusters:
     def _store(self, cluster: str, resource: Mapping[str, Any]) -> status_entries.NodeView:
         view = status_entries.view(resource, self._node)
         before = self._views.get(cluster)
-        self._views[cluster] = (view, now_ms())
-        if before is None or before[0] != view:
+        self._views[cluster] = _Cached(view, now_ms())
+        if before is None or before.view != view:
             self._changed.notify()
         return view

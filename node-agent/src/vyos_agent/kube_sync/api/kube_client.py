@@ -171,12 +171,12 @@ class Api:
         """The resource and the label selector of each kind."""
 
     async def list(self, kind: WatchedKind) -> tuple[str, dict[str, WatchedObject]]:
-        """Return all objects by name, and the resource version to watch from."""
+        """Return the resource version to watch from, and all objects by name."""
         with self._problems():
             resource, labels = self._watched[kind]
             listing = self._client.list(resource, labels=labels)
             objects = [_object(listed) async for listed in listing]
-            return listing.resourceVersion, {o.name: o for o in objects}
+            return listing.resourceVersion, {watched.name: watched for watched in objects}
 
     async def watch(self, kind: WatchedKind, version: str, timeout_s: int) -> AsyncIterator[tuple[str, WatchedObject]]:
         """Yield changes after `version` as ("ADDED" | "MODIFIED" | "DELETED", object), until the caller stops."""
@@ -254,6 +254,7 @@ class Api:
 
     @contextlib.contextmanager
     def _problems(self) -> Iterator[None]:
+        """Count the result of the enclosed request, and convert its errors to ApiProblem."""
         try:
             yield
             self.counts.success_s = time.time()

@@ -1,4 +1,7 @@
-"""Renew this node's Lease as long as its status entries are up to date (docs/decisions/0020-agent-leases.md)."""
+"""Renew this node's Lease as long as its status entries are up to date (docs/decisions/0020-agent-leases.md).
+
+A dead agent cannot correct its entries. When its Lease expires, the operator reports the member as unknown.
+"""
 
 from __future__ import annotations
 

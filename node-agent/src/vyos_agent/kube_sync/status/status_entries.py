@@ -74,7 +74,9 @@ class StatusEntry:
         permanently. Members write their own node entries at the same time, so these requests must not conflict. A
         `uid` would not help: the API server ignores it in requests to the status of a custom resource.
         """
-        metadata = {"name": cluster, **({"resourceVersion": version} if self.field == "groups" else {})}
+        metadata = {"name": cluster}
+        if self.field == "groups":
+            metadata["resourceVersion"] = version
         return {
             "apiVersion": f"{names.GROUP}/{names.VERSION}",
             "kind": names.KIND,
@@ -94,9 +96,9 @@ def view(cluster: Mapping[str, Any], node: str) -> NodeView:
     return NodeView(
         uid=cluster["metadata"]["uid"],
         deleting="deletionTimestamp" in cluster["metadata"],
-        members=frozenset(m for g in groups for m in (g["primary"], *g.get("secondaries", ()))),
-        groups={g["name"]: g for g in status.get("groups") or []},
-        node=next((n for n in status.get("nodes") or [] if n["name"] == node), None),
+        members=frozenset(member for group in groups for member in (group["primary"], *group.get("secondaries", ()))),
+        groups={group["name"]: group for group in status.get("groups") or []},
+        node=next((entry for entry in status.get("nodes") or [] if entry["name"] == node), None),
         version=cluster["metadata"]["resourceVersion"],
     )
 
@@ -105,13 +107,14 @@ def entries(
     node: str, public_key: str, report: Report, cluster: ClusterReport, shown: NodeView
 ) -> tuple[StatusEntry, ...]:
     """Return this node's entry for status.nodes, preceded by an entry for each group that the node owns."""
-    groups = (_group_entry(node, g, shown.groups.get(g.name)) for g in cluster.groups)
-    return (*(g for g in groups if g is not None), _node_entry(node, public_key, report, cluster, shown))
+    groups = (_group_entry(node, group, shown.groups.get(group.name)) for group in cluster.groups)
+    owned = [entry for entry in groups if entry is not None]
+    return (*owned, _node_entry(node, public_key, report, cluster, shown))
 
 
 def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> dict[str, RecordedClaim]:
     """Return the claims in the status that the daemon does not know yet, by group."""
-    known = {g.name: g for g in report.groups} if report is not None else {}
+    known = {group.name: group for group in report.groups} if report is not None else {}
     claims: dict[str, RecordedClaim] = {}
     for name, entry in shown.groups.items():
         claim = RecordedClaim(min(int(entry["epoch"]), limits.EPOCH_MAX), str(entry["owner"]))
@@ -126,8 +129,7 @@ def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> 
 
 def daemon_problems(daemon: Report | Metrics) -> tuple[Problem, ...]:
     """Return the daemon's own problems, including a version older than kube-sync's, as can happen in a static pod."""
-    theirs, mine = (tuple(map(int, re.findall(r"\d+", text)[:3])) for text in (daemon.agent_version, __version__))
-    if theirs >= mine:
+    if _release(daemon.agent_version) >= _release(__version__):
         return daemon.daemon_problems
     outdated = Problem(
         kind=ProblemKind.AGENT,
@@ -145,6 +147,11 @@ def timestamp(epoch_ms: int) -> str:
     return datetime.datetime.fromtimestamp(epoch_ms // 1000, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
+def _release(version: str) -> tuple[int, ...]:
+    """Return the major, minor and patch numbers of a version."""
+    return tuple(map(int, re.findall(r"\d+", version)[:3]))
+
+
 def _owns(node: str, group: GroupReport) -> bool:
     return group.owner == node and group.epoch is not None and group.state in OWNING
 
@@ -157,7 +164,9 @@ def _group_entry(node: str, group: GroupReport, stored: Mapping[str, Any] | None
         behind = stored["epoch"] > epoch or (stored["epoch"] == epoch and stored["owner"] != node)
         if behind:
             return None
-    epoch = min(epoch, (stored["epoch"] if stored is not None else 0) + EPOCH_STEP_MAX)
+    stored_epoch = stored["epoch"] if stored is not None else 0
+    epoch = min(epoch, stored_epoch + EPOCH_STEP_MAX)
+
     value: dict[str, Any] = {"name": group.name, "owner": node, "epoch": epoch, "since": timestamp(group.since_ms)}
     if group.reason is not None:
         value["reason"] = group.reason[: limits.REASON_TEXT]
@@ -176,7 +185,7 @@ def _resources(texts: Sequence[str]) -> list[str]:
 
 
 def _node_entry(node: str, public_key: str, report: Report, cluster: ClusterReport, shown: NodeView) -> StatusEntry:
-    rejections = [_rejection(node, r) for r in report.refused if r.cluster == cluster.cluster]
+    rejections = [_rejection(node, rejection) for rejection in report.refused if rejection.cluster == cluster.cluster]
     value: dict[str, Any] = {
         "name": node,
         "agentVersion": report.agent_version[: limits.VERSION_TEXT],
@@ -252,12 +261,16 @@ def _membership(group: GroupReport) -> dict[str, Any]:
 
 def _problems(problems: Iterable[Problem], members: int) -> list[dict[str, str]]:
     """Return the most important problems, as many as fit into this member's share of the status."""
-    # Liveness depends on the missed peers, and FailoverReady on the problems with an effect.
-    ordered = sorted(problems, key=lambda problem: problem.kind != ProblemKind.PEER and not problem.endangers_failover)
+    ordered = sorted(problems, key=_is_important, reverse=True)
     values = [_problem(problem) for problem in ordered[: limits.PROBLEMS]]
     sizes = itertools.accumulate(len(msgspec.json.encode(value)) for value in values)
     share_bytes = limits.PROBLEM_BYTES // max(members, 1)
     return [value for value, size in zip(values, sizes, strict=True) if size <= share_bytes]
+
+
+def _is_important(problem: Problem) -> bool:
+    # Liveness depends on the missed peers, and FailoverReady on the problems with an effect.
+    return problem.kind == ProblemKind.PEER or problem.endangers_failover
 
 
 def _problem(problem: Problem) -> dict[str, str]:

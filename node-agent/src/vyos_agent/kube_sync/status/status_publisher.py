@@ -11,7 +11,7 @@ import dataclasses
 import logging
 import random
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, ApiProblem
@@ -36,8 +36,12 @@ REJECTED_MAX_MS = 15_000
 REJECTIONS = frozenset({400, 403, CONFLICT, 413, 422})
 """The HTTP statuses for a rejected entry. The admission policy returns 403, and schema validation returns 422."""
 
-Key = tuple[str, str]
-"""Cluster and field manager."""
+
+class Key(NamedTuple):
+    """Identifies a status entry. Each entry has its own field manager."""
+
+    cluster: str
+    manager: str
 
 
 @dataclasses.dataclass(slots=True)
@@ -80,6 +84,7 @@ class Publisher:
         self._rejected: dict[Key, _Rejected] = {}
         self._attempts = Attempts(logger, "cannot write the status until the API server responds")
         self._done = -1
+        """The latest version of the shared state that the status includes."""
         self._progress = Signal()
 
     def can_publish(self) -> bool:
@@ -114,8 +119,9 @@ class Publisher:
         current = self._shared.report
         if current is None or current.node != self._node:
             return self._review_ms
-        clusters = (*(c for c in current.clusters if c.uid != names.FILE_UID), *self._not_running(current))
-        self._forget({c.cluster for c in clusters})
+        clusters = [cluster for cluster in current.clusters if cluster.uid != names.FILE_UID]
+        clusters += self._not_running(current)
+        self._forget({cluster.cluster for cluster in clusters})
         soonest_ms = self._review_ms
         for cluster in clusters:
             soonest_ms = min(soonest_ms, await self._publish(current, cluster))
@@ -123,17 +129,22 @@ class Publisher:
 
     def _not_running(self, current: Report) -> list[ClusterReport]:
         """Return empty reports for the clusters that the daemon has rejected, or whose keys are still missing."""
-        served = {(c.cluster, c.uid) for c in current.clusters}
-        not_running = {r.cluster for r in current.refused} | {
-            c for c, keys in self._shared.keys.items() if not isinstance(keys, Keys)
-        }
-        return [
-            ClusterReport.not_running(c, config.uid)
-            for c, config in (self._shared.configs or {}).items()
-            if c in not_running and isinstance(config, PartialNodeConfig) and (c, config.uid) not in served
-        ]
+        served = {(cluster.cluster, cluster.uid) for cluster in current.clusters}
+        rejected = {rejection.cluster for rejection in current.refused}
+        without_keys = {name for name, keys in self._shared.keys.items() if not isinstance(keys, Keys)}
+        reports = []
+        for name, config in (self._shared.configs or {}).items():
+            if not isinstance(config, PartialNodeConfig) or (name, config.uid) in served:
+                continue
+            if name in rejected or name in without_keys:
+                reports.append(ClusterReport.not_running(name, config.uid))
+        return reports
 
     async def _publish(self, current: Report, cluster: ClusterReport) -> int:
+        """Write one cluster's entries that differ. Returns the delay until the next run, in milliseconds.
+
+        They are first compared with the cached cluster, which usually needs no request, and then with a fresh one.
+        """
         self._mark_active()
         name = cluster.cluster
         for age_ms in (self._review_ms, FRESH_MS):  # the second pass runs only if there is something to write
@@ -143,14 +154,15 @@ class Publisher:
             entries = status_entries.entries(self._node, self._public_key, current, cluster, view)
             different = [entry for entry in entries if self._differs(name, entry, view)]
             if not different:
-                self._rejected.pop((name, names.node_manager(self._node)), None)
+                self._rejected.pop(Key(name, names.node_manager(self._node)), None)
                 return self._review_ms
             if age_ms != FRESH_MS and any(entry.field == "groups" for entry in different):
                 # That write needs the current resourceVersion, and in a move, other members have just written.
                 self._clusters.invalidate([name])
+
         soonest_ms = self._review_ms
         for entry in different:
-            rejected = self._rejected.get((name, entry.manager))
+            rejected = self._rejected.get(Key(name, entry.manager))
             if rejected is not None and rejected.wanted == entry.value and rejected.until_ms > now_ms():
                 soonest_ms = min(soonest_ms, rejected.until_ms - now_ms())
             else:
@@ -161,12 +173,13 @@ class Publisher:
         shown = entry.shown(view)
         if shown == entry.value:
             return False
-        written = self._written.get((cluster, entry.manager))
+        # The API server drops the fields that its schema lacks. Repeating the same write would not change that.
+        written = self._written.get(Key(cluster, entry.manager))
         return written is None or written.wanted != entry.value or written.shown != shown
 
     async def _write(self, cluster: str, entry: status_entries.StatusEntry) -> int:
         self._mark_active()
-        key = (cluster, entry.manager)
+        key = Key(cluster, entry.manager)
         try:
             view = await self._clusters.apply(cluster, entry)
         except ApiProblem as problem:
@@ -180,11 +193,13 @@ class Publisher:
 
     def _record_rejection(self, key: Key, entry: status_entries.StatusEntry, problem: ApiProblem) -> int:
         """Record the rejection, and invalidate the cached cluster, which may have a higher epoch for the daemon."""
-        self._clusters.invalidate([key[0]])
+        self._clusters.invalidate([key.cluster])
         before = self._rejected.get(key)
         if before is None or before.wanted != entry.value:
             level = logging.DEBUG if problem.status == CONFLICT else logging.WARNING  # another member wrote meanwhile
-            ClusterLogger(logger, key[0]).log(level, "the status entry of %s was rejected: %s", key[1], problem)
+            ClusterLogger(logger, key.cluster).log(
+                level, "the status entry of %s was rejected: %s", key.manager, problem
+            )
             before = _Rejected(entry.value, retry_delays(REJECTED_MAX_MS), 0)
             self._rejected[key] = before
         wait_ms = before.backoff.failed()
@@ -193,5 +208,5 @@ class Publisher:
 
     def _forget(self, present: set[str]) -> None:
         """Forget clusters that the daemon no longer serves, because a new cluster may have the same name."""
-        self._written = {key: write for key, write in self._written.items() if key[0] in present}
-        self._rejected = {key: write for key, write in self._rejected.items() if key[0] in present}
+        self._written = {key: write for key, write in self._written.items() if key.cluster in present}
+        self._rejected = {key: write for key, write in self._rejected.items() if key.cluster in present}
