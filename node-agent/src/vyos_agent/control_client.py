@@ -121,7 +121,8 @@ class AsyncSession:
     def close(self) -> None:
         """Close the connection if it is open."""
         if self._connected is not None:
-            self._connected[1].close()
+            _, writer = self._connected
+            writer.close()
         self._connected = None
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
@@ -180,8 +181,9 @@ def _check_complete(source: object, line: bytes) -> None:
 
 
 def _failure(source: object, error: OSError) -> ControlError:
-    reason = "the daemon did not reply in time" if isinstance(error, TimeoutError) else error.strerror or error
-    return ControlError(f"{source}: {reason}")
+    if isinstance(error, TimeoutError):
+        return ControlError(f"{source}: the daemon did not reply in time")
+    return ControlError(f"{source}: {error.strerror or error}")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -194,7 +196,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     if len(args) not in (2, 3):
         print("usage: python -m vyos_agent.control_client SOCKET OP [JSON | -]", file=sys.stderr)
         return 2
-    text = sys.stdin.read() if args[2:] == ["-"] else (args[2] if args[2:] else "{}")
+    path, op, *optional = args
+    text = optional[0] if optional else "{}"
+    if text == "-":
+        text = sys.stdin.read()
     try:
         fields = json.loads(text)
     except ValueError:
@@ -202,8 +207,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     if not isinstance(fields, dict):
         print("the fields of the request must be a JSON object", file=sys.stderr)
         return 2
+
     try:
-        reply = request(args[0], args[1], fields)
+        reply = request(path, op, fields)
     except ControlError as error:
         print(error, file=sys.stderr)
         return 1

@@ -1,4 +1,7 @@
-"""What the sync process tells the daemon about the administrator's part of the nftables ruleset."""
+"""What the sync process tells the daemon about the administrator's part of the nftables ruleset.
+
+The members of a gateway compare the digests, to report a standby whose firewall differs from the owner's.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
 """Messages between the heartbeat daemon and its sync process. Each is one line of JSON on a pipe.
 
+The sync process copies conntrack entries between members. The daemon sends it a `SyncConfig` after each change, and
+receives a `SyncReport` at least every REPORT_S.
+
 Both processes have the same version. Each configuration replaces the previous one, so the daemon can skip some.
 """
 
@@ -28,6 +31,7 @@ class PeerPath(msgspec.Struct, frozen=True):
 
     address: str
     source: str
+    """This node's address on the path."""
     index: int
     """The interface index, which is the scope ID for link-local addresses."""
 
@@ -39,6 +43,7 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     addresses: tuple[str, ...]
     """The group's shared addresses, and the addresses of its uplinks."""
     networks: tuple[str, ...] = ()
+    """The networks whose connections are copied (connectionSync.networks)."""
     members: tuple[str, ...] = ()
     """The group's members. The tuple is empty unless the group has connection sync and this node is a member."""
     owner: str | None = None

@@ -3,6 +3,9 @@
 There is a plan for each cluster. The daemon replaces the plan before each frame that it sends. There are two copies of
 each plan, and the older copy is overwritten. If the daemon dies while it writes a copy, the guardian uses the other.
 
+The memory has the table `run_by_ms`, the table `releases`, and then both copies of each plan. A copy is a HEADER and
+the marshaled `Plan`.
+
 The guardian imports this module, so it uses only small modules of the standard library.
 """
 
@@ -22,8 +25,9 @@ COPY_BYTES = 1 << 18
 """The size of one copy of a plan. It has room for the addresses, routes and rules of the largest cluster, and its frame
 on two links. Unused pages take no memory."""
 HEADER = struct.Struct("=QII")
-"""The number of the copy, the length of its plan, and the CRC-32 of the number and the plan."""
+"""How often the plan has been written, its length, and the CRC-32 of that count and the plan."""
 TABLE_BYTES = 8 * PLANS_MAX
+"""The size of a table with one 64-bit number for each plan."""
 
 Destination = tuple[str | int, ...]
 Ancillary = tuple[tuple[int, int, bytes], ...]
@@ -73,7 +77,8 @@ class ReleasePlans:
         data = marshal.dumps(plan)
         if HEADER.size + len(data) > COPY_BYTES:
             return False
-        count = self._counts[number] = self._counts[number] + 1
+        self._counts[number] += 1
+        count = self._counts[number]
         at = _offset(number, count % 2)
         HEADER.pack_into(self._memory, at, count, len(data), _checksum(count, data))
         self._memory[at + HEADER.size : at + HEADER.size + len(data)] = data
@@ -86,7 +91,7 @@ class ReleasePlans:
         return plan
 
     def _copy(self, number: int, copy: int) -> tuple[int, bytes]:
-        """Return the number and the content of one copy of a plan, or (0, b"") if it is incomplete."""
+        """Return the write count and the content of one copy of a plan, or (0, b"") if it is incomplete."""
         at = _offset(number, copy)
         count, length, checksum = HEADER.unpack_from(self._memory, at)
         data = self._memory[at + HEADER.size : at + HEADER.size + min(length, COPY_BYTES)]

@@ -4,6 +4,9 @@ The daemon prepares everything in shared memory (`plan`). The guardian removes t
 sends the frames that announce this. Another member then takes over immediately, instead of waiting for the dead
 interval. The rules are in docs/protocol.md, section 28.
 
+    the daemon dies     Its end of a pipe closes, which raises SIGIO here. All plans are carried out.
+    the daemon hangs    It stops postponing a plan's timer. That plan is carried out when the timer expires.
+
 In a container, the guardian is PID 1. It therefore forwards signals, reaps orphaned processes, and exits with the
 daemon's exit code.
 """
@@ -48,8 +51,14 @@ NETLINK_HEADER = struct.Struct("=IHHII")
 GONE = frozenset({errno.EADDRNOTAVAIL, errno.ENODEV, errno.ESRCH, errno.ENOENT, errno.EAFNOSUPPORT})
 """Errors that mean that there is nothing to remove, because the address, interface, route or rule does not exist, or
 because the kernel does not support IPv6."""
-NETWORK_CONTROL, CONTROL_PRIORITY = 0xC0, 7
-"""DSCP CS6 for the queues of switches (RFC 4594 section 3.2), and TC_PRIO_CONTROL for this node's queues."""
+NETWORK_CONTROL = 0xC0
+"""DSCP CS6, for the queues of switches (RFC 4594 section 3.2)."""
+CONTROL_PRIORITY = 7
+"""TC_PRIO_CONTROL, for this node's queues."""
+DBUS_HEADER = struct.Struct("=xB2xI4xI")
+"""The type of a D-Bus message, the length of its body, and the length of its header fields."""
+DBUS_METHOD_RETURN = 2
+DBUS_ERROR = 3
 IPV6_TRANSPARENT = 75
 """Missing in Python's socket module; from linux/in6.h."""
 
@@ -62,6 +71,7 @@ def start() -> ReleasePlans:
     alarms = Alarms(PLANS_MAX)
     plans = ReleasePlans(alarms)
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
+
     reader, writer = os.pipe()
     daemon = os.fork()
     if daemon == 0:
@@ -72,6 +82,7 @@ def start() -> ReleasePlans:
         os.close(writer)
         os.close(reader)
         return plans
+
     os.close(writer)
     fcntl.fcntl(reader, fcntl.F_SETOWN, os.getpid())
     fcntl.fcntl(reader, fcntl.F_SETFL, os.O_ASYNC)  # sends SIGIO when the daemon's end of the pipe is closed
@@ -88,6 +99,7 @@ class Guardian:
         self._done: dict[int, int] = {}
         """The `run_by_ms` for which each plan was last carried out, so that no plan runs twice."""
         self._stopping = False
+        """Whether SIGTERM or SIGINT has arrived. The daemon is then not restarted."""
 
     def run(self, alarms: Alarms) -> int:
         """Wait until the daemon ends, and return the exit code for this process."""
@@ -95,14 +107,15 @@ class Guardian:
         events = alarms.events(AWAITED)
         while True:
             number = next(events)
-            if number is None:
+            if number is None:  # a timer has expired
                 self.release_overdue()
             elif number == signal.SIGIO:
                 self.release_all()
-            elif number != signal.SIGCHLD:
-                self._stopping |= number != signal.SIGHUP
+            elif number in FORWARDED:
+                if number != signal.SIGHUP:
+                    self._stopping = True
                 os.kill(self._daemon, number)
-            elif (status := self._reap()) is not None:
+            elif (status := self._reap()) is not None:  # SIGCHLD
                 self.release_all()
                 return self._restart_or_exit(os.waitstatus_to_exitcode(status))
 
@@ -111,14 +124,20 @@ class Guardian:
         if code == RESTART and not self._stopping:
             # Replace this program, so that its supervisor sees no exit and adds no delay. Signals stay pending.
             os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
-        return {RESTART: 0}.get(code, code if code >= 0 else 128 - code)
+        if code == RESTART:
+            return 0
+        if code < 0:  # the negated number of the signal that killed the daemon
+            return 128 - code
+        return code
 
     def _reap(self) -> int | None:
         """Return the daemon's wait status, or None if only other processes have ended."""
         while True:
             pid, status = os.waitpid(-1, os.WNOHANG)
-            if pid in (0, self._daemon):
-                return status if pid else None
+            if pid == self._daemon:
+                return status
+            if pid == 0:
+                return None
 
     # -- the release
 
@@ -134,7 +153,11 @@ class Guardian:
 
     def _due(self, at_ms: int) -> list[int]:
         """Return the plans that are due at this time and have not been carried out yet."""
-        return [n for n, by_ms in enumerate(self._plans.run_by_ms) if 0 < by_ms <= at_ms and self._done.get(n) != by_ms]
+        return [
+            number
+            for number, by_ms in enumerate(self._plans.run_by_ms)
+            if 0 < by_ms <= at_ms and self._done.get(number) != by_ms
+        ]
 
     def release(self, numbers: list[int]) -> None:
         """Carry out these plans: remove the addresses, send the leave frames, and stop the host services."""
@@ -144,13 +167,19 @@ class Guardian:
             self._done[number] = self._plans.run_by_ms[number]
             plan = self._plans.read(number)  # read first, because the daemon replaces the plan after a release
             self._plans.releases[number] += 1
-            if plan is not None and self._system.remove(plan[0]):
-                self._system.send(plan[1])
-                datagrams += plan[1]
-                calls.append(plan[2])
-        for _ in range(REPEATS - 1 if datagrams else 0):
-            self._system.sleep(REPEAT_S)
-            self._system.send(datagrams)
+            if plan is None:
+                continue
+            removals, leave_frames, stop_calls = plan
+            if self._system.remove(removals):  # otherwise, the frames could make a second member hold the addresses
+                self._system.send(leave_frames)
+                datagrams += leave_frames
+                calls.append(stop_calls)
+
+        if datagrams:
+            for _ in range(REPEATS - 1):
+                self._system.sleep(REPEAT_S)
+                self._system.send(datagrams)
+
         with contextlib.suppress(OSError):  # the leases of the services expire anyway
             for path, messages in calls:
                 if messages:
@@ -181,8 +210,9 @@ def _errors(sock: socket.socket) -> set[int]:
         at = 0
         while at + NETLINK_HEADER.size < len(replies):
             length, *_ = NETLINK_HEADER.unpack_from(replies, at)
-            errors.add(-struct.unpack_from("=i", replies, at + NETLINK_HEADER.size)[0])
-            at += (length + 3) & ~3
+            (negated_errno,) = struct.unpack_from("=i", replies, at + NETLINK_HEADER.size)
+            errors.add(-negated_errno)
+            at += (length + 3) & ~3  # messages are padded to a multiple of 4 bytes
 
 
 def send(datagrams: list[PreparedDatagram] | tuple[PreparedDatagram, ...]) -> None:
@@ -248,11 +278,14 @@ def call(path: str, messages: tuple[bytes, ...]) -> None:
 
 def _count(replies: bytes) -> int:
     """Return the number of complete replies, including errors (D-Bus specification, message format)."""
-    count = at = 0
-    while at + 16 <= len(replies):
-        body, fields = struct.unpack_from("=4xI4xI", replies, at)
-        count += replies[at + 1] in (2, 3)
-        at += 16 + (fields + 7 & ~7) + body
+    count = 0
+    at = 0
+    while at + DBUS_HEADER.size <= len(replies):
+        kind, body_bytes, fields_bytes = DBUS_HEADER.unpack_from(replies, at)
+        if kind in (DBUS_METHOD_RETURN, DBUS_ERROR):
+            count += 1
+        padded_fields_bytes = (fields_bytes + 7) & ~7
+        at += DBUS_HEADER.size + padded_fields_bytes + body_bytes
     return count if at <= len(replies) else count - 1
 
 

@@ -6,7 +6,8 @@ is repeated. Or a peer that did not hear this owner has called the API, too:
     r1 owns the group   |  heartbeats are lost   |  r2 is heard again, and stands by
     r1: acquire         |  r2: acquire           |  r1: acquire, with AGAIN=1
 
-Nothing else repeats a successful run, because a hook may also send a message.
+Nothing else repeats a successful run, because a hook may also send a message. An *ordinary run* is one that is no
+repeat: the daemon queues it when the kernel has the group's addresses.
 """
 
 from __future__ import annotations
@@ -48,7 +49,8 @@ class AcquireRepeats:
         self._on_change = on_change
         self._suspects: set[str] = set()
         """The peers that may have run the hook themselves, and have not agreed on this owner since."""
-        self._has_suspects = asyncio.Event()
+        self._wake = asyncio.Event()
+        """Wakes `_await_return`, which would otherwise have to poll for as long as all is well."""
         self._task: asyncio.Task[None] | None = None
         self._queued_s: dict[asyncio.Future[HookResult], float] = {}
         """When each unfinished ordinary run was queued, on the event loop's clock."""
@@ -63,8 +65,7 @@ class AcquireRepeats:
     def suspect(self, peers: Iterable[str]) -> None:
         """Record the peers that are unheard now, or claim the group."""
         self._suspects.update(peers)
-        if self._suspects:
-            self._has_suspects.set()
+        self._wake.set()
 
     def release(self) -> None:
         """End the repeats, and the ordinary runs that are slow."""
@@ -80,9 +81,9 @@ class AcquireRepeats:
     async def _repeat(self, ordinary_run: asyncio.Future[HookResult]) -> None:
         backoff = Backoff(FIRST_MS, LONGEST_MS)
         result = await asyncio.shield(ordinary_run)
-        while result is not None:
+        while result is not None:  # None: there is no such hook
             self._set_failure(result)
-            if not result:
+            if not result:  # it has succeeded
                 backoff.worked()
                 await self._await_return()
             # After a return, this also gives the peer's own call time to end.
@@ -93,9 +94,10 @@ class AcquireRepeats:
         self._set_failure("")
 
     async def _await_return(self) -> None:
-        if not self._suspects:
-            self._has_suspects.clear()
-            await self._has_suspects.wait()
+        """Wait until a suspect agrees on this owner again."""
+        while not self._suspects:
+            self._wake.clear()
+            await self._wake.wait()
         await _until(lambda: not self._suspects.isdisjoint(self._followers()))
 
     def _set_failure(self, failure: str) -> None:

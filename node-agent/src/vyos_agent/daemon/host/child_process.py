@@ -42,7 +42,7 @@ class ChildProcesses:
         self._starter = concurrent.futures.ThreadPoolExecutor(1, "starter", realtime.use_worker_priority)
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
-        """Run an executable, and log the end of its output."""
+        """Run an executable, and log the end of its output. Returns what went wrong, or "" for success."""
         tail = bytearray()
         problem = await self._run(argv, environment, limit_s, tail)
         _log(argv[0], tail)
@@ -74,7 +74,7 @@ class ChildProcesses:
         try:
             async with _collected(process.stdout, tail):
                 in_time = await _ends(process, limit_s)
-                _kill(process)
+                _kill(process)  # also after its end, because it may have left children
                 while process.poll() is None:
                     await _ends(process, limit_s)
         except OSError as error:  # no file descriptor is free to wait for its end
@@ -192,7 +192,7 @@ def _kill(process: subprocess.Popen[bytes]) -> None:
 def _family(pid: int) -> list[int]:
     """Return a process and its descendants."""
     family = [pid]
-    for parent in family:
+    for parent in family:  # the loop also visits what it appends
         with contextlib.suppress(OSError):  # it has ended
             family += map(int, Path(f"/proc/{parent}/task/{parent}/children").read_text().split())
     return family

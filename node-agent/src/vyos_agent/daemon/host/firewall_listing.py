@@ -25,7 +25,7 @@ NO_SYSTEMD = "the node's systemd cannot be reached: set agents.hostServices.enab
 
 
 async def _list(directory: str) -> dict[str, str]:
-    manager = systemd.Systemd(systemd.address(), lambda: None, lambda _: None)
+    manager = systemd.Systemd(systemd.address(), on_unit=lambda: None, on_link=lambda _: None)
     manager.start()
     try:
         with tempfile.NamedTemporaryFile("r", dir=directory, errors="replace") as output:

@@ -99,6 +99,7 @@ class Hooks:
         self._queues: dict[tuple[str, str], asyncio.Queue[tuple[HookCall, asyncio.Future[HookResult]]]] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._reported: set[str] = set()
+        """The reasons for not running a file that were already logged."""
         self._check_failures: dict[tuple[str, ...], int] = {}
         """How many runs in a row have failed, for each check that fails. It only selects the run whose output is
         logged. The verdict is up to `Damping`, which also counts a missing executable as a failed run."""
@@ -135,7 +136,8 @@ class Hooks:
         key = (call.cluster, call.group)
         queue = self._queues.get(key)
         if queue is None:
-            queue = self._queues[key] = asyncio.Queue()
+            queue = asyncio.Queue()
+            self._queues[key] = queue
             self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key, queue), name=f"hooks of {key}")
         if queue.qsize() >= QUEUE_MAX:
             dropped, waiter = queue.get_nowait()
@@ -224,7 +226,8 @@ class Hooks:
         problem = await self._executor.run(call.argv(path), call.environment(), limit_s)
         took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
         log = ClusterLogger(logger, f"{call.cluster}/{call.group}")
-        (log.warning if problem else log.info)("hook %s: %s (%d ms)", call.event, problem or "done", took_ms)
+        level = logging.WARNING if problem else logging.INFO
+        log.log(level, "hook %s: %s (%d ms)", call.event, problem or "done", took_ms)
         return problem
 
     def _path(self, name: str) -> Path | None:
@@ -233,7 +236,7 @@ class Hooks:
             return None
         path = self._directory / name
         try:
-            problem = next((risk for checked in (self._directory, path) if (risk := _unsafe(checked))), None)
+            problem = _unsafe(self._directory) or _unsafe(path)
         except OSError:
             return None
         if problem is None:

@@ -72,11 +72,12 @@ async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Prop
 
 
 async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:
+    """Wait until the unit has ended. Returns what went wrong, or "" for success."""
     wait_s = POLL_S
-    while not (row := await systemd.state(unit, watch=False)).at_rest:
+    while not (state := await systemd.state(unit, watch=False)).at_rest:
         await asyncio.sleep(wait_s)
         wait_s = min(POLL_MAX_S, 1.5 * wait_s)
-    if row.active != "failed":
+    if state.active != "failed":
         return ""
     try:
         result, status = await systemd.result(unit)

@@ -64,12 +64,15 @@ class ServiceLease:
         self._units: tuple[str, ...] = ()
         self._life_ms = 0
         self._armed: str | None = None
+        """The lease's unit, while there is one."""
         self._armed_ms = 0
+        """When the lease was created or last renewed."""
         self._renewal: asyncio.Task[None] | None = None
         self._logged = False
+        """Whether the current failure to arm the lease has been logged."""
 
     async def arm(self, units: tuple[str, ...], life: int, at_ms: int) -> None:
-        """Let systemd stop these units unless `renew` is called regularly. Raises SystemdUnreachable."""
+        """Let systemd stop these units unless `renew` is called within `life` ms. Raises SystemdUnreachable."""
         if (units, life) == (self._units, self._life_ms) and self._armed is not None:
             return
         try:
@@ -94,6 +97,7 @@ class ServiceLease:
 
     def renew(self, at_ms: int, keepalive_ms: int) -> None:
         """Renew the lease if it is due. Never waits."""
+        # The next call may come a keepalive interval later, plus a stall. The lease must last until then.
         after_ms = min(self._life_ms // 4, self._life_ms - keepalive_ms - STALL_MS)
         if self._armed is None or self._renewal is not None or at_ms - self._armed_ms < after_ms:
             return

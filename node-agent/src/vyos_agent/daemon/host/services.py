@@ -1,5 +1,10 @@
 """Run the host services of all clusters: one connection to systemd, and one task per group.
 
+A host service is a systemd unit that runs only on its group's owner. The daemon has one `HostServices`, which has a
+`ClusterServices` for each cluster, which has a `UnitGroup` for each group. That starts and stops the units. Its *lease*
+makes systemd stop them if this process dies. The *ledger* records which units to start again once no cluster lists
+them.
+
 systemd is contacted only when a host service or an executable on the host needs it. The core receives the results as
 Served events. Everything runs in the event loop's thread, and only `close` waits.
 """
@@ -46,9 +51,11 @@ class ClusterServices:
         self._services = services
         self._on_result = on_result
         self._units: Mapping[str, tuple[str, ...]] = {}
+        """The configured units of this member's groups, by group."""
         self._running: Mapping[str, tuple[str, ...]] = {}
-        """The latest request of the core."""
-        self._life_ms = self._keepalive_ms = 0
+        """The latest request of the core: the units that must run here, by group."""
+        self._life_ms = 0
+        self._keepalive_ms = 0
         self._groups: dict[str, UnitGroup] = {}
         self.closed = False
 
@@ -62,13 +69,16 @@ class ClusterServices:
         self._units = {group.name: group.units for group in config.my_groups if group.units}
         self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
         self._keepalive_ms = config.keepalive_ms
+
+        all_units = {unit for units in self._units.values() for unit in units}
         # A lease must not last longer than the new keepalive interval allows.
         for name, group in list(self._groups.items()):
             own = self._units.get(name, ())
-            group.adjust(own, self._life_ms, {unit for units in self._units.values() for unit in units} - {*own})
+            group.adjust(own, self._life_ms, elsewhere=all_units.difference(own))
             self._forget_removed(name)
+
         # The core sends no new request when this member joins a group, because it still wants no services to run.
-        joined = self._running.keys() & self._units.keys() - self._groups.keys()
+        joined = (self._running.keys() & self._units.keys()) - self._groups.keys()
         for name in joined:
             self._serve(name, self._running[name])
         return [Served(name, Serving.STOPPING, "") for name in joined]
@@ -155,7 +165,7 @@ class ClusterServices:
         return tuple(unit for unit in self._running.get(name, ()) if unit not in settled)
 
     def record_run(self, unit: str, failure: str) -> None:
-        """See `GroupPorts`."""
+        """Remember how a unit has failed or, with "", that it has started."""
         self._services.restorer.ledger.record_run(unit, failure)
         self.on_change()
 
@@ -174,13 +184,13 @@ class ClusterServices:
         return unit in self._services.restorer.ledger.listed.get(self.name, ())
 
     async def examine(self, unit: str) -> None:
-        """See `GroupPorts`."""
+        """Record a unit's state in the ledger, before it is first started or stopped."""
         if unit not in self._services.restorer.ledger.records:
             await self._services.restorer.examine(unit)
             self.on_change()
 
     async def spares(self, unit: str) -> bool:
-        """See `GroupPorts`."""
+        """Return whether this cluster no longer lists a unit, and must leave it running."""
         if self._lists(unit):
             return False
         return self._services.runs(unit) or await self._services.restorer.should_run(unit)
@@ -228,6 +238,7 @@ class HostServices:
         self._systemd: Systemd | None = None
         self._clusters: list[ClusterServices] = []
         self._lost: str | None = None
+        """Why there is no connection to systemd, as last logged."""
         self.restorer = UnitRestorer(self.connection, self._allowed, self._manages)
 
     def open(

@@ -1,5 +1,6 @@
 """Run the sync process (`vyos_agent.conntrack`) while there is a gateway, and start it again if it ends or hangs.
 
+That process copies conntrack entries and reads the firewall. It gets configurations on stdin, and reports on stdout.
 The daemon never waits for the sync process. A configuration that has not been sent yet is replaced by a newer one.
 """
 
@@ -11,6 +12,7 @@ import logging
 import subprocess
 import sys
 from collections.abc import Callable
+from typing import NamedTuple
 
 import msgspec
 
@@ -31,14 +33,21 @@ from vyos_api.states_and_reasons import SyncError
 
 logger = logging.getLogger(__name__)
 
-LATE_S, START_S = 4 * REPORT_S, 30.0
-"""The timeouts for a report from the process, and for its first report, which takes longer."""
+LATE_S = 4 * REPORT_S
+"""The timeout for a report from the process."""
+START_S = 30.0
+"""The timeout for its first report."""
 HUNG_S = 90.0
 """How long an unresponsive process gets before it is killed. It may only be waiting for a processor."""
 END_S = 10.0
 """How long the process may clean up conntrack entries before it exits. 200,000 entries take several seconds."""
 RETRY_MS = 1_000
 RETRY_MAX_MS = 30_000
+
+
+class _Cluster(NamedTuple):
+    name: str
+    config: ClusterSyncConfig
 
 
 class SyncProcess:
@@ -53,16 +62,20 @@ class SyncProcess:
         """Called after each report, and when the process stops reporting."""
         self._firewalls: dict[tuple[str, ...], FirewallReading] = {}
         self._addresses = addresses
-        self._clusters: dict[str, tuple[str, ClusterSyncConfig]] = {}
+        self._clusters: dict[str, _Cluster] = {}
+        """The clusters by ID."""
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._ending: set[asyncio.Task[None]] = set()
         self._errors: collections.Counter[str] = collections.Counter()
         """The error counts of previous sync processes."""
         self._reported_errors: dict[str, int] = {}
-        self._listing = self._announced = 0
-        """The IDs of the running conntrack dump, and of the latest one that was announced to the peers."""
+        self._listing = 0
+        """The ID of the requested or running conntrack dump; 0 for none. A dump can make this node look dead."""
+        self._announced = 0
+        """The ID of the latest dump for which fast takeover was disarmed. The process waits to get it back."""
         self._has_copies = False
+        """Whether the process must still shorten the timeouts of copied entries."""
         addresses.listeners.add(self._changed.set)
 
     @property
@@ -91,8 +104,8 @@ class SyncProcess:
 
     def configure(self, name: str, cluster: ClusterSyncConfig) -> None:
         """Set the sync configuration of the cluster with this name."""
-        if self._clusters.get(cluster.id) != (name, cluster):
-            self._clusters[cluster.id] = name, cluster
+        if self._clusters.get(cluster.id) != _Cluster(name, cluster):
+            self._clusters[cluster.id] = _Cluster(name, cluster)
             self._apply()
 
     def forget(self, cluster_id: str) -> None:
@@ -104,11 +117,15 @@ class SyncProcess:
         """Wait until the process has ended, after all clusters are forgotten."""
         await asyncio.gather(*self._ending, return_exceptions=True)
 
+    def _is_needed(self) -> bool:
+        for _, config in self._clusters.values():
+            if config.has_gateway or any(group.members or group.has_routes for group in config.groups):
+                return True
+        return self._has_copies and bool(self._clusters)
+
     def _apply(self) -> None:
-        groups = (group for _, cluster in self._clusters.values() for group in cluster.groups)
-        needed = any(group.members or group.has_routes for group in groups)
-        needed |= any(cluster.has_gateway for _, cluster in self._clusters.values())
-        needed |= self._has_copies and bool(self._clusters)
+        """Start or end the process as needed, and have the configuration sent."""
+        needed = self._is_needed()
         if needed and self._task is None:
             self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
         elif not needed and self._task is not None:  # the exiting process still sends its last conntrack entries
@@ -139,7 +156,8 @@ class SyncProcess:
             except OSError as error:
                 outcome = f"cannot be started ({error.strerror})"
             logger.error("the sync process %s; starting it again", outcome)
-            self._errors += collections.Counter([SyncError.ENDED]) + collections.Counter(self._reported_errors)
+            self._errors[SyncError.ENDED] += 1
+            self._errors += collections.Counter(self._reported_errors)
             self._reported_errors = {}
             self._listing = 0
             self._announced = 0
@@ -170,7 +188,8 @@ class SyncProcess:
     async def _send_config(self, pipe: asyncio.WriteTransport, writable: asyncio.Event) -> None:
         while not pipe.is_closing():
             self._changed.clear()
-            clusters = tuple(cluster for _, cluster in sorted(self._clusters.values(), key=lambda named: named[0]))
+            by_name = sorted(self._clusters.values(), key=lambda cluster: cluster.name)
+            clusters = tuple(cluster.config for cluster in by_name)
             config = SyncConfig(tuple(entry.address for entry in self._addresses.entries), clusters, self._announced)
             pipe.write(msgspec.json.encode(config) + b"\n")
             await writable.wait()
@@ -184,7 +203,7 @@ class SyncProcess:
                 async with asyncio.timeout(limit_s):
                     line = await reader.readline()
             except TimeoutError:
-                if limit_s == HUNG_S:
+                if limit_s == HUNG_S:  # the second timeout in a row
                     return True
                 limit_s = HUNG_S
                 logger.warning("the sync process does not respond")
@@ -193,6 +212,7 @@ class SyncProcess:
             if not line.endswith(b"\n"):
                 self._update({}, "its sync process has ended: see the log of the agent")
                 return False
+
             report = msgspec.json.decode(line, type=SyncReport)
             limit_s = LATE_S
             self._reported_errors = report.errors

@@ -34,8 +34,9 @@ PROPERTIES = "org.freedesktop.DBus.Properties"
 UNITS = "org.freedesktop.systemd1.Unit"
 CALL_S = 10.0
 """Timeout for a reply from systemd."""
-RETRY_MS, RETRY_MAX_MS = 200, 5_000
-"""First and longest delay between attempts to connect."""
+RETRY_MS = 200
+RETRY_MAX_MS = 5_000
+"""The longest delay between attempts to connect."""
 STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """Properties of a unit that list the units which systemd stops with it."""
 AFFECTED_MAX = 256
@@ -179,6 +180,8 @@ class Systemd:
         state = await self.state(unit, watch=False)
         if state.load == NOT_FOUND.load:
             return AffectedUnits(frozenset({unit, state.id} - {""}))
+
+        # A stop propagates, so follow the dependencies. `waiting - stopped` has the units that are not visited yet.
         first = await self._properties(state.path)
         stopped = set(_listed(first, "Conflicts"))
         waiting = set(_listed(first, *STOPPED_WITH))
@@ -238,7 +241,7 @@ class Systemd:
     async def names(self, pattern: str) -> list[str]:
         """Return the names of loaded units that match a pattern."""
         (rows,) = await self._call("ListUnitsByPatterns", "asas", [[], [pattern]])
-        return [str(state[0]) for state in rows]
+        return [str(name) for name, *_ in rows]
 
     async def is_oneshot(self, unit: str) -> bool:
         """Return whether the unit is a service that runs once and ends."""
@@ -251,8 +254,9 @@ class Systemd:
     async def result(self, unit: str) -> tuple[str, int]:
         """Return how a service ended: systemd's result and the exit status of the main process."""
         state = await self.state(unit, watch=False)
-        both = [await self._property(state.path, "Service", name) for name in ("Result", "ExecMainStatus")]
-        return str(both[0]), int(both[1])
+        result = await self._property(state.path, "Service", "Result")
+        status = await self._property(state.path, "Service", "ExecMainStatus")
+        return str(result), int(status)
 
     async def _property(self, path: str, kind: str, name: str) -> Any:
         message = Message(SYSTEMD, path, PROPERTIES, "Get", signature="ss", body=[f"{SYSTEMD}.{kind}", name])
@@ -300,7 +304,7 @@ class Systemd:
             finally:
                 self._bus = None
                 self._watched.clear()
-                self._tried.set()
+                self._tried.set()  # wakes those who wait now; later callers wait for the next attempt
                 self._tried.clear()
             self._on_link(self._error)
             await asyncio.sleep(backoff.failed() / 1000)
@@ -310,8 +314,10 @@ class Systemd:
             return
         if message.member == "JobRemoved" or (message.member == "PropertiesChanged" and message.path in self._watched):
             self._on_unit()
-        elif message.member == "NameOwnerChanged" and message.body[2] and self._bus is not None:
-            self._bus.disconnect()  # systemd was restarted and has lost this process's subscription
+        elif message.member == "NameOwnerChanged":
+            new_owner = message.body[2]  # after the name and its old owner
+            if new_owner and self._bus is not None:
+                self._bus.disconnect()  # systemd was restarted and has lost this process's subscription
 
 
 @contextlib.asynccontextmanager
@@ -358,7 +364,12 @@ async def _call_on(bus: MessageBus, message: Message) -> list[Any]:
 
 
 def _listed(properties: Properties, *names: str) -> list[str]:
-    return [unit for name in names if name in properties for unit in properties[name].value]
+    """Return the units in those of the named properties that exist."""
+    units = []
+    for name in names:
+        if name in properties:
+            units += properties[name].value
+    return units
 
 
 def _pairs(properties: Properties) -> list[list[Any]]:

@@ -1,5 +1,7 @@
 """Remember which host services ran before this node managed them, and which clusters still list them.
 
+A host service is a systemd unit that a standby stops. `UnitRestorer` uses this ledger to start it again later.
+
 A cluster lists a unit until a configuration or kube-sync says otherwise. That a cluster is no longer served here proves
 nothing: its other members may still run the unit, which must not run twice.
 """

@@ -1,4 +1,8 @@
-"""Let a unit run again once no cluster lists it, if it was enabled and running before, and is still enabled."""
+"""Let a unit run again once no cluster lists it, if it was enabled and running before, and is still enabled.
+
+For example, dnsmasq runs on both routers. A group then lists it as a host service, so the standby stops it. When the
+cluster is deleted, both routers run it again. The ledger remembers the earlier state, also across restarts.
+"""
 
 from __future__ import annotations
 
@@ -33,6 +37,7 @@ class UnitRestorer:
         self._is_managed = is_managed
         self._task: asyncio.Task[None] | None = None
         self._due = False
+        """Whether `_run` must look at the unlisted units once more."""
         self._save: Callable[[SavedUnits], None] = lambda saved: None
         self.ledger = UnitLedger(SavedUnits(), self._changed)
 

@@ -6,6 +6,12 @@
 Passes are idempotent, so a restart needs no special treatment. A wanted unit that ran and has stopped is a failure: it
 is not restarted, because another member can take over the group. Units that run where the group is not owned, for
 example since boot, are stopped.
+
+A host service is a systemd unit. It is *wanted* while this member must run it. Before a pass starts any unit, it arms
+the group's *lease*, with which systemd stops the units if this process dies.
+
+A pass can wait long for a slow unit. If the group is released meanwhile, `serve` increases the revision. The pass then
+reports nothing more and ends with `Superseded`, and the next one stops the unit.
 """
 
 from __future__ import annotations
@@ -115,6 +121,7 @@ class UnitGroup:
         self.triggered: Mapping[str, str] = {}
         """The units that activation by a socket, path or timer lets run on a standby, with the cause and the fix."""
         self._swept = False
+        """Whether a previous run's leases were ended, so that they cannot stop a forbidden unit."""
         self.times = times
         self._systemd = systemd
         self.lease = lease
@@ -123,12 +130,20 @@ class UnitGroup:
         """The group's units, and previous ones that must still be stopped."""
         self._configured: tuple[str, ...] = ()
         self._elsewhere: Collection[str] = ()
+        """The units of the cluster's other groups."""
         self._wanted: tuple[str, ...] | None = None
+        """The units that must run; None until the first `serve`."""
         self._life_ms = 0
-        self._revision = self._round_revision = 0
+        self._revision = 0
+        """How often the wanted units have changed."""
+        self._round_revision = 0
+        """The revision at which the current pass began."""
         self._changed = asyncio.Event()
+        """Set when `serve` has changed anything."""
         self._signaled = asyncio.Event()
+        """Set by `check_soon`."""
         self._signals = 0
+        """The number of such calls. It shows a signal during a pass, although `_settle` clears the event."""
         self.idle = asyncio.Event()
         """Set while no unit is wanted or running."""
         self._reported: tuple[Serving, str] | None = None
@@ -139,6 +154,7 @@ class UnitGroup:
         self._finished_oneshots: set[str] = set()
         """The wanted oneshot services that have finished successfully."""
         self._acted = False
+        """Whether the current pass has started or stopped a unit."""
         self._backoff = Backoff(round(1000 * times.again_s), round(1000 * times.again_max_s))
         self._clock = asyncio.get_running_loop().time
         self.task = asyncio.get_running_loop().create_task(self._run(), name=f"services of {name}")
@@ -147,7 +163,8 @@ class UnitGroup:
         """Of the group's `units`, run only those in `wanted`. They stop unless the lease is renewed in `life_ms`."""
         self._configured = tuple(dict.fromkeys([*units, *wanted]))
         # A unit that left the configuration is stopped once, and afterwards belongs to the administrator.
-        known = tuple(dict.fromkeys([*self._configured, *(() if self.idle.is_set() else self._units)]))
+        previous = () if self.idle.is_set() else self._units
+        known = tuple(dict.fromkeys([*self._configured, *previous]))
         if (wanted, known, life_ms) == (self._wanted, self._units, self._life_ms):
             return
         if wanted != self._wanted:
@@ -209,8 +226,10 @@ class UnitGroup:
         assert self._wanted is not None
         seen = self._signals
         self._acted = False
-        self._report(*await self._pass(self._wanted))
+        state, text = await self._pass(self._wanted)
+        self._report(state, text)
         self._backoff.worked()
+
         if self._acted:
             await self._wait(self._changed, self.times.pause_s)
         if self._signals == seen:
@@ -253,9 +272,7 @@ class UnitGroup:
     # -- one pass
 
     async def _pass(self, wanted: tuple[str, ...]) -> tuple[Serving, str]:
-        problems: list[str] = []
-        missing: list[str] = []
-        owned = bool(wanted)
+        """Stop and start units until exactly `wanted` run. Returns the state and the message to report."""
         affected = {unit: await self._affected(unit) for unit in self._units}
         await self._find_forbidden(affected)
         managed = {unit: affected[unit] for unit in affected if unit not in self.forbidden}
@@ -264,7 +281,25 @@ class UnitGroup:
         await self._find_triggered(managed)
         if self._changed.is_set():
             raise Superseded  # a unit that was added meanwhile has not been examined
+
+        owned = bool(wanted)
         wanted = tuple(unit for unit in wanted if unit not in self.forbidden)
+        missing = await self._stop_unwanted(wanted)
+        if wanted:
+            await self._start_wanted(wanted)
+            return Serving.RUNNING, ""
+
+        await self.lease.disarm()
+        if owned:
+            return Serving.RUNNING, ""  # none of the units is allowed here; the addresses are served nevertheless
+        if missing:
+            return Serving.ABSENT, "; ".join(missing)
+        return Serving.STOPPED, ""
+
+    async def _stop_unwanted(self, wanted: tuple[str, ...]) -> list[str]:
+        """Stop the other units. Returns a message for each of them that could not run here."""
+        problems: list[str] = []
+        missing: list[str] = []
         for unit in reversed(self._units):
             if unit in wanted or unit in self.forbidden or unit in self._elsewhere:
                 continue
@@ -273,23 +308,27 @@ class UnitGroup:
         if problems:
             raise UnitError(Serving.FAILED, "; ".join(problems))
         self._units = tuple(unit for unit in self._units if unit in self._configured)
-        if not wanted:
-            await self.lease.disarm()
-            if owned:
-                return Serving.RUNNING, ""  # none of the units is allowed here; the addresses are served nevertheless
-            return (Serving.ABSENT, "; ".join(missing)) if missing else (Serving.STOPPED, "")
-        missing = [text for unit in wanted if (text := _unusable(unit, await self._state(unit)))]
+        return missing
+
+    async def _start_wanted(self, wanted: tuple[str, ...]) -> None:
+        """Start the units in order. If one cannot run here, stop all of them instead, and raise UnitError."""
+        missing = []
+        for unit in wanted:
+            state = await self._state(unit)
+            if text := _unusable(unit, state):
+                missing.append(text)
         if missing:
+            problems: list[str] = []
             for unit in reversed(wanted):
                 await self._stop(unit, problems, [])
             raise UnitError(Serving.FAILED if problems else Serving.ABSENT, "; ".join(problems + missing))
+
         await self.lease.arm(wanted, self._life_ms, int(self._clock() * 1000))
         for unit in wanted:
             await self._start(unit)
             if unit not in self.started and self._clock() >= self._ran[unit] + self.times.started_s:
                 self.started.add(unit)
                 self._cluster.record_run(unit, "")
-        return Serving.RUNNING, ""
 
     async def _affected(self, unit: str) -> AffectedUnits:
         return AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
@@ -355,6 +394,7 @@ class UnitGroup:
                 raise Superseded
 
     async def _stop(self, unit: str, problems: list[str], missing: list[str]) -> None:
+        """Stop a unit. Add a message to `problems` if it does not stop, and to `missing` if it cannot run here."""
         state = await self._state(unit)
         unusable = _unusable(unit, state)
         if unusable is not None:
@@ -375,6 +415,7 @@ class UnitGroup:
             problems.append(f"{unit} does not stop, even after SIGKILL")
 
     async def _start(self, unit: str) -> None:
+        """Start a unit, or check that it still runs. Raises UnitError if it does not start, or has ended."""
         state = await self._state(unit)
         if unit in self._finished_oneshots:
             return
@@ -386,13 +427,16 @@ class UnitGroup:
                 if state.active == "failed" or unit not in self.started:
                     self._cluster.record_run(unit, failure)
                 raise UnitError(Serving.FAILED, failure)
+
         # If the group was just released, the unit may still be stopping. systemd then starts it after the stop.
-        if state.at_rest or (unit not in self._ran and (state.job or state.active == "deactivating")):
+        may_be_stopping = bool(state.job) or state.active == "deactivating"
+        if state.at_rest or (unit not in self._ran and may_be_stopping):
             self._report(Serving.STARTING)
             self._acted = True
             if state.active == "failed":
                 await self._systemd.reset_failed(unit)
             await self._systemd.start_unit(unit)
+
         was_down = state.active not in UP
         state = await self._settle(unit, lambda state: state.active not in BUSY and not state.job, self.times.start_s)
         if state.active not in UP and not await self._runs_once(unit, state):
@@ -435,4 +479,5 @@ class UnitGroup:
 def _unusable(unit: str, state: UnitState) -> str | None:
     if state.load in ("loaded", "merged"):
         return None
-    return f"{unit} {UNUSABLE.get(state.load, f'cannot be loaded ({state.load})')}"
+    why = UNUSABLE.get(state.load, f"cannot be loaded ({state.load})")
+    return f"{unit} {why}"
