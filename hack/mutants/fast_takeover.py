@@ -18,8 +18,8 @@ FAST_TAKEOVER = (
     Mutant(
         "fast-does-not-ask",
         "a frame asks the owner's daemon before a verdict",
-        "_send_if_due",
-        "wants_reply or asks",
+        "frame_if_due",
+        "wants_reply or is_request",
         "wants_reply",
         _SIM + "dropped_requests",
     ),

@@ -50,7 +50,7 @@ FIRST_USE = (
     Mutant(
         "probes-after-a-restart",
         "an address that an earlier incarnation held is not probed",
-        "Node._record_held",
+        "AddressPlan.record_held",
         "machine.first_use.held(addresses)",
         "pass",
         _PROTOCOL + "test_address_that_was_too_old_to_be_adopted_is_not_probed",
@@ -66,7 +66,7 @@ FIRST_USE = (
     Mutant(
         "adds-an-address-in-use-after-it-moved",
         "an address that a stranger has is not added when it moves to another group",
-        "Groups.configure",
+        "_relocate",
         "kept = ...",
         "kept = machine.group.addresses",
         _PROTOCOL + "test_address_in_use_is_not_added_after_moving_to_another_group",

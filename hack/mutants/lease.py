@@ -37,7 +37,7 @@ LEASE = (
     Mutant(
         "no-top-up",
         "addresses are also renewed between frames if the keepalive interval is long and the lifetime is short",
-        "Node._act",
+        "AddressPlan.top_up",
         "0 < lease.top_up_ms <= now",
         "False",
         _L + "test_healthy_owner_keeps_its_address_despite_dead_standbys_and_lost_frames",

@@ -92,7 +92,7 @@ MEMBERSHIP = (
     Mutant(
         "no-answer",
         "an authentic frame that proves nothing yet is answered at once",
-        "Node._receive",
+        "HeartbeatReceiver._record_drop",
         "drop in (Drop.UNPROVED, Drop.OWN_NAME)",
         "False",
         _B + "test_members_that_start_together_believe_each_other_after_three_messages",
@@ -140,7 +140,7 @@ MEMBERSHIP = (
     Mutant(
         "clone-keeps-its-incarnation",
         "an acknowledgement of a frame that was never sent starts a new incarnation",
-        "Node._receive",
+        "HeartbeatReceiver._record_drop",
         "drop is Drop.NEVER_SENT",
         "False",
         _B + "test_rolled_back_machine_restarts_with_a_new_incarnation",

@@ -52,8 +52,8 @@ SKEW = (
     Mutant(
         "proofs-instead-of-frames",
         "a frame that is sent only to the new endpoints is an additional frame",
-        "Node._frame",
-        "if self._path_change.proving:\n    return ...",
+        "HeartbeatSender.frame_if_due",
+        "if is_test:\n    return ...",
         "pass",
         _STAGING + "test_some_frames_are_sent_only_to_the_new_port",
     ),
@@ -61,8 +61,8 @@ SKEW = (
         "proof-renews-addresses",
         "a frame that not every member can receive renews no address",
         "Node._sent",
-        "if self._path_change.proving:\n    self._path_change.proving = False\n    return ()",
-        "self._path_change.proving = False",
+        "if self._sender.path_change.proving:\n    self._sender.path_change.proving = False\n    return ()",
+        "self._sender.path_change.proving = False",
         _STAGING + "test_some_frames_are_sent_only_to_the_new_port",
     ),
     Mutant(
@@ -92,7 +92,7 @@ SKEW = (
     Mutant(
         "moved-address-dropped",
         "an address that moves to another group is kept until that group's owner holds it",
-        "Groups.configure",
+        "_relocate",
         "kept = ...",
         "kept = []",
         _A + "test_address_moves_to_a_group_of_another_owner_without_a_gap",
@@ -156,7 +156,7 @@ SKEW = (
     Mutant(
         "returning-address-kept-without-votes",
         "with a quorum rule, a member releases the addresses of a removed group that comes back",
-        "Groups.configure",
+        "_relocate",
         "config.quorum is Quorum.NONE",
         "True",
         _A + "test_minority_does_not_keep_the_addresses_of_a_group_that_comes_back",
@@ -164,7 +164,7 @@ SKEW = (
     Mutant(
         "returning-address-released",
         "a member keeps the addresses of a removed group that comes back, until the group has an owner",
-        "Groups.configure",
+        "_relocate",
         "machine.state not in OWNING",
         "False",
         _A + "test_group_that_gets_its_former_name_back_keeps_its_addresses",

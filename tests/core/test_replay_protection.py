@@ -12,7 +12,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Hold, Serve, Stopped
 from vyos_agent.core.events import Configured
 from vyos_agent.core.model import Drop, Ending, Keyring
-from vyos_agent.core.node import SEQUENCE_MAX
+from vyos_agent.core.sender import SEQUENCE_MAX
 from vyos_api.states_and_reasons import State
 
 RING = Keyring(1, {1: KEY})

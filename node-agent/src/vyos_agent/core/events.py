@@ -293,22 +293,17 @@ class Listing:
     active: bool
 
 
+LocalFinding = Occupied | Monitored | Checked | Rechecked | Unprepared | ObjectsRejected | InSync | GatewaysChecked
+"""The events that `LocalHealth` only stores for the next decision."""
 Notification = (
     Woke
     | Held
     | LinkChanged
-    | Occupied
     | LanAnswered
     | NeighborsReplied
     | AddressUsed
     | ConflictEnded
-    | Monitored
-    | Checked
-    | Rechecked
-    | Unprepared
-    | ObjectsRejected
-    | InSync
-    | GatewaysChecked
+    | LocalFinding
     | Served
     | Forced
     | Restarted
@@ -321,4 +316,5 @@ Notification = (
     | EchoesStopped
     | Listing
 )
+"""The events that begin a turn of `Node`. `Sent` only completes the turn that sent a frame."""
 Event = Notification | Sent

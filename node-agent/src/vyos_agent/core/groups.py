@@ -1,4 +1,15 @@
-"""All groups of one node. `ownership.group` and `ownership.guards` describe what a single group does."""
+"""All groups of one node. `ownership.group` and `ownership.guards` describe what a single group does.
+
+`Node` calls `decide`, which gives each group's state machine a snapshot of this node and its peers, and collects the
+results: state changes, the entries for the next frame, and how soon that frame must go out.
+
+The groups are independent, except when an edit moves an address from one to another. Members get an edit at different
+times, and the address should neither vanish nor have two holders meanwhile. Say it moves from group A, owned by r1, to
+group B, owned by r2:
+
+    r2 gets the edit first   the address is *pending* in B: r2 does not add it while r1 lacks the edit
+    r1 gets the edit first   the address is *relocated* in A: r1 keeps it until B's owner has it
+"""
 
 from __future__ import annotations
 
@@ -12,9 +23,9 @@ from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Recheck
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, Standing, view
-from vyos_agent.core.events import GatewayHealth, Hint
+from vyos_agent.core.events import Forced, GatewayHealth, Hint
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, Damage, LinkName, MemberId, wire_id
+from vyos_agent.core.model import NEVER_MS, Config, Damage, MemberId, wire_id
 from vyos_agent.core.ownership import guards, recheck
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
@@ -29,18 +40,17 @@ OLD_ADDRESSES_MAX = 4_096
 bounds the memory if that member never gets the configuration."""
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@dataclasses.dataclass(slots=True)
 class Decisions:
     """The result of one decision for all groups."""
 
-    decided: tuple[Decided, ...]
-    acquired: tuple[Acquired, ...]
-    news: bool
+    decided: list[Decided] = dataclasses.field(default_factory=list)
+    acquired: list[Acquired] = dataclasses.field(default_factory=list)
+    send_now: bool = False
     """A frame must be sent at once."""
-    soon: bool
+    send_soon: bool = False
     """A frame must be sent soon: to relay another member's claim, or because the guardian's task has changed."""
-    moved: bool
-    """The report has changed."""
+    report_changed: bool = False
 
 
 class Groups:
@@ -60,6 +70,7 @@ class Groups:
         self._prepare = Prepare({})
         self._recheck = Recheck({})
         self._served: set[str] = set()
+        """The groups in the last result of `serving`."""
         self._old_groups: dict[str, Group] = {}
         """The group to which each address belonged before an edit, kept until all members have the edit. A group that
         was still waiting to add the address does not count."""
@@ -83,46 +94,54 @@ class Groups:
         `held` are the addresses that the kernel may hold. `running` means that this node has finished listening.
         `numbered` means that the generation has increased.
         """
-        named = {g.name for g in config.groups}
-        pending = {address.scoped for machine in self.all for address in machine.pending_config.addresses}
-        remembered = pending.union([*self._old_groups][-OLD_ADDRESSES_MAX:])
-        self._old_groups = {scoped: group for scoped, group in self._old_groups.items() if scoped in remembered} | {
-            address.scoped: machine.group
-            for machine in self.all
-            for address in machine.group.addresses
-            if address not in machine.pending_config.addresses
-        }
-        used = {address.scoped for machine in self.all for address in machine.relocated}
-        used = used.union(*(m.first_use.known(address.scoped for address in m.group.addresses) for m in self.all))
+        self._remember_old_groups()
+        used = self._used_addresses()
         for machine in self.all:
-            kept = [address for address in machine.renewed if address in held]
-            moved = relocated((*kept, *machine.relocated), machine.group.name, config)
-            own = {address.scoped for address in config.addresses_of(machine.group.name)}
-            # The group was added again while this node still held its addresses. They stay until the group's owner has
-            # them. With a quorum rule they are removed, because no votes support them ([SKEW-12]).
-            if machine.state not in OWNING and config.quorum is Quorum.NONE:
-                moved |= {address: machine.group.name for address in machine.relocated if address.scoped in own}
-            starts = {address: Relocated(new, now, config.generation, numbered) for address, new in moved.items()}
-            machine.relocate(starts, own=own)
+            _relocate(machine, config, held, now, numbered=numbered)
+
+        names = {group.name for group in config.groups}
         for machine in self.all:
-            if machine.group.name not in named:
+            if machine.group.name not in names:
                 machine.remove(now)
+
         for group in config.groups:
-            known = self._machines.get(group.name)
             moved_in = [
                 address for address in group.addresses if self._old_groups.get(address.scoped, group).name != group.name
             ]
-            if known is not None:
-                known.reconfigure(group, now, running=running)
+            if group.name in self._machines:
+                machine = self._machines[group.name]
+                machine.reconfigure(group, now, running=running)
             else:
                 epoch = self._epochs.get(group.name, 0)
                 fresh_ms = now if running else None
-                known = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
-                known.pending_config.addresses = dict.fromkeys(moved_in, now)
-                self._machines[group.name] = known
-            known.defence.moved_in |= bool(moved_in)
+                machine = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
+                machine.pending_config.addresses = dict.fromkeys(moved_in, now)
+                self._machines[group.name] = machine
+            if moved_in:
+                machine.defence.moved_in = True
             unused = {address.scoped for address in group.addresses} - used
-            known.first_use.configure(unused, now, asks=config.asks_first)
+            machine.first_use.configure(unused, now, asks=config.asks_first)
+
+    def _remember_old_groups(self) -> None:
+        """Trim `_old_groups` to its limit, and add the group that each address has before this edit."""
+        newest = list(self._old_groups)[-OLD_ADDRESSES_MAX:]
+        remembered = self._pending_addresses().union(newest)
+        self._old_groups = {scoped: group for scoped, group in self._old_groups.items() if scoped in remembered}
+        for machine in self.all:
+            for address in machine.group.addresses:
+                if address not in machine.pending_config.addresses:
+                    self._old_groups[address.scoped] = machine.group
+
+    def _pending_addresses(self) -> set[str]:
+        return {address.scoped for machine in self.all for address in machine.pending_config.addresses}
+
+    def _used_addresses(self) -> set[str]:
+        """Return the addresses that a member has held in any group. They need no conflict probe."""
+        used: set[str] = set()
+        for machine in self.all:
+            used.update(address.scoped for address in machine.relocated)
+            used.update(machine.first_use.known(address.scoped for address in machine.group.addresses))
+        return used
 
     def stop(self, now: int, *, at_once: bool) -> None:
         """Give all groups away, because this member leaves."""
@@ -144,17 +163,23 @@ class Groups:
 
         With `withdraw`, also remove their addresses ([LINK-6]). Returns whether a group has changed.
         """
-        cut_off = [m for m in self.all if m.state in OWNING and not self._health.linked(m.group)]
-        changing = [m for m in cut_off if m.state is not State.SUSPENDED or (withdraw and not m.withdrawn)]
+        cut_off = [
+            machine for machine in self.all if machine.state in OWNING and not self._health.linked(machine.group)
+        ]
+        changing = [
+            machine
+            for machine in cut_off
+            if machine.state is not State.SUSPENDED or (withdraw and not machine.withdrawn)
+        ]
         for machine in changing:
             machine.sleep(now, Reason.SLEPT, withdraw=withdraw)
         return bool(changing)
 
-    def announce_on(self, interface: LinkName, now: int, count: int) -> None:
-        """Announce the groups that have an address on this interface."""
+    def force(self, forced: Forced, now: int, keepalive_ms: int) -> None:
+        """Pass a user's command to the group that it names, or to all."""
         for machine in self.all:
-            if any(address.interface == interface for address in machine.announced):
-                machine.announcements.burst(now, count)
+            if forced.group in (None, machine.group.name):
+                machine.force(forced.command, now, keepalive_ms, override=forced.override)
 
     def hint(self, hints: Mapping[str, Hint], me: str, now: int) -> None:
         """Apply epochs that are known from the status, by group."""
@@ -167,70 +192,95 @@ class Groups:
     def decide(self, node: NodeSnapshot, peers: Peers) -> Decisions:
         """Make all decisions for this snapshot."""
         up = self._health.up_links(node.config.interfaces)
-        reachable = frozenset(p.id for p in peers.living() if p.heard_on & up)
-        decided: list[Decided] = []
-        acquired: list[Acquired] = []
-        news = soon = moved = False
-        for name, machine in list(self._machines.items()):
-            before = _shown(machine)
-            of_peers = self._of_peers(name)
-            doubted = machine.copy.in_doubt
+        reachable = frozenset(peer.id for peer in peers.living() if peer.heard_on & up)
+        outcome = Decisions()
+        for machine in list(self.all):  # a copy, because a removed group may be dropped
             reported = view(peers, machine.group, reachable, node.config.generation, node.now)
-            if machine.state in OWNING and (last := self._snapshots.get(name)) is not None:
-                soon |= bool(last.view.candidates) != bool(reported.candidates)  # [GUARD-4]
-            current = machine.state in OWNING or name in self._health.in_sync
-            machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
-            news |= machine.copy.in_doubt and not doubted  # the frame asks the owner for a reply
-            ports = self._health.ports_of(machine.group)
-            snap = self._snapshots[name] = GroupSnapshot(
-                node=node,
-                view=reported,
-                mine=self._own_candidate(machine, reported, node),
-                judged=self._health.judged(machine.group),
-                healthy=self._health.checks.healthy(machine.group),
-                prepared=name not in self._health.unprepared,
-                check_lag_ms=self._health.checks.lag_ms(machine.group),
-                rechecked=self._health.checks.rechecked.get(name, 0),
-                down=self._health.down(machine.group),
-                damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
-                uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
-                may_lack_uplink=self._health.may_lack_uplink(machine.group),
-                failed_checks=self._health.failed_checks(machine.group),
-                occupied=self._health.occupies(machine.group),
-                address_links=node.config.address_links(machine.group),
-            )
-            self._await_old_owners(machine, node, peers)
-            preparing = machine.preparing
-            state = machine.state
-            guards.decide(machine, snap)
-            if machine.state is not state and machine.group.is_gateway:  # health depends on the role
-                snap = self._snapshots[name] = dataclasses.replace(
-                    snap, mine=self._own_candidate(machine, reported, node)
-                )
-            news |= preparing and not machine.preparing  # addresses are added only after a frame
-            old = self.entries.get(name)
-            new = frame_builder.entry(machine, snap)
-            self.entries[name] = new
-            news |= frame_builder.is_news(old, new)
-            soon |= frame_builder.is_relayed_news(old, new)
-            changes = machine.take_decided()
-            moved |= bool(changes) or _shown(machine) != before or of_peers != self._of_peers(name)
-            decided += changes
-            acquired += [Acquired(name)] if machine.take_acquired(snap) else []
-            gone = machine.rank < 0 and not machine.busy and machine.group not in node.config.groups
-            if old == new and gone and not self._is_awaited(name):
-                del self._machines[name], self._snapshots[name], self.entries[name]
+            self._decide_group(machine, reported, node, peers, outcome)
+
         for machine in self.all:
             self._give_up_relocated(machine, node, reachable)
         contested = any(machine.pending_config.contested for machine in self.all)
         if node.same_generation and peers.all_members_alive() and not contested:
             self._old_groups.clear()
-        self.awaits_ack = any(m.awaits_ack for m in self.all)
+
+        self.awaits_ack = any(machine.awaits_ack for machine in self.all)
         self.summarize()
-        return Decisions(tuple(decided), tuple(acquired), news, soon, moved)
+        return outcome
+
+    def _decide_group(
+        self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot, peers: Peers, outcome: Decisions
+    ) -> None:
+        """Make the decisions of one group, and add the results to `outcome`."""
+        name = machine.group.name
+        shown_before = (_shown(machine), self._of_peers(name))
+
+        # Gather the inputs.
+        if machine.state in OWNING and name in self._snapshots:
+            had_candidates = bool(self._snapshots[name].view.candidates)
+            if had_candidates != bool(reported.candidates):
+                outcome.send_soon = True  # the guardian releases a group only if it has a candidate ([GUARD-4])
+        was_in_doubt = machine.copy.in_doubt
+        current = machine.state in OWNING or name in self._health.in_sync
+        machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
+        if machine.copy.in_doubt and not was_in_doubt:
+            outcome.send_now = True  # the frame asks the owner for a reply
+        snap = self._snapshot(machine, reported, node)
+        self._await_old_owners(machine, node, peers)
+
+        # Decide.
+        was_preparing = machine.preparing
+        state_before = machine.state
+        guards.decide(machine, snap)
+        if machine.state is not state_before and machine.group.is_gateway:  # a gateway's health depends on its role
+            snap = dataclasses.replace(snap, mine=self._own_candidate(machine, reported, node))
+        self._snapshots[name] = snap
+        if was_preparing and not machine.preparing:
+            outcome.send_now = True  # addresses are added only after a frame
+
+        # Tell the peers.
+        old_entry = self.entries.get(name)
+        entry = frame_builder.entry(machine, snap)
+        self.entries[name] = entry
+        outcome.send_now |= frame_builder.is_news(old_entry, entry)
+        outcome.send_soon |= frame_builder.is_relayed_news(old_entry, entry)
+
+        # Tell the daemon.
+        decided = machine.take_decided()
+        outcome.decided += decided
+        if decided or (_shown(machine), self._of_peers(name)) != shown_before:
+            outcome.report_changed = True
+        if machine.take_acquired(snap):
+            outcome.acquired.append(Acquired(name))
+
+        # Drop a removed group once it is released, and its entry has nothing new for the peers.
+        is_gone = machine.rank < 0 and not machine.busy and machine.group not in node.config.groups
+        if is_gone and entry == old_entry and not self._is_awaited(name):
+            del self._machines[name], self._snapshots[name], self.entries[name]
+
+    def _snapshot(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> GroupSnapshot:
+        name = machine.group.name
+        ports = self._health.ports_of(machine.group)
+        return GroupSnapshot(
+            node=node,
+            view=reported,
+            mine=self._own_candidate(machine, reported, node),
+            judged=self._health.judged(machine.group),
+            healthy=self._health.checks.healthy(machine.group),
+            prepared=name not in self._health.unprepared,
+            check_lag_ms=self._health.checks.lag_ms(machine.group),
+            rechecked=self._health.checks.rechecked.get(name, 0),
+            down=self._health.down(machine.group),
+            damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
+            uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
+            may_lack_uplink=self._health.may_lack_uplink(machine.group),
+            failed_checks=self._health.failed_checks(machine.group),
+            occupied=self._health.occupies(machine.group),
+            address_links=node.config.address_links(machine.group),
+        )
 
     def _own_candidate(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
-        """Return this node as a candidate, after the latest verdicts on its forwarding."""
+        """Update the group's forwarding results, and return this node as a candidate with its complete health."""
         group = machine.group
         rank = max(0, machine.rank)
         mine = self._health.candidate(node.me, rank, group, in_sync=machine.copy.in_sync)
@@ -278,15 +328,18 @@ class Groups:
             reported = view(peers, old, frozenset(), node.config.generation, node.now)
             claim = strongest(reported.claims)
             owner = reported.standings.get(claim.owner) if claim is not None else None
-            if owner is not None and owner.peer.generation < node.config.generation:
-                machine.pending_config.addresses[address] = node.now
+            if owner is None:
+                continue
+            if owner.peer.generation < node.config.generation:
+                machine.pending_config.addresses[address] = node.now  # the wait begins again
+            # A newer configuration than this node's may have brought the old group back.
             removed = all(group.name != old.name for group in node.config.groups)
-            if owner is not None and owner.peer.generation > node.config.generation and removed:
+            if owner.peer.generation > node.config.generation and removed:
                 machine.pending_config.contested.add(address)
 
     def _is_awaited(self, name: str) -> bool:
         """Whether another group waits for an address that used to belong to the group `name`."""
-        pending = {address.scoped for machine in self.all for address in machine.pending_config.addresses}
+        pending = self._pending_addresses()
         return any(group.name == name for scoped, group in self._old_groups.items() if scoped in pending)
 
     def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot, reachable: Container[MemberId]) -> None:
@@ -294,13 +347,18 @@ class Groups:
         for address, moved in list(machine.relocated.items()):
             new = self._machines[moved.group]
             snap = self._snapshots[moved.group]
-            here = new.state in OWNING and address.scoped in {address.scoped for address in new.wanted}
-            if here or (new.state not in OWNING and moved.is_over(snap.view, reachable, node.config, node.now)):
+            if new.state in OWNING:
+                is_over = any(wanted.scoped == address.scoped for wanted in new.wanted)
+            else:
+                is_over = moved.is_over(snap.view, reachable, node.config, node.now)
+            if is_over:
                 machine.release_relocated(address)
 
     def deadline_ms(self) -> int:
         """When the next decision is due if no event comes before."""
-        return min((m.deadline_ms(self._snapshots[n]) for n, m in self._machines.items()), default=NEVER_MS)
+        return min(
+            (machine.deadline_ms(self._snapshots[name]) for name, machine in self._machines.items()), default=NEVER_MS
+        )
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
         """Return the addresses for which a conflict probe is due."""
@@ -312,7 +370,7 @@ class Groups:
 
     def changed_epochs(self) -> Iterator[Persist]:
         """Yield a request to store the highest known epoch of each group, if one of them has changed."""
-        epochs = {name: m.epoch for name, m in self._machines.items() if m.epoch}
+        epochs = {name: machine.epoch for name, machine in self._machines.items() if machine.epoch}
         if not epochs.items() <= self._epochs.items():
             removed = [(name, epoch) for name, epoch in self._epochs.items() if name not in epochs]
             self._epochs = dict(removed[-REMOVED_EPOCHS_MAX:]) | epochs
@@ -325,7 +383,9 @@ class Groups:
             {name: number for name, snap in self._snapshots.items() if (number := recheck.requested(snap))}
         )
         self._serve = Serve(self.serving())
-        self._prepare = Prepare({name: m.offer for name, m in self._machines.items() if m.offer is not None})
+        self._prepare = Prepare(
+            {name: machine.offer for name, machine in self._machines.items() if machine.offer is not None}
+        )
         yield from (request for request in (self._serve, self._prepare, self._recheck) if request not in previous)
 
     def serving(self) -> dict[str, tuple[str, ...]]:
@@ -333,9 +393,28 @@ class Groups:
 
         A group without services is omitted once its old services stop, so that adding services causes a new report.
         """
-        decided = {n: m for n, m in self._machines.items() if m.services.wanted is not None}
-        self._served = {n for n, m in decided.items() if m.group.units or (n in self._served and not m.services.ended)}
-        return {n: m.group.units if m.services.wanted else () for n, m in decided.items() if n in self._served}
+        running = {}
+        for name, machine in self._machines.items():
+            if machine.services.wanted is None:  # not decided yet
+                continue
+            has_old_services = name in self._served and not machine.services.ended
+            if machine.group.units or has_old_services:
+                running[name] = machine.group.units if machine.services.wanted else ()
+        self._served = set(running)
+        return running
+
+
+def _relocate(machine: GroupMachine, config: Config, held: Container[Address], now: int, *, numbered: bool) -> None:
+    """Let a group keep, for now, the addresses that it holds and that `config` gives to another group."""
+    kept = [address for address in machine.renewed if address in held]
+    new_groups = relocated((*kept, *machine.relocated), machine.group.name, config)
+    own = {address.scoped for address in config.addresses_of(machine.group.name)}
+    # The group was added again while this node still held its addresses. They stay until the group's owner has them.
+    # With a quorum rule they are removed, because no votes support them ([SKEW-12]).
+    if machine.state not in OWNING and config.quorum is Quorum.NONE:
+        new_groups |= {address: machine.group.name for address in machine.relocated if address.scoped in own}
+    moves = {address: Relocated(group, now, config.generation, numbered) for address, group in new_groups.items()}
+    machine.relocate(moves, own=own)
 
 
 def _shown(machine: GroupMachine) -> object:

@@ -1,71 +1,108 @@
 """One member of one cluster: the entry point of the core.
 
-The daemon calls `step(event, now)` for each event, and carries out the returned effects in order. It also calls `step`
-at `deadline` if no event comes before. Every step has the same order: process the event, check for a stall, judge the
-peers, decide, send, renew the addresses ([SLEEP-1]). Frames only update what is known. Decisions follow when all queued
-frames are processed.
+The core does no I/O and has no clock. The daemon calls `Node.step(event, now)` for each event, and at `Node.deadline`
+if no event comes before. It carries out the returned effects in order, and reports their results as new events.
+
+**The problem.** Two members must not hold an address at once, although a process can be paused at any moment. After a
+pause, its peers look dead, because their frames are still unread. And it still looks like the owner to itself, although
+a peer may have taken over.
+
+**The idea.** Every turn has the same order, in which the node learns first and acts last ([SLEEP-1]):
+
+    1. Record the event, which may be a batch of frames.
+    2. Suspend the groups if this node has stalled.
+    3. Apply the timeouts, which may declare peers dead, and count the votes.
+    4. Decide who owns each group, unless nothing has changed.
+    5. Send a frame, if one is due.
+    6. Act on addresses, announcements and host services.
+
+Addresses are added only after the daemon has reported that a frame was `Sent`, and they expire unless frames keep
+going out ([LEASE-3]). So a member that cannot send loses its addresses. A removal has the opposite order: it comes
+before the frame that reports it.
+
+**A takeover** therefore needs several calls. With a dead interval of 3 s, a standby sees:
+
+    time     event         what happens                                    main effects
+    0 ms     Woke(frames)  the owner's last frame arrives
+    3000 ms  Woke()        the owner is dead, and this member claims       Decided, Persist, Send
+    3000 ms  Sent          the claim is out, so addresses may be added     Hold
+    3002 ms  Held          the kernel has them, so clients may be told     Acquired, Announce
+
+`Node` keeps this order and connects the parts. The rules themselves are in the parts that `__init__` lists.
 """
 
 from __future__ import annotations
 
-import collections
-from collections.abc import Collection, Iterator, Mapping
-from typing import assert_never
+import dataclasses
+from collections.abc import Collection, Mapping
 
-from vyos_agent.core import events, frame_builder, guardian_plan, wire
+from vyos_agent.core import events, guardian_plan, wire
 from vyos_agent.core import report as reports
 from vyos_agent.core.address_plan import AddressPlan
 from vyos_agent.core.cut_off import CutOff
-from vyos_agent.core.effects import AnnounceAgain, AskLan, Effect, Hold, Send, Serve, Stopped
+from vyos_agent.core.effects import AskLan, Effect, Hold, Send, Serve, Stopped
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.reachability import Reachability
 from vyos_agent.core.election.snapshot import NodeSnapshot
-from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeover
+from vyos_agent.core.fast_takeover import FastTakeover
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
-from vyos_agent.core.membership import late_peers
 from vyos_agent.core.membership.gaps import GapHistogram
-from vyos_agent.core.membership.path_change import PathChange
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
+from vyos_agent.core.membership.receiver import HeartbeatReceiver
 from vyos_agent.core.membership.send_schedule import SendSchedule
 from vyos_agent.core.model import (
     NEVER_MS,
     NOBODY,
     Config,
-    Drop,
     Ending,
-    LinkName,
     MemberId,
     group_id,
     interface_of,
     placeholder_name,
     wire_id,
 )
-from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
-from vyos_api.agent.node_config import Address, Group
+from vyos_agent.core.sender import HeartbeatSender
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
 
-SEQUENCE_MAX = wire.LOW_32 - 256
-"""The number of frames after which a node restarts with a new incarnation (16 months at 100 frames a second). Peer
-lists contain only the low half of a sequence number, so a replay from before an overflow would count as fresh."""
+
+@dataclasses.dataclass(slots=True)
+class _Turn:
+    """What the steps of one turn pass on to the later steps."""
+
+    event: events.Notification
+    now: int
+    effects: list[Effect]
+    must_decide: bool = False
+    """Whether an input of the groups' decisions has changed. Most heartbeats change none, and skip that work."""
+    has_news: bool = False
+    """Whether the peers must get a frame now, and not only at the next keepalive."""
 
 
 class Node:
     """The state of one member, changed by `step` only."""
 
     def __init__(self, config: Config, *, incarnation: int, epochs: Mapping[str, int], now: int) -> None:
+        """`incarnation` identifies this run of the node. `epochs` are those of the last `Persist`, by group."""
         self.config = config
         self.deadline = now
         """When `step` must be called again at the latest. This time is always later than the last step."""
         self.revision = 0
         """Increases when the report changes."""
-        self.drops: collections.Counter[Drop] = collections.Counter()
         self._me = MemberId(wire_id(config.me))
+
+        # The lifecycle of this node.
+        self._is_first_turn = True
+        self._listening_since_ms: int | None = now
+        """When this node started; None once it has heard all members, or the initial dead interval is over."""
+        self._stall_guard = StallGuard()
+        self._graceful_leave = GracefulLeave()
 
         # What this node knows about itself and its peers.
         self._health = LocalHealth()
@@ -80,52 +117,427 @@ class Node:
         self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
         self._decide_ms = now
 
-        # What this node sends and holds.
+        # What this node receives, sends and holds.
         self._schedule = SendSchedule(now)
-        self._macs: tuple[bytes, ...] = ()
-        self._stated_ports: object = ((), False)
-        self._path_change = PathChange()
-        self._address_plan = AddressPlan()
-
-        # The lifecycle of this node.
-        self._first = True
-        self._listening_since_ms: int | None = now
-        """When this node started; None once it has heard all members, or the initial dead interval is over."""
-        self._stall_guard = StallGuard()
-        self._graceful_leave = GracefulLeave()
-        self._ending: Ending | None = None
+        self._receiver = HeartbeatReceiver(self._peers, self._schedule)
+        self.drops = self._receiver.drops
+        """The number of dropped frames, by reason."""
+        self._sender = HeartbeatSender(
+            config,
+            self._schedule,
+            self._peers,
+            self._groups,
+            self._ports,
+            self._cut_off,
+            self._quorum,
+            self._fast_takeover,
+            self._stall_guard,
+            self._graceful_leave,
+        )
+        self._address_plan = AddressPlan(config, self._groups, self._peers, self._health, self._cut_off)
         self._configure(config, now)
 
-    # -- public interface
-
     def step(self, event: events.Event, now: int) -> tuple[Effect, ...]:
-        """Process one event, and return the effects to carry out in order."""
+        """Process one event at `now`, in milliseconds of a monotonic clock. Returns the effects, in their order."""
         if isinstance(event, events.Sent):
             return self._sent(event.accepted, now)
-        stall_reason = self._stall_reason(event, now)
-        changed = self._handle(event, now)
+        turn = _Turn(event, now, effects=[])
+
+        stall_reason = self._stall_reason(event, now)  # by the state before the event
+        turn.must_decide = self._handle(event, now)
         if stall_reason is not None:
             self._suspend(now, stall_reason, spare_linked=False)
-        if self._ending is not None:
-            self.deadline = NEVER_MS
-            return self._end(self._ending)
-        changed |= self._judge(now) or stall_reason is not None
-        confirmed = (changed or self._quorum.votes) and self._count_votes(event, now)
-        self._path_change.update(self._peers, now)
-        out: list[Effect] = [self._address_plan.first(self.config)] if self._first else []
-        changed |= self._first or not self._stall_guard.awake or self._peers.changed
-        self._first = False
-        decided = changed or confirmed or self._groups.awaits_ack or now >= self._decide_ms
-        news = self._decide(now, out) if decided else False
-        news |= self._update_fast_takeover(now)
-        asks = isinstance(event, events.EchoesMissed) and self._fast_takeover.doubt(now, first=event.first)
-        asks |= now >= late_peers.request_ms(self._peers, self.config, self._schedule.last_ms)
-        self._send_if_due(now, out, news=news or confirmed or asks, asks=asks)
-        self._act(now, out, decided=decided)
-        if self._quorum.votes and (question := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
-            out.append(question)
+            turn.must_decide = True
+        if self._receiver.ending is not None or self._sender.is_exhausted:
+            return self._end()
+
+        self._apply_timeouts(turn)
+        self._count_votes(turn)
+        self._decide(turn)
+        self._update_fast_takeover(turn)
+        self._send(turn)
+        self._act(turn)
+
         self.deadline = self._next_deadline(now)
-        return tuple(out)
+        return tuple(turn.effects)
+
+    # -- 1. record the event
+
+    def _handle(self, event: events.Notification, now: int) -> bool:
+        """Pass an event to the part that it concerns. Returns whether a decision may depend on the event."""
+        match event:
+            # These are frequent, and mostly change nothing. If one does, its part says so later in the turn.
+            case events.Woke():
+                self._receive(event)
+                return False
+            case events.NeighborsReplied():
+                self._ports.record(event, now)
+                return False
+            case events.AddressUsed():
+                self._cut_off.record(event, self.config, now)
+                return False
+            case events.EchoesMissed():
+                return False
+
+            case events.EchoesStopped():
+                if self._stall_guard.awake and self._reachability.accepted:
+                    self._fast_takeover.judge_silence(now)
+            case events.EchoesChanged(state):
+                self._fast_takeover.echoes = state
+            case events.Listing(active):
+                self._fast_takeover.listing = active
+            case events.Held():
+                self._address_plan.record_held(event, now)
+            case events.LinkChanged():
+                self._record_link(event, now)
+            case events.ConflictEnded(address):
+                self._address_plan.record_conflict_end(address, now)
+            case events.LanAnswered():
+                self._address_plan.record_probe(event)
+            case events.Served(group, state, message):
+                if (serving := self._groups.get(group)) is not None:
+                    serving.served(state, message, now)
+            case events.Forced():
+                self._groups.force(event, now, self.config.keepalive_ms)
+            case events.Restarted(groups):
+                self._reachability.record_restart(groups, now + self.config.dead_ms)
+            case events.Configured(config):
+                self._configure(config, now)
+                self._record_carrier(now)
+            case events.Hinted(hints):
+                self._groups.hint(hints, self.config.me, now)
+            case events.WitnessAnswered():
+                self._quorum.witness.answered(event, now)
+            case events.Stopping():
+                self._graceful_leave.begin(now)
+                self._groups.stop(now, at_once=False)
+            case _:
+                self._health.record(event)
+        self.revision += 1
+        return True
+
+    def _receive(self, woke: events.Woke) -> None:
+        if woke.released:  # the guardian's leave frame has used sequence numbers ahead of this node's
+            self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
+        settled = self._listening_since_ms is None
+        for datagram in woke.frames:
+            if self._receiver.receive(datagram, self.config, settled=settled, votes=self._quorum.votes):
+                self.revision += 1
+
+    def _record_link(self, link: events.LinkChanged, now: int) -> None:
+        was_up = self._health.up(link.interface)
+        has_new_mac = self._health.record_mac(link.interface, link.mac)
+        self._health.record_link(link.interface, up=link.up, carries=link.carries)
+        self._address_plan.record_link(link.interface, now, came_up=link.up and not was_up, has_new_mac=has_new_mac)
+        if link.up != was_up and interface_of(link.interface):
+            self._reachability.forget_restart()
+        self._ports.review_soon()
+        self._record_carrier(now)
+
+    def _record_carrier(self, now: int) -> None:
+        """Treat the end of an isolation like the end of a stall, because a peer may have taken over ([LINK-2])."""
+        up = [link for link in self.config.interfaces if self._health.up(link)]
+        plugged = any(map(interface_of, up))
+        if self._stall_guard.record_carrier(up=bool(up), plugged=plugged, now=now, dead_ms=self.config.dead_ms):
+            self._suspend(now, Reason.SLEPT, spare_linked=True)
+
+    def _configure(self, config: Config, now: int) -> None:
+        before = self.config
+        self.config = config
+        self._configured_ms = now
+        self.revision += 1
+        self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
+        self._address_plan.configure(config)
+        self._sender.configure(config, now)
+        self._names = {MemberId(wire_id(m)): m for m in config.members}
+        self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
+        self._ports.configure(config, now)
+        self._quorum.configure(config, self._peers, self._groups.all, now, first=self._is_first_turn)
+        numbered = config.generation > before.generation
+        held = self._address_plan.maybe_held or ()
+        self._groups.configure(config, held, now, running=self._listening_since_ms is None, numbered=numbered)
+        if self._graceful_leave.begun:
+            self._groups.stop(now, at_once=False)
+
+    # -- 2. check whether this node may go on
+
+    def _stall_reason(self, event: events.Notification, now: int) -> Reason | None:
+        """Return the reason to suspend this node if it has stalled or its lease has ended, and None otherwise."""
+        slept_ms = event.slept_ms if isinstance(event, events.Woke) else 0
+        if self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms):
+            return Reason.SLEPT
+        released = isinstance(event, events.Woke) and event.released
+        if not (released or self._address_plan.lapsed(now + slept_ms)):
+            return None
+        return Reason.SLEPT if self._reachability.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
+
+    def _suspend(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
+        """Suspend all groups and listen again. `spare_linked` skips owners whose address links have a carrier."""
+        self._stall_guard.begin_recovery(self._peers, self.config.dead_ms, now)
+        if not spare_linked:
+            self._address_plan.lease.lapse()
+        self._groups.sleep(now, reason, spare_linked=spare_linked)
+
+    def _end(self) -> tuple[Effect, ...]:
+        """Stop without a leave frame, which peers could not distinguish from a frame of the duplicate member."""
+        self.deadline = NEVER_MS
+        if self._receiver.ending is not Ending.TWIN:
+            return (Stopped(Ending.ROLLED_BACK),)  # the next incarnation adopts the addresses
+        effects: list[Effect] = [Hold({})]
+        if groups_with_services := self._groups.serving():
+            effects.append(Serve(dict.fromkeys(groups_with_services, ())))
+        return (*effects, Stopped(Ending.TWIN))
+
+    # -- 3. apply the timeouts, and count the votes
+
+    def _apply_timeouts(self, turn: _Turn) -> None:
+        """Bring each part up to the present. A part returns True if a decision may depend on its change."""
+        now = turn.now
+        turn.must_decide |= self._stall_guard.wake(now)
+        self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
+        if self._peers.revised:
+            self._peers.revised = False
+            self.revision += 1
+
+        if self._listening_since_ms is not None:
+            timed_out = now - self._listening_since_ms >= self.config.init_dead_ms
+            if timed_out or self._peers.all_members_alive():
+                self._listening_since_ms = None
+                turn.must_decide = True
+
+        if self._reachability.update(self.config, self._health, self._peers, now):
+            self.revision += 1
+            turn.must_decide = True
+        if self._stall_guard.isolated(now, self.config.dead_ms):
+            turn.must_decide |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
+        if self._stall_guard.awake:
+            self._review_ports(turn)
+
+        turn.must_decide |= self._fast_takeover.review(self.config, now)
+        if self._graceful_leave.is_over_time(now):
+            self._groups.stop(now, at_once=True)
+            turn.must_decide = True
+        self._sender.path_change.update(self._peers, now)
+
+    def _review_ports(self, turn: _Turn) -> None:
+        ports_changed = self._ports.update(self.config, self._groups.summary, turn.now)
+        cut_off_changed = self._cut_off.update(self._groups.all, self.config, turn.now)
+        self._address_plan.track_ports(turn.now)
+        self._sender.track_ports(turn.now)
+        if ports_changed or cut_off_changed:
+            self.revision += 1
+            turn.must_decide = True
+
+    def _count_votes(self, turn: _Turn) -> None:
+        """Count the votes for this node's claims, if a quorum rule applies or may just have been configured."""
+        if not (turn.must_decide or self._quorum.votes):
+            return
+        slept = isinstance(turn.event, events.Woke) and (turn.event.slept_ms > 0 or turn.event.released)
+        if self._quorum.update(self._peers, self.config, turn.now, slept=slept, machines=self._groups.all):
+            self._schedule.request_reply(turn.now)
+        if self._quorum.revised(self._peers, self.config, turn.now):
+            self.revision += 1
+        if self._recount(turn.now):
+            turn.must_decide = True
+            turn.has_news = True  # addresses are added only after a frame
+
+    def _recount(self, now: int) -> bool:
+        """Update the votes of each claim. Returns whether one has just reached a quorum."""
+        if not self._quorum.in_force:
+            return False
+        confirmed = self._quorum.count(self._groups.all, self._peers, now)
+        self._groups.summarize()
+        return confirmed
+
+    # -- 4. decide
+
+    def _decide(self, turn: _Turn) -> None:
+        """Make the decisions of all groups, unless they would be the same as last time."""
+        now = turn.now
+        if self._is_first_turn:
+            self._is_first_turn = False
+            turn.effects.append(self._address_plan.first())
+            turn.must_decide = True
+        # A new acknowledgement does not set `Peers.changed`, so a node that waits for one decides in every turn.
+        awaits_ack = self._groups.awaits_ack or not self._stall_guard.awake
+        if self._peers.changed or awaits_ack or now >= self._decide_ms:
+            turn.must_decide = True
+        if not turn.must_decide:
+            return
+
+        self._peers.changed = False
+        self._sender.macs = self._health.macs(self.config)
+        self._address_plan.track_peers(now)
+        outcome = self._groups.decide(self._snapshot(now), self._peers)
+
+        if any(decision.reason is Reason.NO_QUORUM for decision in outcome.decided):
+            self._quorum.record_loss(self._peers)
+        if outcome.report_changed:
+            self.revision += 1
+            if self._stall_guard.awake:
+                self._ports.review_soon()  # their requests depend on who holds the addresses
+        if outcome.send_now:
+            turn.has_news = True
+        if outcome.send_soon:
+            self._schedule.request_reply(now)
+
+        turn.effects += outcome.decided
+        turn.effects += outcome.acquired
+        if to_probe := self._groups.ask_lan(now):
+            turn.effects.append(AskLan(to_probe))
+        turn.effects += self._groups.changed_epochs()
+        self._decide_ms = min([self._groups.deadline_ms(), *self._reachability.due_ms(self.config.init_dead_ms, now)])
+
+    def _snapshot(self, now: int) -> NodeSnapshot:
+        others = [peer for peer in self._peers.table.values() if peer.id in self._peers.members]
+        living = [peer for peer in others if peer.alive]
+        heard = [peer for peer in others if peer.alive or peer.unproved]
+        reconfirmed = self._stall_guard.acknowledged(self._peers)
+        may_reclaim = reconfirmed and self.config.quorum is Quorum.NONE
+        return NodeSnapshot(
+            now=now,
+            me=self._me,
+            config=self.config,
+            names=self._names,
+            listened=self._listening_since_ms is None and reconfirmed,
+            reconfirmed=reconfirmed,
+            awake=self._stall_guard.awake,
+            isolated=self._stall_guard.isolated(now, self.config.dead_ms),
+            heard=bool(heard),
+            acknowledged=all(peer.alive or any(life.acked for life in peer.unproved.values()) for peer in heard),
+            configured_ms=self._configured_ms,
+            may_claim_first=self._reachability.may_claim_first(self.config.init_dead_ms, now),
+            may_claim=self._reachability.may_claim(now),
+            may_resume=self._reachability.may_resume(now),
+            same_generation=all(peer.generation >= self.config.generation for peer in living),
+            dead=frozenset(peer.id for peer in self._peers.table.values() if not peer.alive and not peer.leaving),
+            left=frozenset(peer.id for peer in self._peers.table.values() if peer.leaving),
+            sent=self._peers.sent,
+            held=self._address_plan.held or frozenset(),
+            maybe_held=self._address_plan.maybe_held,
+            relocated=self.relocated,
+            mute=self._reachability.mute,
+            presumed_dead=self._fast_takeover.presumed_dead,
+            reclaimable=self._reachability.reclaimable(now) if may_reclaim else frozenset(),
+            barred=self._fast_takeover.barred,
+            cut_off=self._cut_off.view,
+            voting=self._quorum.votes,
+            quorum_needed=self._quorum.in_force,
+            quorum_possible=self._quorum.possible(self._peers, now),
+            without_voters=frozenset(
+                group_id(g) for g in self.config.groups if not self._quorum.possible(self._peers, now, group_id(g))
+            ),
+        )
+
+    def _update_fast_takeover(self, turn: _Turn) -> None:
+        """Arm or disarm the fast takeover. The peer must learn at once whether it may still use it on this node."""
+        fast = self._fast_takeover
+        consent = fast.consent
+        reported = (fast.state, fast.pinged)
+        fast.update(self.config, turn.now)
+        if (fast.state, fast.pinged) != reported:
+            self.revision += 1
+        if fast.consent is not consent:
+            turn.has_news = True
+
+    # -- 5. send
+
+    def _send(self, turn: _Turn) -> None:
+        """Send a frame if one is due. A peer that is late, or misses pings, is asked for a sign of life."""
+        is_request = turn.now >= self._sender.request_ms
+        if isinstance(turn.event, events.EchoesMissed):
+            is_request |= self._fast_takeover.doubt(turn.now, first=turn.event.first)
+        turn.effects += self._sender.frame_if_due(turn.now, has_news=turn.has_news, is_request=is_request)
+
+    # -- 6. act
+
+    def _act(self, turn: _Turn) -> None:
+        """Add the effects on addresses, neighbors, host services and the witness."""
+        now = turn.now
+        removal = self._address_plan.removal() if turn.must_decide else None
+        if removal is not None:
+            turn.effects.insert(0, removal)  # before the frame that reports the release
+        else:
+            turn.effects += self._address_plan.top_up(now)
+
+        turn.effects += self._address_plan.announcements(now)
+        if self._stall_guard.awake:
+            turn.effects += self._ports.requests(now)
+        if self._cut_off.is_due(now):
+            turn.effects += self._cut_off.announcements(self._groups.all, self.served(now), self.config, now)
+
+        if turn.must_decide:
+            turn.effects += self._groups.changed_requests()
+        if self._graceful_leave.begun:
+            self._continue_leaving(turn)
+        if self._quorum.votes and (request := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
+            turn.effects.append(request)
+
+    def _continue_leaving(self, turn: _Turn) -> None:
+        """Send the final frames once the groups are released or the time is up, and then stop ([SEND-5])."""
+        busy = any(machine.busy for machine in self._groups.all)
+        if self._graceful_leave.take_leave_frame(busy=busy, now=turn.now):
+            if not busy and (returned_vote := self._quorum.leave(self.config)):
+                turn.effects.append(returned_vote)
+            turn.effects += self._sender.frame_if_due(turn.now, has_news=True)
+        if self._graceful_leave.over:
+            turn.effects.append(Stopped())
+
+    def _next_deadline(self, now: int) -> int:
+        """Return the earliest future time at which a part needs a turn. Parts may also list times that have passed."""
+        due = [self._decide_ms]
+        due += self._sender.due_ms()
+        due += self._address_plan.due_ms()
+        due += self._stall_guard.due_ms(self.config.dead_ms)
+        due += self._ports.due_ms()
+        due += self._cut_off.due_ms()
+        due += self._graceful_leave.due_ms()
+        due += self._fast_takeover.due_ms()
+        due += self._quorum.due_ms(self.config)
+        if self._listening_since_ms is not None:
+            due.append(self._listening_since_ms + self.config.init_dead_ms)
+        if self._stall_guard.awake:
+            due.append(self._peers.judge_ms)
+        first_ms = min(due)
+        return first_ms if first_ms > now else min(at_ms for at_ms in due if at_ms > now)
+
+    # -- after the turn: the result of `Send`
+
+    def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
+        """Renew the addresses after a frame was sent. If sending failed, renew them only if no peer is alive."""
+        if self._sender.path_change.proving:  # a test frame renews nothing, because members on the old links miss it
+            self._sender.path_change.proving = False
+            return ()
+        if accepted != self._reachability.accepted:
+            self._reachability.accepted = accepted
+            self._decide_ms = now + 1  # as soon as possible: a deadline must be in the future
+            self._schedule.failing_since_ms = now
+        if not accepted and self._peers.living():
+            return self._send_failed(now)
+
+        lease = self._address_plan.lease
+        if accepted:
+            lease.frame_sent(now, self.config.dead_ms)
+        lease.limit_ms = now + self._stall_limit_ms if self.config.quiet else NEVER_MS
+        self._recount(now)
+        effects: tuple[Effect, ...] = self._address_plan.renewal(now)
+        if effects:  # an announcement may wait for this renewal after a stall or restart
+            effects += tuple(self._address_plan.announcements(now))
+        self.deadline = self._next_deadline(now)
+        return effects
+
+    def _send_failed(self, now: int) -> tuple[Effect, ...]:
+        """Retry a failed send ([SEND-8]), and remove quiet addresses before a peer takes over ([LEASE-13])."""
+        lease = self._address_plan.lease
+        if now < lease.end_ms and self._groups.summary.renews:
+            self._schedule.retry(now)
+            self._schedule.send_by(lease.end_ms)
+        elif now < lease.limit_ms:
+            self._schedule.send_by(lease.limit_ms)
+        self.deadline = self._next_deadline(now)
+        return self._address_plan.withdrawal() if now >= lease.limit_ms else ()
+
+    # -- queries of the daemon, which change nothing
 
     def may_hold(self, now: int) -> bool:
         """Whether this node may add, renew and announce addresses now ([LEASE-5])."""
@@ -169,7 +581,7 @@ class Node:
     @property
     def former_links_unused(self) -> bool:
         """Whether all members have stopped using the old links, so that these can be closed ([SKEW-9])."""
-        return self._path_change.over
+        return self._sender.path_change.over
 
     @property
     def alone(self) -> bool:
@@ -251,12 +663,15 @@ class Node:
                 for (link, member), problem in self._ports.problems.items()
                 if member in self._names
             },
-            damaged_ports={group.name: self._damaged_ports(group) for group in self.config.my_groups},
+            damaged_ports={
+                group.name: reports.damaged_ports(group, self._health, self._ports, self._cut_off)
+                for group in self.config.my_groups
+            },
             unstable_ports=frozenset(name for name, port in self._health.ports.items() if name and port.is_unstable),
             cut_off=self._cut_off.is_cut_off,
             mute=self._reachability.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
-            checks={g.name: self._checks(g) for g in self.config.my_groups if g.checks or g.has_objects},
+            checks=reports.checks(self.config, self._health, self._groups),
             quorum=self._quorum.shown,
             fast_takeover=self.fast_takeover() if self.config.fast_takeover_ms else None,
         )
@@ -267,8 +682,7 @@ class Node:
 
     def owns(self, group: str) -> bool:
         """Return whether this member claims a group."""
-        machine = self._groups.get(group)
-        return machine is not None and machine.state in OWNING
+        return self.state(group) in OWNING
 
     def digests(self) -> dict[str, int]:
         """Return the `Config.digest` of this member, and that in each peer's latest frame; 0 if it has stated none."""
@@ -277,501 +691,9 @@ class Node:
             for member, name in self._names.items()
             if member in self._peers.table
         }
-        return stated | {self.config.me: self._digest}
+        return stated | {self.config.me: self._sender.digest}
 
     def fast_takeover(self) -> FastTakeoverReport:
         """Return whether the fast takeover is armed, and which member must be pinged."""
         fast = self._fast_takeover
         return FastTakeoverReport(fast.state, self._names.get(fast.pinged or NOBODY), fast.false_takeover)
-
-    def _damaged_ports(self, group: Group) -> tuple[str, ...]:
-        ports = {name: port for name, port in self._health.ports_of(group).items() if name and self._health.up(name)}
-        deaf = () if self._cut_off.view.ceded.isdisjoint(group.addresses) else self._ports.heartbeat_lans
-        return tuple(name for name, port in ports.items() if port.is_faulty or name in deaf)
-
-    def _checks(self, group: Group) -> dict[str, bool | None]:
-        machine = self._groups.get(group.name)
-        return self._health.checks.of(group) | (machine.forwarding.results if machine else {})
-
-    # -- events
-
-    def _handle(self, event: events.Notification, now: int) -> bool:
-        """Process one event. Returns whether a decision may depend on the event. Frames set `Peers.changed` instead."""
-        match event:
-            case events.Woke():
-                if event.released:
-                    self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
-                for datagram in event.frames:
-                    self._receive(datagram)
-                return False
-            case events.NeighborsReplied():
-                self._ports.record(event, now)
-                return False
-            case events.AddressUsed():
-                self._cut_off.record(event, self.config, now)
-                return False
-            case events.EchoesMissed():
-                return False
-            case events.EchoesStopped():
-                if self._stall_guard.awake and self._reachability.accepted:
-                    self._fast_takeover.judge_silence(now)
-            case events.EchoesChanged(state):
-                self._fast_takeover.echoes = state
-            case events.Listing(active):
-                self._fast_takeover.listing = active
-            case events.Held():
-                self._record_held(event, now)
-            case events.LinkChanged(interface, up, carries, mac):
-                if self._health.record_mac(interface, mac):
-                    self._groups.announce_on(interface, now, self.config.announce_count)
-                    self._address_plan.repeats.begin([interface], self.config, now)
-                if up and not self._health.up(interface):
-                    self._address_plan.repeats.begin([interface], self.config, now)
-                if up != self._health.up(interface) and interface_of(interface):
-                    self._reachability.forget_restart()
-                self._health.record_link(interface, up=up, carries=carries)
-                self._ports.review_soon()
-                self._record_carrier(now)
-            case events.ConflictEnded(address):
-                self._address_plan.repeats.begin([address.interface], self.config, now)
-            case events.Occupied(addresses):
-                self._health.occupied = addresses
-            case events.LanAnswered(asked, taken):
-                unasked = {address for address in asked if not self._health.up(address.interface)}
-                for machine in self._groups.all:
-                    machine.record_probe(asked, taken | unasked)
-                    machine.record_kernel_result(self._address_plan.held or frozenset())
-            case events.Monitored(reachable):
-                self._health.monitors = dict(reachable)
-            case events.Checked(results):
-                self._health.checks.report(results)
-            case events.Rechecked(group, number):
-                self._health.checks.rechecked[group] = number
-            case events.Unprepared(groups):
-                self._health.unprepared = groups
-            case events.ObjectsRejected(groups):
-                self._health.checks.refused = groups
-            case events.InSync(groups):
-                self._health.in_sync = groups
-            case events.GatewaysChecked(gateways):
-                self._health.gateways = gateways
-            case events.Served(group, state, message):
-                if (serving := self._groups.get(group)) is not None:
-                    serving.served(state, message, now)
-            case events.Forced(command, group, override):
-                for machine in self._groups.all:
-                    if group in (None, machine.group.name):
-                        machine.force(command, now, self.config.keepalive_ms, override=override)
-            case events.Restarted(groups):
-                self._reachability.record_restart(groups, now + self.config.dead_ms)
-            case events.Configured(config):
-                self._configure(config, now)
-                self._record_carrier(now)
-            case events.Hinted(hints):
-                self._groups.hint(hints, self.config.me, now)
-            case events.WitnessAnswered():
-                self._quorum.witness.answered(event, now)
-            case events.Stopping():
-                self._graceful_leave.begin(now)
-                self._groups.stop(now, at_once=False)
-            case _:
-                assert_never(event)
-        self.revision += 1
-        return True
-
-    def _receive(self, datagram: events.Datagram) -> None:
-        frame = wire.unseal(datagram.data, self.config.cluster_id, self.config.keyring)
-        if isinstance(frame, Drop):
-            self.drops[frame] += 1 + datagram.copies
-            return
-        if datagram.copies:
-            self.drops[Drop.OLD] += datagram.copies
-        peer = self._peers.table.get(frame.sender)
-        before = (peer.alive, peer.incarnation, peer.leaving) if peer else None
-        newest = peer.newest if peer else 0
-        link = self._link_of(datagram.interface)
-        drop = self._peers.take(frame, datagram.at_ms, link, dead_ms=self.config.dead_ms)
-        peer = self._peers.table.get(frame.sender)
-        after = (peer.alive, peer.incarnation, peer.leaving) if peer else None
-        if before != after:
-            self.revision += 1
-        if drop is None:
-            here = interface_of(datagram.interface)
-            if peer is not None and frame.link == link and peer.sources.get(here, "") != datagram.source:
-                peer.sources[here] = datagram.source
-                self.revision += 1
-            if frame.reply_requested or before != after:
-                self._schedule.request_reply(datagram.at_ms)
-            if frame.sequence > newest and self._joins_peer(frame, datagram.at_ms):
-                self._schedule.send_by(datagram.at_ms)
-        else:
-            self.drops[drop] += 1
-            if drop in (Drop.UNPROVED, Drop.OWN_NAME):
-                self._schedule.request_reply(datagram.at_ms)
-            if drop is Drop.NEVER_SENT:
-                self._ending = Ending.ROLLED_BACK
-        duplicate = self._peers.duplicate
-        settled = self._listening_since_ms is None
-        if duplicate is not None and (duplicate.settled, duplicate.incarnation) > (settled, self._peers.incarnation):
-            self._ending = Ending.TWIN
-
-    def _joins_peer(self, frame: wire.Frame, at_ms: int) -> bool:
-        """Whether to send the next heartbeat right after this frame of the peer, to save a wake-up ([SEND-6])."""
-        if len(self._peers.members) != 1 or self._quorum.votes or self.config.former:
-            return False
-        half_ms = self.config.keepalive_ms // 2
-        # Ignore a frame that the peer sent right after this node's frame, or both would send once per round trip.
-        return at_ms - self._schedule.last_ms > half_ms and all(entry.age_ms > half_ms for entry in frame.peers)
-
-    def _record_held(self, held: events.Held, now: int) -> None:
-        before = self._address_plan.held or frozenset()
-        first = self._address_plan.held is None
-        self._address_plan.record(held)
-        addresses = {address.scoped for address in held.addresses}
-        for machine in self._groups.all:
-            machine.first_use.held(addresses)
-            machine.record_kernel_result(held.addresses | held.failed.keys())
-            if first:
-                machine.record_leftovers(held.left_ms, now, quiet=self.config.quiet)
-            for address in held.failed.keys() & machine.relocated.keys():
-                machine.release_relocated(address)
-            if rejected := held.failed.keys() & machine.wanted:
-                machine.record_rejected(rejected, self._health.down(machine.group), now)
-            if not (held.added | (held.addresses - before)).isdisjoint(machine.announced):
-                machine.addresses_added(now, self.config.announce_count)
-                # What caused a takeover, or broke a port, may also have disturbed the switches.
-                if machine.accepted is None or machine.reason is Reason.PORT_FAILED:
-                    interfaces = [address.interface for address in machine.announced]
-                    self._address_plan.repeats.restart(interfaces, self.config, now)
-
-    def _record_carrier(self, now: int) -> None:
-        up = [link for link in self.config.interfaces if self._health.up(link)]
-        plugged = any(map(interface_of, up))
-        if self._stall_guard.record_carrier(up=bool(up), plugged=plugged, now=now, dead_ms=self.config.dead_ms):
-            self._suspend(now, Reason.SLEPT, spare_linked=True)
-
-    def _configure(self, config: Config, now: int) -> None:
-        before = self.config
-        self.config = config
-        self._configured_ms = now
-        self.revision += 1
-        self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
-        self._address_plan.lease.outdate()
-        self._path_change.configure(config, now)
-        self._names = {MemberId(wire_id(m)): m for m in config.members}
-        self._digest = config.digest
-        self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
-        self._ports.configure(config, now)
-        self._quorum.configure(config, self._peers, self._groups.all, now, first=self._first)
-        numbered = config.generation > before.generation
-        held = self._address_plan.maybe_held or ()
-        self._groups.configure(config, held, now, running=self._listening_since_ms is None, numbered=numbered)
-        if self._graceful_leave.begun:
-            self._groups.stop(now, at_once=False)
-        # Send a frame now, because the timeouts of the guardian and the fence start at the last frame, which may be too
-        # old for the new limits ([SKEW-13]). Edited routes, rules and macvlans also wait for the next frame.
-        if _lease_settings(config) != _lease_settings(before) or _objects(config) != _objects(before):
-            self._schedule.next_ms = now
-
-    # -- timeouts of this node and its peers
-
-    def _stall_reason(self, event: events.Notification, now: int) -> Reason | None:
-        """Return the reason to suspend this node if it has stalled or its lease has ended, and None otherwise."""
-        slept_ms = event.slept_ms if isinstance(event, events.Woke) else 0
-        if self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms):
-            return Reason.SLEPT
-        released = isinstance(event, events.Woke) and event.released
-        if not (released or self._address_plan.lapsed(self._groups.all, now + slept_ms)):
-            return None
-        return Reason.SLEPT if self._reachability.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
-
-    def _suspend(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
-        """Suspend all groups and listen again. `spare_linked` skips owners whose address links have a carrier."""
-        self._stall_guard.begin_recovery(self._peers, self.config.dead_ms, now)
-        if not spare_linked:
-            self._address_plan.lease.lapse()
-        self._groups.sleep(now, reason, spare_linked=spare_linked)
-
-    def _judge(self, now: int) -> bool:
-        """Apply the timeouts of this node and its peers. Returns whether this node's own state has changed."""
-        changed = self._stall_guard.wake(now)
-        self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
-        self.revision += self._peers.revised
-        self._peers.revised = False
-        if self._listening_since_ms is not None:
-            timed_out = now - self._listening_since_ms >= self.config.init_dead_ms
-            if timed_out or self._peers.all_members_alive():
-                self._listening_since_ms = None
-                changed = True
-        contact_changed = self._reachability.update(self.config, self._health, self._peers, now)
-        self.revision += contact_changed
-        if self._stall_guard.isolated(now, self.config.dead_ms):
-            changed |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
-        if self._stall_guard.awake and self._review_ports(now):
-            self.revision += 1
-            changed = True
-        changed |= self._fast_takeover.review(self.config, now)
-        if self._graceful_leave.is_over_time(now):
-            self._groups.stop(now, at_once=True)
-            changed = True
-        return changed or contact_changed
-
-    def _review_ports(self, now: int) -> bool:
-        """Returns whether a decision may depend on the result."""
-        doubted = [name for name, port in self._health.ports.items() if port.is_doubted]
-        changed = self._ports.update(self.config, self._groups.summary, now)
-        for name in doubted:
-            if name in self._health.ports and not self._health.ports[name].is_doubted:
-                self._address_plan.repeats.begin([name], self.config, now)  # it may have lost announcements, too
-        changed |= self._cut_off.update(self._groups.all, self.config, now)
-        before = self._stated_ports
-        self._stated_ports = (self._ports.reports, self._cut_off.is_cut_off)
-        if self._stated_ports != before and self._ports.heard:
-            self._schedule.request_reply(now)
-        return changed
-
-    def _update_fast_takeover(self, now: int) -> bool:
-        """Arm or disarm the fast takeover. Returns whether the peer must be notified at once."""
-        fast = self._fast_takeover
-        consent = fast.consent
-        shown = (fast.state, fast.pinged)
-        fast.update(self.config, now)
-        self.revision += (fast.state, fast.pinged) != shown
-        return fast.consent is not consent
-
-    def _count_votes(self, event: events.Notification, now: int) -> bool:
-        """Count the votes for this node's claims. Returns whether one of them has just reached a quorum."""
-        slept = isinstance(event, events.Woke) and (event.slept_ms > 0 or event.released)
-        if self._quorum.update(self._peers, self.config, now, slept=slept, machines=self._groups.all):
-            self._schedule.request_reply(now)
-        self.revision += self._quorum.revised(self._peers, self.config, now)
-        return self._quorum.in_force and self._recount(now)
-
-    def _recount(self, now: int) -> bool:
-        confirmed = self._quorum.count(self._groups.all, self._peers, now)
-        self._groups.summarize()
-        return confirmed
-
-    # -- decisions
-
-    def _snapshot(self, now: int) -> NodeSnapshot:
-        others = [p for p in self._peers.table.values() if p.id in self._peers.members]
-        living = [p for p in others if p.alive]
-        heard = [p for p in others if p.alive or p.unproved]
-        reconfirmed = self._stall_guard.acknowledged(self._peers)
-        may_reclaim = reconfirmed and self.config.quorum is Quorum.NONE
-        return NodeSnapshot(
-            now=now,
-            me=self._me,
-            config=self.config,
-            names=self._names,
-            listened=self._listening_since_ms is None and reconfirmed,
-            reconfirmed=reconfirmed,
-            awake=self._stall_guard.awake,
-            isolated=self._stall_guard.isolated(now, self.config.dead_ms),
-            heard=bool(heard),
-            acknowledged=all(p.alive or any(life.acked for life in p.unproved.values()) for p in heard),
-            configured_ms=self._configured_ms,
-            may_claim_first=self._reachability.may_claim_first(self.config.init_dead_ms, now),
-            may_claim=self._reachability.may_claim(now),
-            may_resume=self._reachability.may_resume(now),
-            same_generation=all(p.generation >= self.config.generation for p in living),
-            dead=frozenset(p.id for p in self._peers.table.values() if not p.alive and not p.leaving),
-            left=frozenset(p.id for p in self._peers.table.values() if p.leaving),
-            sent=self._peers.sent,
-            held=self._address_plan.held or frozenset(),
-            maybe_held=self._address_plan.maybe_held,
-            relocated=self.relocated,
-            mute=self._reachability.mute,
-            presumed_dead=self._fast_takeover.presumed_dead,
-            reclaimable=self._reachability.reclaimable(now) if may_reclaim else frozenset(),
-            barred=self._fast_takeover.barred,
-            cut_off=self._cut_off.view,
-            voting=self._quorum.votes,
-            quorum_needed=self._quorum.in_force,
-            quorum_possible=self._quorum.possible(self._peers, now),
-            without_voters=frozenset(
-                group_id(g) for g in self.config.groups if not self._quorum.possible(self._peers, now, group_id(g))
-            ),
-        )
-
-    def _decide(self, now: int, out: list[Effect]) -> bool:
-        """Make the decisions of all groups. Returns whether a frame must be sent at once."""
-        self._peers.changed = False
-        self._macs = self._health.macs(self.config)
-        self._address_plan.repeats.track_peers(self._peers, self.config, now)
-        outcome = self._groups.decide(self._snapshot(now), self._peers)
-        out.extend(outcome.decided)
-        out.extend(outcome.acquired)
-        if any(d.reason is Reason.NO_QUORUM for d in outcome.decided):
-            self._quorum.record_loss(self._peers)
-        self.revision += outcome.moved
-        if outcome.moved and self._stall_guard.awake:  # the requests depend on who holds the addresses
-            self._ports.review_soon()
-        if outcome.soon:
-            self._schedule.request_reply(now)
-        asked = self._groups.ask_lan(now)
-        out.extend([AskLan(asked)] if asked else [])
-        self._decide_ms = self._groups.deadline_ms()
-        self._decide_ms = min([self._decide_ms, *self._reachability.due_ms(self.config.init_dead_ms, now)])
-        out += self._groups.changed_epochs()
-        return outcome.news
-
-    # -- effects
-
-    def _send_if_due(self, now: int, out: list[Effect], *, news: bool, asks: bool = False) -> None:
-        """Send a frame if there is `news` or a frame is due. If `asks` is true, the frame requests a reply."""
-        reply = self._schedule.take_reply(now)
-        self._path_change.proving = False
-        if not (news or reply or now >= self._schedule.next_ms):
-            if now < self._path_change.due_ms or self._graceful_leave.begun:
-                return
-            self._path_change.proving = True
-        # A reply does not request a reply, or two nodes would answer each other endlessly. A test frame on the new
-        # links does request a reply, because peers acknowledge only the newest frame.
-        waits = self._path_change.proving or not self._stall_guard.awake or self._groups.summary.wants_reply
-        waits |= self._fast_takeover.unsettled
-        wants_reply = (waits and not reply) or self._quorum.wants_reply(self._groups.all, self._peers, self.config, now)
-        first = self._peers.sent.newest + 1
-        out.append(self._frame(now, reply_requested=wants_reply or asks))
-        self._path_change.sent(first, self._peers.sent.newest, now, proof=self._path_change.proving)
-
-    def _frame(self, now: int, *, reply_requested: bool) -> Send:
-        """Return the next frame, and schedule the following frame."""
-        send, newest = frame_builder.frame(
-            self.config,
-            self._peers,
-            self._groups.entries.values(),
-            now,
-            node=wire.NodeOptions(self._macs, self._ports.reports, self._digest),
-            cut_off=self._cut_off.is_cut_off,
-            leaving=self._graceful_leave.begun,
-            reply_requested=reply_requested,
-            former=self._path_change.uses_old_links and not self._path_change.proving,
-            votes=self._quorum.promise(now),
-            consent=self._fast_takeover.consent,
-        )
-        if newest > SEQUENCE_MAX:
-            self._ending = Ending.ROLLED_BACK
-        self._peers.sent.sent(newest, now, self.config.dead_ms)
-        if self._path_change.proving:
-            return Send(send.datagrams, proof=True)
-        self._schedule.last_ms = now
-        gap_ms = self.config.keepalive_ms
-        if self._fast_takeover.unsettled:
-            gap_ms = min(CLAIM_GAP_MS, gap_ms)
-        elif self._groups.summary.fast_frames:
-            gap_ms = min(RESEND_MS, gap_ms)
-        self._schedule.next_ms = now + gap_ms
-        return send
-
-    def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
-        """Renew the addresses after a frame was sent. If sending failed, renew them only if no peer is alive."""
-        if self._path_change.proving:  # a test frame renews nothing, because members on the old links miss it
-            self._path_change.proving = False
-            return ()
-        lease = self._address_plan.lease
-        failed = not accepted and bool(self._peers.living())
-        if accepted != self._reachability.accepted:
-            self._reachability.accepted = accepted
-            self._decide_ms = now + 1
-            self._schedule.failing_since_ms = now
-        if failed:
-            return self._send_failed(now)
-        if accepted:
-            lease.frame_sent(now, self.config.dead_ms)
-        lease.limit_ms = now + self._stall_limit_ms if self.config.quiet else NEVER_MS
-        if self._quorum.in_force:
-            self._recount(now)
-        out: tuple[Effect, ...] = self._address_plan.renewal(self._groups, self.config, now)
-        if out:  # an announcement may wait for this renewal after a stall or restart
-            out += tuple(self._announcements(now))
-        self.deadline = self._next_deadline(now)
-        return out
-
-    def _send_failed(self, now: int) -> tuple[Effect, ...]:
-        """Retry a failed send ([SEND-8]), and remove quiet addresses before a peer takes over ([LEASE-13])."""
-        lease = self._address_plan.lease
-        if now < lease.end_ms and self._groups.summary.renews:
-            self._schedule.retry(now)
-            self._schedule.send_by(lease.end_ms)
-        elif now < lease.limit_ms:
-            self._schedule.send_by(lease.limit_ms)
-        self.deadline = self._next_deadline(now)
-        return self._address_plan.withdrawal() if now >= lease.limit_ms else ()
-
-    def _act(self, now: int, out: list[Effect], *, decided: bool) -> None:
-        """Add the effects on addresses, announcements and services. `decided` is true after group decisions."""
-        lease = self._address_plan.lease
-        removal = self._address_plan.removal(self._groups.all) if decided else None
-        if removal is not None:
-            out.insert(0, removal)  # before the frame that reports the release
-        elif 0 < lease.top_up_ms <= now and lease.may_top_up(now, self.config.keepalive_ms, not self._peers.living()):
-            out += self._address_plan.renewal(self._groups, self.config, now)
-        out += self._announcements(now)
-        if self._stall_guard.awake:
-            out += self._ports.requests(now)
-        if self._cut_off.is_due(now):
-            out += self._cut_off.announcements(self._groups.all, self.served(now), self.config, now)
-        if decided:
-            out += self._groups.changed_requests()
-        if self._graceful_leave.begun:
-            self._leave(now, out)
-
-    def _announcements(self, now: int) -> Iterator[Effect]:
-        for effect in self._address_plan.announcements(self._groups, self.config, now):
-            if not isinstance(effect, AnnounceAgain):
-                yield effect
-                continue
-            muted = self._cut_off.muted(self._groups.all, self.config)
-            if addresses := tuple(address for address in effect.addresses if address not in muted):
-                yield AnnounceAgain(addresses)
-
-    def _leave(self, now: int, out: list[Effect]) -> None:
-        busy = any(m.busy for m in self._groups.all)
-        if self._graceful_leave.take_leave_frame(busy=busy, now=now):
-            returned = None if busy else self._quorum.leave(self.config)
-            out.extend([] if returned is None else [returned])
-            self._send_if_due(now, out, news=True)
-        if self._graceful_leave.over:
-            out.append(Stopped())
-
-    def _end(self, ending: Ending) -> tuple[Effect, ...]:
-        """Stop without a leave frame, which peers could not distinguish from a frame of the duplicate member."""
-        if ending is Ending.ROLLED_BACK:
-            return (Stopped(ending),)  # the next incarnation adopts the addresses
-        serving = dict.fromkeys(self._groups.serving(), ())
-        return (Hold({}), *([Serve(serving)] if serving else []), Stopped(ending))
-
-    # -- deadlines
-
-    def _next_deadline(self, now: int) -> int:
-        due = [self._schedule.next_ms, self._schedule.reply_ms, self._decide_ms, self._path_change.due_ms]
-        due.append(late_peers.request_ms(self._peers, self.config, self._schedule.last_ms))
-        due += self._groups.summary.announce_ms
-        due += self._address_plan.repeats.due_ms()
-        due += self._stall_guard.due_ms(self.config.dead_ms)
-        due += self._ports.due_ms()
-        due += self._cut_off.due_ms()
-        due += self._graceful_leave.due_ms()
-        due += self._fast_takeover.due_ms()
-        due += self._quorum.due_ms(self.config)
-        if self._listening_since_ms is not None:
-            due.append(self._listening_since_ms + self.config.init_dead_ms)
-        if self._stall_guard.awake:
-            due.append(self._peers.judge_ms)
-        if self._address_plan.lease.end_ms and self._groups.summary.renews:
-            due.append(self._address_plan.lease.top_up_ms)
-        first_ms = min(due)
-        return first_ms if first_ms > now else min(d for d in due if d > now)
-
-    def _link_of(self, interface: LinkName) -> int:
-        return self.config.interfaces.index(interface) if interface in self.config.interfaces else -1
-
-
-def _lease_settings(config: Config) -> tuple[object, ...]:
-    return config.keepalive_ms, config.dead_ms, config.fence, config.quiet
-
-
-def _objects(config: Config) -> dict[str, object]:
-    return {group.name: (group.objects, group.macvlans) for group in config.groups if group.has_objects}

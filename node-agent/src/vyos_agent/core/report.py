@@ -8,15 +8,19 @@ from typing import NamedTuple
 
 import msgspec
 
+from vyos_agent.core.cut_off import CutOff
 from vyos_agent.core.election import ranking
+from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.fast_takeover import FalseTakeover
+from vyos_agent.core.groups import Groups
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, placeholder_name, rank_of, wire_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.agent.control_protocol import CandidateReport, HandoverReport
 from vyos_api.agent.node_config import Address, Group
@@ -146,6 +150,25 @@ def peers(config: Config, table: Peers) -> tuple[PeerReport, ...]:
     """Return a report for every other member of the configuration."""
     others = [name for name in config.members if name != config.me]
     return tuple(_peer(name, table.table[MemberId(wire_id(name))], config.interfaces) for name in others)
+
+
+def damaged_ports(group: Group, health: LocalHealth, ports: Ports, cut_off: CutOff) -> tuple[str, ...]:
+    """Return the interfaces of a group that have a carrier, but do not work."""
+    with_carrier = {name: port for name, port in health.ports_of(group).items() if name and health.up(name)}
+    # This member cedes addresses only to a peer that it does not hear, so its heartbeat ports count as deaf.
+    deaf = () if cut_off.view.ceded.isdisjoint(group.addresses) else ports.heartbeat_lans
+    return tuple(name for name, port in with_carrier.items() if port.is_faulty or name in deaf)
+
+
+def checks(config: Config, health: LocalHealth, machines: Groups) -> dict[str, dict[str, bool | None]]:
+    """Return the value of `NodeReport.checks`. It includes the forwarding checks that standbys run on this node."""
+    results = {}
+    for group in config.my_groups:
+        if group.checks or group.has_objects:
+            machine = machines.get(group.name)
+            forwarding = machine.forwarding.results if machine else {}
+            results[group.name] = health.checks.of(group) | forwarding
+    return results
 
 
 def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address]) -> CoreGroupReport:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from typing import NamedTuple, assert_never
 
+from vyos_agent.core import events
 from vyos_agent.core.election.health_checks import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
 from vyos_agent.core.events import GatewayHealth
@@ -59,6 +60,28 @@ class LocalHealth:
         self.checks = CheckResults()
         self.gateways: Mapping[str, GatewayHealth] = {}
         self.ports: Mapping[str | None, PortHealth] = {}
+
+    def record(self, event: events.LocalFinding) -> None:
+        """Store a finding of the daemon in place of the previous one."""
+        match event:
+            case events.Occupied(addresses):
+                self.occupied = addresses
+            case events.Monitored(reachable):
+                self.monitors = dict(reachable)
+            case events.Checked(results):
+                self.checks.report(results)
+            case events.Rechecked(group, number):
+                self.checks.rechecked[group] = number
+            case events.Unprepared(groups):
+                self.unprepared = groups
+            case events.ObjectsRejected(groups):
+                self.checks.refused = groups
+            case events.InSync(groups):
+                self.in_sync = groups
+            case events.GatewaysChecked(gateways):
+                self.gateways = gateways
+            case _:
+                assert_never(event)
 
     def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
         """Record an interface's carrier. `carries` says whether it can send a heartbeat, and defaults to `up`."""
