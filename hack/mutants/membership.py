@@ -116,7 +116,7 @@ MEMBERSHIP = (
     Mutant(
         "copied-frames-prove-a-link",
         "a frame that was copied to another link does not make that link count as working",
-        "_record_link",
+        "Peers._record_link",
         "frame.link == link",
         "True",
         _B + "test_copied_frame_can_make_another_link_look_healthy",

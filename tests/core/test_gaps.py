@@ -25,11 +25,11 @@ class Receiver(Lab):
 
     def counted(self, name: str = "b") -> dict[int | None, int]:
         """Return the counts that are not 0, by upper bound in ms. None is the bucket above the last bound."""
-        counts = self.node.gaps()[name].counts
+        counts = self.node.members.gaps()[name].counts
         return {bound: n for bound, n in zip((*BOUNDS_MS, None), counts, strict=True) if n}
 
     def sum_ms(self) -> int:
-        return self.node.gaps()["b"].sum_ms
+        return self.node.members.gaps()["b"].sum_ms
 
 
 def living_peer(receiver: Receiver) -> ScriptedPeer:
@@ -132,7 +132,7 @@ def test_gaps_of_removed_peers_are_deleted() -> None:
     counted = receiver.counted("b")
     assert counted.keys() == receiver.counted("c").keys() == {750}
     receiver.feed(Configured(config(groups=[group(members="abd")], generation=2)))
-    assert receiver.node.gaps().keys() == {"b", "d"}
+    assert receiver.node.members.gaps().keys() == {"b", "d"}
     assert receiver.counted("b") == counted
     assert receiver.counted("d") == {}
     receiver.feed(Configured(config(groups=[group(members="abc")], generation=3)))

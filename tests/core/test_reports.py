@@ -100,15 +100,15 @@ def test_time_of_the_last_frame() -> None:
     lab, (b, c) = owning(names="bc")
     b.stop_sending().send_frame()
     at = lab.now
-    assert not lab.node.alone
-    assert lab.node.last_heard_ms("b") == at
-    assert lab.node.last_heard_ms("stranger") is None
+    assert not lab.node.members.alone
+    assert lab.node.members.last_heard_ms("b") == at
+    assert lab.node.members.last_heard_ms("stranger") is None
     b.leaving = True
     b.send_frame()
-    assert not lab.node.alone, "c is alive"
+    assert not lab.node.members.alone, "c is alive"
     c.stop_sending()
     lab.run(D + K)
-    assert lab.node.alone
+    assert lab.node.members.alone
 
 
 def test_address_has_the_format_of_vyos() -> None:

@@ -301,7 +301,7 @@ def never_heard_old_owner(world: World, host: Host, group: str) -> bool:
     owned_ms = [at for at, d in world.hosts[former].decisions if d.group == group and d.before in OWNING]
     differs = world.hosts[former].config.generation != host.config.generation
     other_configuration = differs or (bool(owned_ms) and world.quiet.same_ms >= owned_ms[-1])
-    return started_later or other_configuration or host.node.last_heard_ms(former) is None
+    return started_later or other_configuration or host.node.members.last_heard_ms(former) is None
 
 
 def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:

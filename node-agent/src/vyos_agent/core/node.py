@@ -48,8 +48,7 @@ from vyos_agent.core.fast_takeover import FastTakeover
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
-from vyos_agent.core.membership.gaps import GapHistogram
-from vyos_agent.core.membership.peer import FOREVER_AGO
+from vyos_agent.core.members import MemberDirectory
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.receiver import HeartbeatReceiver
 from vyos_agent.core.membership.send_schedule import SendSchedule
@@ -61,7 +60,6 @@ from vyos_agent.core.model import (
     MemberId,
     group_id,
     interface_of,
-    placeholder_name,
     wire_id,
 )
 from vyos_agent.core.ports.ports import Ports
@@ -116,6 +114,7 @@ class Node:
         self._quorum = QuorumRule(self._me, incarnation, now)
         self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
         self._decide_ms = now
+        """When the next decision is due, even if no input changes."""
 
         # What this node receives, sends and holds.
         self._schedule = SendSchedule(now)
@@ -135,6 +134,8 @@ class Node:
             self._graceful_leave,
         )
         self._address_plan = AddressPlan(config, self._groups, self._peers, self._health, self._cut_off)
+
+        self.members = MemberDirectory(self._peers, self._groups)
         self._configure(config, now)
 
     def step(self, event: events.Event, now: int) -> tuple[Effect, ...]:
@@ -249,8 +250,8 @@ class Node:
         self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
         self._address_plan.configure(config)
         self._sender.configure(config, now)
-        self._names = {MemberId(wire_id(m)): m for m in config.members}
-        self._peers.configure(frozenset(self._names), now, frozenset(group_id(g) for g in config.groups))
+        self.members.configure(config)
+        self._peers.configure(frozenset(self.members.names), now, frozenset(group_id(group) for group in config.groups))
         self._ports.configure(config, now)
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._is_first_turn)
         numbered = config.generation > before.generation
@@ -398,13 +399,13 @@ class Node:
             now=now,
             me=self._me,
             config=self.config,
-            names=self._names,
+            names=self.members.names,
             listened=self._listening_since_ms is None and reconfirmed,
             reconfirmed=reconfirmed,
             awake=self._stall_guard.awake,
             isolated=self._stall_guard.isolated(now, self.config.dead_ms),
             heard=bool(heard),
-            acknowledged=all(peer.alive or any(life.acked for life in peer.unproved.values()) for peer in heard),
+            acknowledged=all(peer.alive or any(frame.acked for frame in peer.unproved.values()) for peer in heard),
             configured_ms=self._configured_ms,
             may_claim_first=self._reachability.may_claim_first(self.config.init_dead_ms, now),
             may_claim=self._reachability.may_claim(now),
@@ -425,7 +426,9 @@ class Node:
             quorum_needed=self._quorum.in_force,
             quorum_possible=self._quorum.possible(self._peers, now),
             without_voters=frozenset(
-                group_id(g) for g in self.config.groups if not self._quorum.possible(self._peers, now, group_id(g))
+                group_id(group)
+                for group in self.config.groups
+                if not self._quorum.possible(self._peers, now, group_id(group))
             ),
         )
 
@@ -584,17 +587,6 @@ class Node:
         return self._sender.path_change.over
 
     @property
-    def alone(self) -> bool:
-        """Whether no other living member of the configuration could take this node's groups."""
-        return not any(p.id in self._peers.members and not p.leaving for p in self._peers.living())
-
-    @property
-    def has_lost_all_peers(self) -> bool:
-        """Whether there are other members, and each is dead, has left, or is cut off ([ADOPT-8])."""
-        peers = [self._peers.table[member] for member in self._peers.members]
-        return bool(peers) and all(peer.leaving or peer.cut_off or not peer.alive for peer in peers)
-
-    @property
     def wants_address_use(self) -> bool:
         """Whether the event `AddressUsed` can have an effect now."""
         return self._cut_off.listens
@@ -604,46 +596,9 @@ class Node:
         machine = self._groups.get(group)
         return State.NONE if machine is None else machine.state
 
-    def last_heard_ms(self, member: str) -> int | None:
-        """Return when the newest valid frame of a member was received; None if this incarnation has received none."""
-        peer = self._peers.table.get(MemberId(wire_id(member)))
-        return None if peer is None or peer.last_ms == FOREVER_AGO else peer.last_ms
-
-    def followers(self, group: str) -> frozenset[str]:
-        """Return the peers that stand by in a group, and name this member as its owner."""
-        entries = self._peer_entries(group).items()
-        return frozenset(
-            name for name, entry in entries if entry.state is State.STANDBY and entry.claim_owner == self._me
-        )
-
-    def rivals(self, group: str) -> frozenset[str]:
-        """Return the peers that own a group, and are not handing it over."""
-        return frozenset(name for name, entry in self._peer_entries(group).items() if entry.state is State.OWNER)
-
-    def _peer_entries(self, group: str) -> dict[str, wire.GroupEntry]:
-        return {
-            self._names[member]: standing.entry
-            for member, standing in self._groups.standings(group).items()
-            if member in self._names and not standing.peer.leaving
-        }
-
     def excuses_silence(self, interface: str, replying_next_hops: Collection[bytes]) -> bool:
         """See `Port.excuses_silence`."""
         return self._ports.excuses_silence(interface, replying_next_hops)
-
-    def sources(self) -> dict[str, dict[str | None, str]]:
-        """Return where the authentic frames of each peer last came from, by interface. The key None is for unicast.
-
-        A living peer that was removed from the configuration is included, because it may still own a group.
-        """
-        members = self._peers.members.union(peer.id for peer in self._peers.living())
-        return {
-            self._names.get(member) or placeholder_name(member): self._peers.table[member].sources for member in members
-        }
-
-    def gaps(self) -> dict[str, GapHistogram]:
-        """Return the gaps between the heartbeats of each other member, by name. The values change with each frame."""
-        return {self._names[member]: self._peers.table[member].gaps for member in self._peers.members}
 
     @property
     def relocated(self) -> frozenset[Address]:
@@ -659,9 +614,9 @@ class Node:
             peers=self.peers(),
             links=self._health.links(self.config),
             link_problems={
-                (link, self._names[member]): problem
+                (link, self.members.names[member]): problem
                 for (link, member), problem in self._ports.problems.items()
-                if member in self._names
+                if member in self.members.names
             },
             damaged_ports={
                 group.name: reports.damaged_ports(group, self._health, self._ports, self._cut_off)
@@ -684,16 +639,7 @@ class Node:
         """Return whether this member claims a group."""
         return self.state(group) in OWNING
 
-    def digests(self) -> dict[str, int]:
-        """Return the `Config.digest` of this member, and that in each peer's latest frame; 0 if it has stated none."""
-        stated = {
-            name: self._peers.table[member].options.digest
-            for member, name in self._names.items()
-            if member in self._peers.table
-        }
-        return stated | {self.config.me: self._sender.digest}
-
     def fast_takeover(self) -> FastTakeoverReport:
         """Return whether the fast takeover is armed, and which member must be pinged."""
         fast = self._fast_takeover
-        return FastTakeoverReport(fast.state, self._names.get(fast.pinged or NOBODY), fast.false_takeover)
+        return FastTakeoverReport(fast.state, self.members.names.get(fast.pinged or NOBODY), fast.false_takeover)

@@ -1,4 +1,4 @@
-"""The sending side of the heartbeat: whether a frame is due, whether it requests a reply, and when the next one follows.
+"""The sending side of the heartbeat: when a frame is due, and whether it requests a reply.
 
 `Node` calls `frame_if_due` in each turn, after its decisions. Every frame states this member's whole state, so one
 frame serves all of these reasons at once:
@@ -63,7 +63,7 @@ class HeartbeatSender:
         self.path_change = PathChange()
         self.macs: tuple[bytes, ...] = ()
         """The MAC addresses that the frames state."""
-        self.digest = 0
+        self._digest = 0
         """The `Config.digest` that the frames state. `configure` sets it."""
         self.is_exhausted = False
         """Whether the sequence numbers are used up, so that the node must restart."""
@@ -74,7 +74,7 @@ class HeartbeatSender:
         """Apply a configuration, including the first one."""
         before = self._config
         self._config = config
-        self.digest = config.digest
+        self._digest = config.digest
         self.path_change.configure(config, now)
         # Send a frame now, because the timeouts of the guardian and the fence start at the last frame, which may be too
         # old for the new limits ([SKEW-13]). Edited routes, rules and macvlans also wait for the next frame.
@@ -136,7 +136,7 @@ class HeartbeatSender:
             self._peers,
             self._groups.entries.values(),
             now,
-            node=wire.NodeOptions(self.macs, self._ports.reports, self.digest),
+            node=wire.NodeOptions(self.macs, self._ports.reports, self._digest),
             cut_off=self._cut_off.is_cut_off,
             leaving=self._graceful_leave.begun,
             reply_requested=reply_requested,

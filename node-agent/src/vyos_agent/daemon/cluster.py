@@ -298,7 +298,7 @@ class Cluster:
         if snapshot is None:
             return None
         errors = self._heartbeats.errors
-        gaps = self.node.gaps()
+        gaps = self.node.members.gaps()
         silences = self._fast_takeover.silences()
         return counters.cluster(snapshot, self._journal.transitions, errors, gaps, silences)
 
@@ -349,7 +349,7 @@ class Cluster:
         return self.node.served(now()) if self.may_hold(now()) else []
 
     def peer_addresses(self) -> list[PeerAddress]:
-        sources = {} if self._runner is None else self._runner.node.sources()
+        sources = {} if self._runner is None else self._runner.node.members.sources()
         return [
             PeerAddress(member, link, by_link[link], self._heartbeats.current.source_for(link, by_link[link]))
             for link in (*self.desired.config.interfaces, *[None] * self.desired.config.unicast)
@@ -396,7 +396,7 @@ class Cluster:
             self._prepare_guardian(frame)
         accepted = self._heartbeats.send(frame.datagrams)
         self._link_states.sent()
-        if accepted or self.node.alone:
+        if accepted or self.node.members.alone:
             self._services.units.renew()
         return accepted
 

@@ -28,7 +28,7 @@ class ConfigurationComponent(Component):
             return
         node = self._member.node
         before = self._digests
-        stated = node.digests()
+        stated = node.members.digests()
         self._digests = {name: stated.get(name) or before.get(name, 0) for name in node.config.members}
         was_edited = any(before.get(name) and before[name] != digest for name, digest in self._digests.items())
         if was_edited:

@@ -135,7 +135,7 @@ class HookComponent(Component):
                 run=lambda: self._programs.run(
                     self._hook_call(HookEvent.ACQUIRE, group, claim, **self._repetition(group))
                 ),
-                followers=lambda: self._member.node.followers(group),
+                followers=lambda: self._member.node.members.followers(group),
                 may_run=lambda: self._member.node.state(group) is State.OWNER,
                 on_change=self._member.problems_changed,
             )
@@ -153,7 +153,7 @@ class HookComponent(Component):
         unheard = {peer.name for peer in self._member.node.peers() if peer.state in AWAY}
         for group in self._member.desired.core.groups:
             if group.name in self._acquired:
-                rivals = self._member.node.rivals(group.name)
+                rivals = self._member.node.members.rivals(group.name)
                 self._acquired[group.name].suspect(unheard.intersection(group.members) | rivals)
 
     def _prepare(self, group: str, move: Offer | Decided) -> None:

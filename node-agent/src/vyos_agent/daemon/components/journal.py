@@ -55,5 +55,5 @@ class Journal(Component):
         log.info("%s -> %s (%s)", decision.before, decision.after, ", ".join(details))
 
         self.transitions.decided(decision)
-        heard_ms = None if peer is None else self._member.node.last_heard_ms(peer)
+        heard_ms = None if peer is None else self._member.node.members.last_heard_ms(peer)
         self._history.decided(decision, MoveContext(now(), wall_ms(), desired.core.addresses_of(group), heard_ms))

@@ -119,7 +119,7 @@ class LanComponent(Component):
     def observe(self, notice: Notice) -> None:
         core = self._member.desired.core
         if notice is Change.REPORT:
-            self._sources = self._member.node.sources()
+            self._sources = self._member.node.members.sources()
             self._address_checks.update(core, self._member.node)
             self._state.save_addresses(core.cluster_id, self._record.updated(core, self._member.node.report()))
         elif isinstance(notice, Held):

@@ -58,7 +58,7 @@ class PortComponent(Component):
         member = self._member
         shared = [address for address in member.desired.core.addresses if address.interface == request.interface]
         peers = member.node.peers()
-        sources = (source for by_link in member.node.sources().values() for source in by_link.values())
+        sources = (source for by_link in member.node.members.sources().values() for source in by_link.values())
         members = Members(
             addresses={ipaddress.ip_address(source).packed for source in sources},
             macs={mac for peer in peers for mac in peer.macs},

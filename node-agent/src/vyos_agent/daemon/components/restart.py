@@ -46,7 +46,7 @@ class RestartComponent(Component):
         if notice is not Change.REPORT:
             return
         node = self._member.node
-        reports = node.report().groups if node.has_lost_all_peers else ()
+        reports = node.report().groups if node.members.has_lost_all_peers else ()
         groups = frozenset(group.name for group in reports if group.state in OWNING)
         # A release on the way out is no end of the service.
         groups |= self._groups.intersection(group.name for group in reports if group.reason is Reason.LEAVING)
