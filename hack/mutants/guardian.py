@@ -13,7 +13,7 @@ GUARDIAN = (
         "the leave frame claims none of the released groups",
         "_released_entry",
         "State.STANDBY",
-        "g.state",
+        "entry.state",
         _G + "test_takeover_from_a_killed_daemon_takes_milliseconds",
     ),
     Mutant(

@@ -110,7 +110,7 @@ LEASE = (
         "resumes-unacknowledged",
         "a suspended owner waits until every member that it hears has acknowledged a newer frame",
         "StallGuard.acknowledged",
-        "bool(heard) and all(p.acked > self.sleep.ack_floor for p in heard)",
+        "bool(heard) and all(peer.acked > self.sleep.ack_floor for peer in heard)",
         "True",
         _T + "test_frozen_owner_that_missed_a_claim_holds_nothing_until_acknowledged",
     ),

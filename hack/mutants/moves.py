@@ -115,7 +115,7 @@ MOVES = (
         "claims-while-another-member-releases",
         "no member claims a group while another one is still releasing it",
         "view",
-        "s.entry.state is State.YIELDING",
+        "standing.entry.state is State.YIELDING",
         "False",
         "sim/test_stories.py::test_no_takeover_while_the_owner_releases",
     ),

@@ -2,6 +2,20 @@
 
 The daemon pings the member in `FastTakeover.pinged`, and reports what it observes. This module decides whether a
 silence counts, and limits the harm if the owner turns out to be alive.
+
+A kernel replies to pings even while its daemon is slow, so their timeout can be far shorter than the dead interval.
+The silence may still be the network's fault. So the owner is only *presumed* dead:
+
+    update         Both members of a pair consent, and this standby is healthy. The fast takeover is *armed*.
+    doubt          Echo replies are missing. A frame asks the owner's daemon for a reply.
+    judge_silence  The timeout is over, and no frame has come either. This member takes over.
+    review         One of these follows:
+                   - The dead interval passes in silence. The presumption was right.
+                   - The owner acknowledges a new frame. The ordinary rules settle the two claims.
+                   - The owner keeps sending, but acknowledges nothing. It cannot learn of the takeover, so this
+                     member gives the groups back.
+
+After a wrong presumption, this member withdraws its consent for a while, so that a bad link cannot keep moving groups.
 """
 
 from __future__ import annotations
@@ -39,6 +53,7 @@ class _Presumption:
     until_ms: int
     """When the peer's dead interval ends or, if `missed` is set, when the wait for its acknowledgement ends."""
     wrong: bool = False
+    """Whether the peer has been heard again."""
     missed: bool = False
     """Whether the peer has sent a frame at a time when it should have known of the takeover."""
 
@@ -64,6 +79,7 @@ class FastTakeover:
         self.echoes = Arming.STARTING
         """Whether the pinged member replies to echo requests, as the daemon reports it."""
         self.listing = False
+        """Whether this node is listing its conntrack table, which delays echo replies."""
         self.consent = Consent.NONE
         """Whether the peer may declare this node dead by a fast takeover. Each frame carries this value."""
         self.state = Arming.NOT_STANDBY
@@ -83,7 +99,9 @@ class FastTakeover:
     def presumed_dead(self) -> frozenset[MemberId]:
         """The member that was declared dead only for missing echo replies. Its host services may run ([FAST-8])."""
         presumption = self._presumption
-        return frozenset(() if presumption is None or presumption.wrong else (presumption.peer.id,))
+        if presumption is None or presumption.wrong:
+            return frozenset()
+        return frozenset({presumption.peer.id})
 
     @property
     def barred(self) -> frozenset[str]:
@@ -116,19 +134,23 @@ class FastTakeover:
         presumption = self._presumption
         if presumption is None:
             return False
+
         peer = presumption.peer
         if peer.alive and peer.incarnation == presumption.incarnation and not presumption.wrong:
             count = self.false_takeover.count if self.false_takeover else 0
-            self.false_takeover = FalseTakeover(count + 1, now, now - presumption.at_ms + config.fast_takeover_ms)
+            silence_ms = now - presumption.at_ms + config.fast_takeover_ms
+            self.false_takeover = FalseTakeover(count + 1, now, silence_ms)
             self._backoff.fail(now)
             presumption.wrong = True
             presumption.until_ms = now + peer.dead_ms
         if peer.sent_ms >= presumption.at_ms + CLAIM_GAP_MS and not presumption.missed:
             presumption.missed = True
             presumption.until_ms = now + ACK_WAIT_MS
+
         if peer.incarnation != presumption.incarnation or peer.acked > peer.ack_floor:
             self._presumption = None  # the ordinary rules settle the two claims
             return True
+
         over = now >= presumption.until_ms
         mistaken = [machine for machine in self._groups.all if self._must_return(machine, presumption, over=over)]
         for machine in mistaken:
@@ -154,10 +176,14 @@ class FastTakeover:
         self.state = Arming.NOT_STANDBY
         living = self._peers.living() if config.fast_takeover_ms else []
         for peer in living:
-            if standby := [pair for pair in self._groups.pairs() if _stands_by(pair[0], peer)]:
-                enabled = len(living) == 1 and Consent.NONE not in (self.consent, peer.consent)
-                self.pinged = peer.id if enabled else None
-                self.state = self._arming(peer, standby) if enabled else Arming.NOT_ENABLED
+            standby = [(machine, snap) for machine, snap in self._groups.pairs() if _stands_by(machine, peer)]
+            if not standby:
+                continue
+            if len(living) == 1 and Consent.NONE not in (self.consent, peer.consent):
+                self.pinged = peer.id
+                self.state = self._arming(peer, standby)
+            else:
+                self.state = Arming.NOT_ENABLED
         if self.state is not Arming.ARMED:
             self._asked_ms = None
 
@@ -169,6 +195,7 @@ class FastTakeover:
         return Consent.LISTING if self.listing else Consent.GIVEN
 
     def _arming(self, peer: Peer, standby: list[tuple[GroupMachine, GroupSnapshot]]) -> Arming:
+        """Return ARMED, or the first reason against a fast takeover of these groups."""
         for consent, refusal in _REFUSALS.items():
             if consent in (self.consent, peer.consent):
                 return refusal

@@ -56,12 +56,15 @@ def frame(
     parts = wire.split(whole)
     sealed = tuple([wire.seal(part, config.cluster_id, config.keyring) for part in parts])
     key_id = config.keyring.send_id
-    keys = config.keyring.keys
-    datagrams = {
-        interface: tuple(wire.reseal(data, link, key_id, keys[key_id]) for data in sealed) if link else sealed
-        for link, interface in enumerate(config.interfaces)
-        if former or interface not in config.former
-    }
+    key = config.keyring.keys[key_id]
+    datagrams = {}
+    for link, interface in enumerate(config.interfaces):
+        if not former and interface in config.former:
+            continue
+        if link == whole.link:
+            datagrams[interface] = sealed
+        else:  # each datagram names its link, so that a copy from another link cannot pass for it
+            datagrams[interface] = tuple(wire.reseal(data, link, key_id, key) for data in sealed)
     return Send(datagrams), parts[-1].sequence
 
 
@@ -71,7 +74,8 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
     With a quorum rule, a member that does not own the group states the claim that it supports, and no other.
     """
     heard = snap.view.heard_claim
-    if snap.node.voting and machine.state not in OWNING and not (heard is not None and heard.epoch == RELEASING_EPOCH):
+    relays_release = heard is not None and heard.epoch == RELEASING_EPOCH
+    if snap.node.voting and machine.state not in OWNING and not relays_release:
         heard = machine.ballot.claim
     return wire.GroupEntry(
         group=machine.id,
@@ -105,8 +109,10 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
 
 def _withheld(machine: GroupMachine) -> int:
     """Return one bit for each address of the group that this owner must not add yet ([ELECT-19])."""
-    withheld = machine.first_use.withheld if machine.state in OWNING else ()
-    return sum(1 << i for i, address in enumerate(machine.group.addresses) if withheld and address.scoped in withheld)
+    withheld = machine.first_use.withheld
+    if machine.state not in OWNING or not withheld:
+        return 0
+    return sum(1 << index for index, address in enumerate(machine.group.addresses) if address.scoped in withheld)
 
 
 def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
@@ -115,6 +121,7 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
         return True
     if old == new:
         return False
+    # Copy the fields whose change can wait, and see whether a difference remains.
     comparable = msgspec.structs.replace(
         old,
         epoch=old.epoch if new.state in OWNING else new.epoch,

@@ -1,4 +1,9 @@
-"""What the guardian of this process must do if the process dies or stops running (docs/protocol.md, section 28)."""
+"""What the guardian of this process must do if the process dies or stops running (docs/protocol.md, section 28).
+
+The guardian is a second process that watches the daemon. A dead daemon cannot tell it anything, so the daemon prepares
+its task with each heartbeat: which addresses to remove, and a sealed frame that says that this member leaves. The peers
+then take over at once, and not only after the dead interval.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The exceptional phases of a node: leaving the cluster, and recovering from a stall."""
+"""The exceptional phases of a node: leaving the cluster, and recovering from a stall.
+
+A *stall* is a time in which the process did not run, for example because its VM was paused. Afterward, all that the
+node knows is stale: a peer that looks dead may be alive, and may have taken over.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,8 @@ class GracefulLeave:
     def begin(self, now: int) -> None:
         """Begin to leave. Further calls change nothing."""
         if self._begun_ms is None:
-            self._begun_ms = self._next_ms = now
+            self._begun_ms = now
+            self._next_ms = now
 
     def is_over_time(self, now: int) -> bool:
         """Whether every group must be released now, even if no other member has taken it."""
@@ -84,7 +89,9 @@ class StallGuard:
     def __init__(self) -> None:
         self.sleep: Sleep | None = None
         self._isolated_since_ms: int | None = None
+        """Since when all heartbeat links are down, including unicast."""
         self._unplugged_since_ms: int | None = None
+        """Since when no heartbeat interface has a carrier."""
 
     @property
     def awake(self) -> bool:
@@ -112,8 +119,8 @@ class StallGuard:
         """Whether every member heard since the stall has acknowledged a frame that was sent after the stall."""
         if self.sleep is None:
             return True
-        heard = [p for p in peers.living() if p.last_ms >= self.sleep.since_ms]
-        return bool(heard) and all(p.acked > self.sleep.ack_floor for p in heard)
+        heard = [peer for peer in peers.living() if peer.last_ms >= self.sleep.since_ms]
+        return bool(heard) and all(peer.acked > self.sleep.ack_floor for peer in heard)
 
     def record_carrier(self, *, up: bool, plugged: bool, now: int, dead_ms: int) -> bool:
         """Record whether any heartbeat link is `up`, and whether an interface among them is `plugged` in.

@@ -113,11 +113,14 @@ class Config:
     cluster_id: bytes
     """The cluster's identity in frames: 16 bytes of the SHA-256 of its name."""
     generation: int
+    """The version of the configuration. Frames state it, so a member can tell whether a peer has an edit yet."""
     me: str
     interfaces: tuple[LinkName, ...]
+    """The heartbeat links. Frames refer to a link by its index here, its *number*."""
     keepalive_ms: int
     dead_ms: int
     init_dead_ms: int
+    """How long a starting member listens for members that it has not heard yet."""
     announce_count: int
     announce_interval_ms: int
     announce_refresh_ms: int
@@ -148,22 +151,22 @@ class Config:
     @property
     def addresses(self) -> tuple[Address, ...]:
         """Every address that this member may have to hold."""
-        return tuple(address for g in self.my_groups for address in g.addresses)
+        return tuple(address for group in self.my_groups for address in group.addresses)
 
     @property
     def monitors(self) -> tuple[str, ...]:
         """Every address that this member must ping."""
-        return tuple(dict.fromkeys(address for g in self.my_groups for address in g.monitors))
+        return tuple(dict.fromkeys(address for group in self.my_groups for address in group.monitors))
 
     @property
     def objects(self) -> tuple[KernelObject, ...]:
         """Every route and rule that this member may have to add."""
-        return tuple(route_or_rule for g in self.my_groups for route_or_rule in g.objects)
+        return tuple(route_or_rule for group in self.my_groups for route_or_rule in group.objects)
 
     @property
     def macvlans(self) -> frozenset[Macvlan]:
         """Every macvlan that this member needs."""
-        return frozenset(macvlan for g in self.my_groups for macvlan in g.macvlans)
+        return frozenset(macvlan for group in self.my_groups for macvlan in group.macvlans)
 
     @property
     def digest(self) -> int:
@@ -172,7 +175,9 @@ class Config:
         for group in self.groups:
             shared = [*group.members, *group.units, *(uplink.text for uplink in group.uplinks)]
             shared += (f"{address.ip} {address.prefix} {address.mac}" for address in group.addresses)
-            shared += (f"{o.to} {o.table} {o.via if isinstance(o, Route) else o.source}" for o in group.objects)
+            for route_or_rule in group.objects:
+                via_or_source = route_or_rule.via if isinstance(route_or_rule, Route) else route_or_rule.source
+                shared.append(f"{route_or_rule.to} {route_or_rule.table} {via_or_source}")
             if group.is_gateway:
                 shared += [*group.monitors, *(check.name for check in group.checks if not check.of_service)]
                 shared.append(f"connectionSync {group.connection_sync is not None}")
@@ -190,12 +195,12 @@ class Config:
 
     def addresses_of(self, group: str) -> tuple[Address, ...]:
         """Return the addresses of a group, or none if this configuration does not have the group."""
-        return next((g.addresses for g in self.groups if g.name == group), ())
+        return next((known.addresses for known in self.groups if known.name == group), ())
 
     @property
     def members(self) -> tuple[str, ...]:
         """All members of the cluster, sorted."""
-        return tuple(sorted({m for g in self.groups for m in g.members}))
+        return tuple(sorted({member for group in self.groups for member in group.members}))
 
 
 class Damage(enum.IntEnum):
@@ -228,8 +233,10 @@ class Doubt(enum.IntEnum):
     """No member is heard on any link."""
 
 
-HISTORY, MANY_MISSED = 12, 7
-"""How many requests to a host are remembered, and how many must fail. At 10 % loss, the chance is 1 in 20,000."""
+HISTORY = 12
+"""How many requests to a host are remembered."""
+MANY_MISSED = 7
+"""How many of them must fail before the host counts as failing. At 10 % loss, the chance of that is 1 in 20,000."""
 
 
 class Replies(NamedTuple):
@@ -264,7 +271,10 @@ class Replies(NamedTuple):
         """Return the record after another request. None means that this member can no longer ask the host."""
         if replied is None:
             return Replies(self.address)
-        return Replies(self.address, min(self.asked + 1, HISTORY), (self.replied << 1 | replied) % (1 << HISTORY))
+        bits = self.replied << 1
+        if replied:
+            bits |= 1
+        return Replies(self.address, asked=min(self.asked + 1, HISTORY), replied=bits % (1 << HISTORY))
 
 
 class PortReport(NamedTuple):

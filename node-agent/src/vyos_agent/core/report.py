@@ -197,24 +197,29 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         favored=snap.mine.health.favored,
         failed_forwarding=machine.forwarding.failed,
         owner_forwarding=_owner_forwarding(machine, snap),
-        overridden=machine.is_overridden or any(s.entry.is_overridden for s in snap.view.standings.values()),
+        overridden=machine.is_overridden
+        or any(standing.entry.is_overridden for standing in snap.view.standings.values()),
         ceded=tuple(
             address for address in machine.group.addresses if address in machine.ceded and machine.state in OWNING
         ),
         probes_owner=machine.owner_probe is not None and machine.owner_probe.holds_back,
         profiles={
-            _name(m, snap.node.names): s.entry.profile for m, s in snap.view.standings.items() if s.entry.profile
+            _name(member, snap.node.names): standing.entry.profile
+            for member, standing in snap.view.standings.items()
+            if standing.entry.profile
         },
     )
 
 
 def _occupied(machine: GroupMachine, snap: GroupSnapshot) -> tuple[str, ...]:
-    names = {_name(m, snap.node.names) for m in snap.view.occupied}
-    return tuple(sorted(names | {machine.me} if snap.occupied else names))
+    names = {_name(member, snap.node.names) for member in snap.view.occupied}
+    if snap.occupied:
+        names.add(machine.me)
+    return tuple(sorted(names))
 
 
 def _waits_for(machine: GroupMachine, snap: GroupSnapshot) -> str:
-    names = ", ".join(sorted(_name(m, snap.node.names) for m in machine.services.awaited))
+    names = ", ".join(sorted(_name(member, snap.node.names) for member in machine.services.awaited))
     return f"waiting for {names} to stop them" if names else ""
 
 
@@ -243,7 +248,10 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
         entry = standing.entry
         known[standing.candidate] = _Offer(entry.state, entry.candidate, handover.is_ready(standing, snap))
     ranked = [candidate for candidate in known if candidate.member in member_ids(machine.group)]
-    order = sorted(ranked, key=lambda c: (not known[c].candidate, ranking.position(ranked, c), c.rank))
+    # Members that could take the group come before those that could not, however healthy.
+    order = sorted(
+        ranked, key=lambda member: (not known[member].candidate, ranking.position(ranked, member), member.rank)
+    )
     reports = [_row(machine.group, candidate, known[candidate], mine=snap.mine, best=order[0]) for candidate in order]
     reported = {report.name for report in reports}
     for rank, name in enumerate(machine.group.members):
@@ -264,7 +272,7 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
         worse_in="" if candidate is best else candidate.worse_in(best),
     )
     if candidate.list_hash != mine.list_hash:
-        return row
+        return row  # its counts refer to other checks and monitors
 
     # The report has one number for all passed checks, while `Health` counts three kinds separately.
     health = candidate.health
@@ -286,12 +294,16 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:
+    heard = tuple(interfaces[link] for link in sorted(peer.heard_on) if link < len(interfaces))
+    return PeerReport(name, _liveness(peer), peer.since_ms, links=heard, macs=peer.options.macs)
+
+
+def _liveness(peer: Peer) -> Liveness:
+    if peer.leaving:
+        return Liveness.LEFT
     if peer.alive:
-        state = Liveness.LEFT if peer.leaving else Liveness.LISTENING if peer.listening else Liveness.ALIVE
-    else:
-        state = Liveness.LEFT if peer.leaving else Liveness.DEAD if peer.was_alive else Liveness.UNHEARD
-    heard = tuple(interfaces[i] for i in sorted(peer.heard_on) if i < len(interfaces))
-    return PeerReport(name, state, peer.since_ms, links=heard, macs=peer.options.macs)
+        return Liveness.LISTENING if peer.listening else Liveness.ALIVE
+    return Liveness.DEAD if peer.was_alive else Liveness.UNHEARD
 
 
 def _name(member: MemberId, names: Mapping[MemberId, str]) -> str:

@@ -60,9 +60,11 @@ _HEADER_BYTES = _HEADER.size
 _PEER_BYTES = _PEER.size
 _GROUP_BYTES = _GROUP.size
 FRAME_MIN = _HEADER_BYTES + TAG_BYTES
-CACHED_FRAMES, CACHED_OWN_FRAMES = 512, 256
-"""How many complete lists of group entries, and how many keys, are cached, because members repeat them in every frame.
-Each of 256 clusters has room for two of its peers, and for one of this node."""
+CACHED_FRAMES = 512
+"""How many received lists of group entries, and how many keys, are cached, because members repeat them in every frame.
+Each of 256 clusters has room for two of its peers."""
+CACHED_OWN_FRAMES = 256
+"""How many of this node's own lists are cached: one for each of 256 clusters."""
 
 MACS_MAX = 9
 """How many MAC addresses a frame states. Seven still fit into one datagram with 8 members and 32 groups."""
@@ -72,6 +74,15 @@ LEAVE_AHEAD = 128
 """How far the sequence number of a prepared leave frame is ahead of the frame from which it was built. If the sender is
 still running, its next frames are older than the leave frame, and have no effect ([GUARD-3])."""
 
+# Offsets of single bytes in the header.
+_VERSION_AT = 4
+_KEY_ID_AT = 5
+_FLAGS_AT = 6
+_LINK_AT = 7
+_PEER_COUNT_AT = 10
+_GROUP_COUNT_AT = 11
+
+# The flags of the header.
 _LEAVING = 1
 _REPLY_REQUESTED = 2
 _COMPARES_PORTS = 16
@@ -79,7 +90,12 @@ _CUT_OFF = 32
 _CHANGES_PATH = 64
 _KNOWS_TRUST_ORDER = 128
 _CONSENT_SHIFT = 2
+_CONSENT_MASK = 0b11
+
+# The flag of a peer entry.
 _ALIVE = 1
+
+# The flags of a group entry.
 _CANDIDATE = 1
 _READY = 2
 _STOPPED = 4
@@ -88,18 +104,32 @@ _HARD = 16
 _WITHHOLDS_ALL = 32
 _CLAIM_WITHHOLDS_ALL = 64
 _IN_SYNC = 128
-_WITHHELD, _VERDICT, _RECORD, _PROFILE, _FAVORED, _KEEPING, _MACS, _PORT, _DIGEST, _RECHECK = range(1, 11)
-"""The types of options. Each value begins with the identity of a group, or with _OF_NODE."""
+
+# The types of options. Each value begins with the identity of a group, or with _OF_NODE.
+_WITHHELD = 1
+_VERDICT = 2
+_RECORD = 3
+_PROFILE = 4
+_FAVORED = 5
+_KEEPING = 6
+_MACS = 7
+_PORT = 8
+_DIGEST = 9
+_RECHECK = 10
+
 _OF_NODE = GroupId(0)
+_GROUP_ID_BYTES = 4
+_EPOCH_BYTES = 7
 _DIGEST_BYTES = 4
 _RECHECK_BYTES = 4
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
 """`GroupEntry.forwards`, and `failures`, `not_last`, `suspect` and `unfit` of `Health`. A byte for `damage` follows,
 except in frames of 0.2. Then comes one for `minor_damage`, unless that is 0."""
-_PORT_VALUE, _REPLIES = struct.Struct("!IB??B"), struct.Struct("!BHB")
-"""The beginning of a `PortReport`, and the number of its `replies`. For each of them, and then for each proposed
-neighbor: `asked`, `replied`, and the length of the address."""
+_PORT_VALUE = struct.Struct("!IB??B")
+"""The beginning of a `PortReport`, and the number of its `replies`. These follow, and then the proposed neighbors."""
+_REPLIES = struct.Struct("!BHB")
+"""One neighbor: `asked`, `replied`, and the length of the address that follows."""
 _VALUE_MAX = 251
 """The bytes that fit into an option after the group's identity. A longer profile continues in the next option."""
 
@@ -252,32 +282,32 @@ def split(frame: Frame) -> tuple[Frame, ...]:
     A group's options stay with its entry, so that a lost part cannot make them appear absent.
     """
     room = FRAME_MAX - FRAME_MIN
-    if len(frame.peers) * _PEER_BYTES + len(_pack_groups(frame.groups, frame.node)[0]) <= room:
+    packed_groups, _ = _pack_groups(frame.groups, frame.node)
+    if len(frame.peers) * _PEER_BYTES + len(packed_groups) <= room:
         return (frame,)
-    slices: list[tuple[list[PeerEntry], list[GroupEntry]]] = [([], [])]
+
+    parts: list[list[PeerEntry | GroupEntry]] = [[]]
     left = room - sum(map(len, _pack_node_options(frame.node)))
     entries: list[PeerEntry | GroupEntry] = [*frame.peers, *frame.groups]
     for entry in entries:
         size = _PEER_BYTES if isinstance(entry, PeerEntry) else _group_bytes(entry)
         if size > left:
-            slices.append(([], []))
+            parts.append([])
             left = room
         left -= size
-        if isinstance(entry, PeerEntry):
-            slices[-1][0].append(entry)
-        else:
-            slices[-1][1].append(entry)
+        parts[-1].append(entry)
+
     return tuple(
         msgspec.structs.replace(
             frame,
-            sequence=frame.sequence + i,
-            part=i,
-            parts=len(slices),
-            peers=tuple(peers),
-            groups=tuple(groups),
-            node=NodeOptions() if i else frame.node,
+            sequence=frame.sequence + number,
+            part=number,
+            parts=len(parts),
+            peers=tuple(entry for entry in part if isinstance(entry, PeerEntry)),
+            groups=tuple(entry for entry in part if isinstance(entry, GroupEntry)),
+            node=frame.node if number == 0 else NodeOptions(),
         )
-        for i, (peers, groups) in enumerate(slices)
+        for number, part in enumerate(parts)
     )
 
 
@@ -288,9 +318,20 @@ def _group_bytes(entry: GroupEntry) -> int:
 def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
     """Encode one part, and seal it with the sending key."""
     groups, option_count = _pack_groups(frame.groups, frame.node)
-    flags = frame.leaving * _LEAVING | frame.reply_requested * _REPLY_REQUESTED | frame.consent << _CONSENT_SHIFT
-    flags |= frame.compares_ports * _COMPARES_PORTS | frame.cut_off * _CUT_OFF | frame.changes_path * _CHANGES_PATH
-    flags |= frame.knows_trust_order * _KNOWS_TRUST_ORDER
+    flags = frame.consent << _CONSENT_SHIFT
+    if frame.leaving:
+        flags |= _LEAVING
+    if frame.reply_requested:
+        flags |= _REPLY_REQUESTED
+    if frame.compares_ports:
+        flags |= _COMPARES_PORTS
+    if frame.cut_off:
+        flags |= _CUT_OFF
+    if frame.changes_path:
+        flags |= _CHANGES_PATH
+    if frame.knows_trust_order:
+        flags |= _KNOWS_TRUST_ORDER
+
     body = _HEADER.pack(
         MAGIC,
         VERSION,
@@ -313,8 +354,8 @@ def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
         _GROUP_BYTES,
         option_count,
     )
-    for p in frame.peers:
-        body += _PEER.pack(p.member, p.incarnation, p.sequence & LOW_32, p.age_ms, p.state, p.votes)
+    for peer in frame.peers:
+        body += _PEER.pack(peer.member, peer.incarnation, peer.sequence & LOW_32, peer.age_ms, peer.state, peer.votes)
     body += groups
     return body + _tag(keyring.keys[keyring.send_id], body)
 
@@ -335,12 +376,12 @@ def opens(data: bytes, key_id: int, key: bytes) -> bool:
     """Whether a datagram of valid length was sealed with this key under this id."""
     body = data[:-TAG_BYTES]
     tag = data[-TAG_BYTES:]
-    return data[5] == key_id and hmac.compare_digest(_tag(key, body), tag)
+    return data[_KEY_ID_AT] == key_id and hmac.compare_digest(_tag(key, body), tag)
 
 
 def reseal(data: bytes, link: int, key_id: int, key: bytes) -> bytes:
     """Return the same part for another link, sealed with another key."""
-    body = b"".join((data[:5], bytes((key_id, data[6], link)), data[8:-TAG_BYTES]))
+    body = b"".join((data[:_KEY_ID_AT], bytes((key_id, data[_FLAGS_AT], link)), data[_LINK_AT + 1 : -TAG_BYTES]))
     return body + _tag(key, body)
 
 
@@ -350,12 +391,12 @@ def leave_frame(data: bytes, released: frozenset[GroupId], key: bytes) -> bytes:
     The new frame acknowledges the same frames, claims none of the `released` groups, and reports nothing about other
     members. `data` must be a result of `seal`.
     """
-    groups_at = _HEADER_BYTES + data[10] * _PEER_BYTES
+    groups_at = _HEADER_BYTES + data[_PEER_COUNT_AT] * _PEER_BYTES
     before, _, between, sequence, after, option_count = _LEAVE_HEADER.unpack_from(data)
-    groups, option_count = _released(data[groups_at:-TAG_BYTES], data[11], option_count, released)
+    groups, option_count = _released(data[groups_at:-TAG_BYTES], data[_GROUP_COUNT_AT], option_count, released)
     body = _LEAVE_HEADER.pack(before, _LEAVING, between, sequence + LEAVE_AHEAD, after, option_count)
     for at in range(_HEADER_BYTES, groups_at, _PEER_BYTES):
-        body += data[at : at + 18] + _SILENT
+        body += data[at : at + _PEER_BYTES - len(_SILENT)] + _SILENT
     body += groups
     return body + _tag(key, body)
 
@@ -365,13 +406,19 @@ def _released(data: bytes, group_count: int, option_count: int, released: frozen
     unpacked = _unpack_groups(data, group_count, _GROUP_BYTES, option_count)
     assert unpacked is not None
     entries, node = unpacked
-    return _pack_groups(tuple(_released_entry(g) if g.group in released else g for g in entries), node)
+    return _pack_groups(tuple(_released_entry(entry) if entry.group in released else entry for entry in entries), node)
 
 
-def _released_entry(g: GroupEntry) -> GroupEntry:
+def _released_entry(entry: GroupEntry) -> GroupEntry:
     """Return the entry of a released group. Most fields get their defaults, so that the entry promises nothing."""
     return GroupEntry(
-        g.group, g.epoch, State.STANDBY, g.rank, candidate=False, ready=False, services_stopped=g.services_stopped
+        entry.group,
+        entry.epoch,
+        State.STANDBY,
+        entry.rank,
+        candidate=False,
+        ready=False,
+        services_stopped=entry.services_stopped,
     )
 
 
@@ -381,13 +428,13 @@ def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Frame | Drop:
         return Drop.TOO_SHORT
     if len(data) > FRAME_MAX:
         return Drop.TOO_LONG
-    if data[:4] != MAGIC:
+    if data[:_VERSION_AT] != MAGIC:
         return Drop.BAD_MAGIC
-    if data[4] != VERSION:
+    if data[_VERSION_AT] != VERSION:
         return Drop.BAD_VERSION
     if data[CLUSTER_ID] != cluster_id:
         return Drop.OTHER_CLUSTER
-    key = keyring.keys.get(data[5])
+    key = keyring.keys.get(data[_KEY_ID_AT])
     if key is None:
         return Drop.UNKNOWN_KEY
     body = data[:-TAG_BYTES]
@@ -397,24 +444,47 @@ def unseal(data: bytes, cluster_id: bytes, keyring: Keyring) -> Frame | Drop:
 
 
 def _decode(body: bytes) -> Frame | Drop:
-    header = _HEADER.unpack_from(body)
-    flags, link, part, parts, peer_count, group_count = header[3:9]
-    sender, incarnation, sequence, dead_ms, keepalive_ms, generation = header[10:16]
-    header_bytes, peer_bytes, group_bytes, option_count = header[16:]
+    (
+        _magic,
+        _version,
+        _key_id,
+        flags,
+        link,
+        part,
+        parts,
+        peer_count,
+        group_count,
+        _cluster_id,
+        sender,
+        incarnation,
+        sequence,
+        dead_ms,
+        keepalive_ms,
+        generation,
+        header_bytes,
+        peer_bytes,
+        group_bytes,
+        option_count,
+    ) = _HEADER.unpack_from(body)
+
+    # The sizes come from the frame, because a later release may append bytes to the header and to each entry.
     groups_at = header_bytes + peer_count * peer_bytes
     complete = header_bytes >= _HEADER_BYTES and peer_bytes >= _PEER_BYTES and group_bytes >= _GROUP_BYTES
     sane = part < parts and sender and sequence and 0 < 2 * keepalive_ms < dead_ms <= DEAD_MS_MAX
     if not (complete and sane) or len(body) < groups_at + group_count * group_bytes:
         return Drop.MALFORMED
+
     peers: list[PeerEntry] = []
     for at in range(header_bytes, groups_at, peer_bytes):
-        member, life, low, age_ms, peer_flags, votes = _PEER.unpack_from(body, at)
+        member, peer_incarnation, acked, age_ms, peer_flags, votes = _PEER.unpack_from(body, at)
         if not member:
             return Drop.MALFORMED
-        peers.append(PeerEntry(member, life, low, age_ms, _PEER_STATES[peer_flags & _ALIVE], votes))
+        peers.append(PeerEntry(member, peer_incarnation, acked, age_ms, _PEER_STATES[peer_flags & _ALIVE], votes))
     unpacked = _unpack_groups(body[groups_at:], group_count, group_bytes, option_count)
-    if unpacked is None or (peer_count > 1 and len({(p.member, p.incarnation) for p in peers}) < peer_count):
+    lists_peer_twice = peer_count > 1 and len({(peer.member, peer.incarnation) for peer in peers}) < peer_count
+    if unpacked is None or lists_peer_twice:
         return Drop.MALFORMED
+
     groups, node = unpacked
     return Frame(
         sender=sender,
@@ -430,7 +500,7 @@ def _decode(body: bytes) -> Frame | Drop:
         groups=groups,
         part=part,
         parts=parts,
-        consent=_CONSENTS[flags >> _CONSENT_SHIFT & 3],
+        consent=_CONSENTS[flags >> _CONSENT_SHIFT & _CONSENT_MASK],
         node=node,
         compares_ports=bool(flags & _COMPARES_PORTS),
         cut_off=bool(flags & _CUT_OFF),
@@ -442,7 +512,7 @@ def _decode(body: bytes) -> Frame | Drop:
 @functools.lru_cache(CACHED_OWN_FRAMES)
 def _pack_groups(groups: tuple[GroupEntry, ...], node: NodeOptions) -> tuple[bytes, int]:
     """Return the entries followed by all options, and the number of options."""
-    options = [option for g in groups for option in _pack_options(g)] + _pack_node_options(node)
+    options = [option for entry in groups for option in _pack_options(entry)] + _pack_node_options(node)
     return b"".join([*map(_pack_group, groups), *options]), len(options)
 
 
@@ -463,11 +533,11 @@ def _unpack_groups(
         return None
     node = NodeOptions()
     for kind, value in options:
-        group = int.from_bytes(value[:4], "big")
+        group = int.from_bytes(value[:_GROUP_ID_BYTES], "big")
         if group == _OF_NODE:
-            node = _with_node_option(node, kind, value[4:])
+            node = _with_node_option(node, kind, value[_GROUP_ID_BYTES:])
         elif group in groups:
-            groups[group] = _with_option(groups[group], kind, value[4:])
+            groups[group] = _with_option(groups[group], kind, value[_GROUP_ID_BYTES:])
     return tuple(groups.values()), node
 
 
@@ -492,7 +562,7 @@ def _unpack_port(value: bytes) -> PortReport:
         asked, replied, length = _REPLIES.unpack_from(rest)
         address = rest[_REPLIES.size : _REPLIES.size + length]
         rest = rest[_REPLIES.size + length :]
-        if len(address) == length and length in (4, 16):
+        if len(address) == length and length in (4, 16):  # IPv4 or IPv6
             replies.append(Replies(address, asked, replied))
     proposed = tuple(neighbor.address for neighbor in replies[named:])
     return PortReport(port, doubt, leads=leads, isolated=isolated, replies=tuple(replies[:named]), proposed=proposed)
@@ -553,25 +623,25 @@ def _pack_record(entry: GroupEntry) -> bytes:
     return value
 
 
-def _pack_options(g: GroupEntry) -> list[bytes]:
-    options = [(_PROFILE, g.profile[at : at + _VALUE_MAX]) for at in range(0, len(g.profile), _VALUE_MAX)]
-    if g.withheld:
-        options.append((_WITHHELD, g.withheld.to_bytes((g.withheld.bit_length() + 7) // 8, "big")))
-    if g.health.favored:
+def _pack_options(entry: GroupEntry) -> list[bytes]:
+    options = [(_PROFILE, entry.profile[at : at + _VALUE_MAX]) for at in range(0, len(entry.profile), _VALUE_MAX)]
+    if entry.withheld:
+        options.append((_WITHHELD, entry.withheld.to_bytes((entry.withheld.bit_length() + 7) // 8, "big")))
+    if entry.health.favored:
         options.append((_FAVORED, b""))
-    if g.keeping:
+    if entry.keeping:
         options.append((_KEEPING, b""))
-    if g.recheck:
-        options.append((_RECHECK, g.recheck.to_bytes(_RECHECK_BYTES, "big")))
-    if g.verdict is not None:
-        options.append((_VERDICT, _VERDICT_VALUE.pack(*g.verdict)))
-    if g.forwards or g.health.has_handicap:
-        options.append((_RECORD, _pack_record(g)))
-    return [_pack_option(kind, g.group, value) for kind, value in options]
+    if entry.recheck:
+        options.append((_RECHECK, entry.recheck.to_bytes(_RECHECK_BYTES, "big")))
+    if entry.verdict is not None:
+        options.append((_VERDICT, _VERDICT_VALUE.pack(*entry.verdict)))
+    if entry.forwards or entry.health.has_handicap:
+        options.append((_RECORD, _pack_record(entry)))
+    return [_pack_option(kind, entry.group, value) for kind, value in options]
 
 
 def _pack_option(kind: int, group: GroupId, value: bytes) -> bytes:
-    return _OPTION.pack(kind, 4 + len(value)) + group.to_bytes(4, "big") + value
+    return _OPTION.pack(kind, _GROUP_ID_BYTES + len(value)) + group.to_bytes(_GROUP_ID_BYTES, "big") + value
 
 
 def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
@@ -589,34 +659,62 @@ def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
     return options
 
 
-def _pack_group(g: GroupEntry) -> bytes:
-    flags = g.candidate * _CANDIDATE | g.ready * _READY | g.services_stopped * _STOPPED
-    flags |= g.occupied * _OCCUPIED | g.hard * _HARD | g.in_sync * _IN_SYNC
-    flags |= g.withholds_all * _WITHHOLDS_ALL | g.claim_withholds_all * _CLAIM_WITHHOLDS_ALL
+def _pack_group(entry: GroupEntry) -> bytes:
+    flags = 0
+    if entry.candidate:
+        flags |= _CANDIDATE
+    if entry.ready:
+        flags |= _READY
+    if entry.services_stopped:
+        flags |= _STOPPED
+    if entry.occupied:
+        flags |= _OCCUPIED
+    if entry.hard:
+        flags |= _HARD
+    if entry.in_sync:
+        flags |= _IN_SYNC
+    if entry.withholds_all:
+        flags |= _WITHHOLDS_ALL
+    if entry.claim_withholds_all:
+        flags |= _CLAIM_WITHHOLDS_ALL
+
     return _GROUP.pack(
-        g.group,
-        g.epoch.to_bytes(7, "big"),
-        _STATE_NUMBERS[g.state],
-        g.rank,
+        entry.group,
+        entry.epoch.to_bytes(_EPOCH_BYTES, "big"),
+        _STATE_NUMBERS[entry.state],
+        entry.rank,
         flags,
-        g.health.unserved << 4 | g.health.checks,
-        g.health.monitors,
-        g.list_hash,
-        g.handover,
-        g.cause,
-        g.target,
-        g.claim_owner,
-        g.claim_epoch.to_bytes(7, "big"),
-        g.claim_rank,
+        entry.health.unserved << 4 | entry.health.checks,
+        entry.health.monitors,
+        entry.list_hash,
+        entry.handover,
+        entry.cause,
+        entry.target,
+        entry.claim_owner,
+        entry.claim_epoch.to_bytes(_EPOCH_BYTES, "big"),
+        entry.claim_rank,
     )
 
 
 def _unpack_group(data: bytes) -> GroupEntry | None:
-    fields = _GROUP.unpack(data)
-    group, epoch7, state, rank, flags, checks, monitors, list_hash = fields[:8]
-    handover, cause, target, claim_owner, claim_epoch7, claim_rank = fields[8:]
-    epoch = int.from_bytes(epoch7, "big")
-    claim_epoch = int.from_bytes(claim_epoch7, "big")
+    (
+        group,
+        epoch_bytes,
+        state,
+        rank,
+        flags,
+        checks,
+        monitors,
+        list_hash,
+        handover,
+        cause,
+        target,
+        claim_owner,
+        claim_epoch_bytes,
+        claim_rank,
+    ) = _GROUP.unpack(data)
+    epoch = int.from_bytes(epoch_bytes, "big")
+    claim_epoch = int.from_bytes(claim_epoch_bytes, "big")
     if not group or epoch > EPOCH_MAX or claim_epoch > EPOCH_MAX:
         return None
     return GroupEntry(

@@ -1,7 +1,9 @@
 """How an owner defends its addresses on the LAN against a second owner: by announcing them again.
 
 The neighbor caches of clients follow the last announcement, so the owner that stays must be the last one to announce
-(docs/protocol.md [SETTLE-5]).
+(docs/protocol.md [SETTLE-5]). For example, r1 and r2 both own a group when a partition heals. r1 has the stronger claim,
+and announces once when it hears r2. Until r2 has removed the addresses, its kernel still replies to ARP requests, and
+may win clients back. So r1 sends a full burst when r2 has released the group.
 """
 
 from __future__ import annotations
@@ -47,7 +49,8 @@ class AddressDefence:
         """Announce once when a competing claim begins, and `announce_count` times when it ends or lasts too long."""
         count = snap.node.config.announce_count
         kept = any(standing.entry.keeping for standing in snap.view.standings.values())
-        if snap.view.claims or snap.view.releasing_until_ms is not None or kept:
+        peer_may_hold = bool(snap.view.claims) or snap.view.releasing_until_ms is not None or kept
+        if peer_may_hold:
             if self._rival is None:
                 until_ms = snap.now + OUTLAST_KEEPALIVES * snap.node.config.keepalive_ms
                 self._rival = CompetingClaim(until_ms, of_handover=in_handover)
@@ -65,7 +68,7 @@ class AddressDefence:
             self.ack_floor = None
         elif self.ack_floor is None:
             self.ack_floor = snap.node.sent.newest
-        elif all(s.peer.acked > self.ack_floor for s in snap.view.standings.values()):
+        elif all(standing.peer.acked > self.ack_floor for standing in snap.view.standings.values()):
             self.moved_in = False
             self.ack_floor = None
             announcements.burst(snap.now, snap.node.config.announce_count)

@@ -13,8 +13,10 @@ from vyos_agent.core.election.reachability import PORT_LATE_MS
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName
 
-GAP_MS, GAP_MAX_MS = 250, 4_000
-"""The first and the longest time between two repeats. It doubles. Clients wait at most this long after a port opens."""
+GAP_MS = 250
+"""The time between the first two repeats. It doubles with each repeat."""
+GAP_MAX_MS = 4_000
+"""The longest time between two repeats. Clients wait at most this long after a switch port opens."""
 SPANNING_TREE_MS = 30_000
 """Twice the default forward delay of IEEE 802.1D. For slower switches, users raise initDeadInterval."""
 
@@ -31,13 +33,14 @@ class AnnouncementRepeats:
 
     def __init__(self) -> None:
         self._series: dict[LinkName | None, _Series] = {}
-        self._contacts: frozenset[object] = frozenset()
+        self._paths: frozenset[object] = frozenset()
+        """One element for each link of each living peer. A restart or a reconnect of the peer makes new elements."""
 
     def begin(self, interfaces: Iterable[LinkName | None], config: Config, now: int) -> None:
         """Begin a series on these interfaces. One that is running keeps its gap, because a link may flap."""
         until_ms = now + max(SPANNING_TREE_MS, config.init_dead_ms) + PORT_LATE_MS
         for interface in interfaces:
-            series = self._series.setdefault(interface, _Series(now, now, until_ms))
+            series = self._series.setdefault(interface, _Series(began_ms=now, due_ms=now, until_ms=until_ms))
             series.due_ms = now
             series.until_ms = until_ms
 
@@ -52,14 +55,14 @@ class AnnouncementRepeats:
 
         The peer may have announced the addresses meanwhile, and links without heartbeats may be on the same switch.
         """
-        contacts = frozenset(
+        paths = frozenset(
             (peer.id, peer.incarnation, peer.reconnects, link)
             for peer in peers.living()
             for link in (None, *peer.heard_on)  # None, because a peer with other link numbers is heard on no link
         )
-        if contacts - self._contacts:
+        if paths - self._paths:
             self.begin((address.interface for address in config.addresses), config, now)
-        self._contacts = contacts
+        self._paths = paths
 
     def take_due(self, now: int) -> set[LinkName | None]:
         """Return the interfaces on which a repeat is due, and schedule their next one."""

@@ -14,7 +14,12 @@ class AnnouncementTimer:
     """When to announce a group's addresses on the LAN: a burst on arrival, then a slow refresh."""
 
     def __init__(self) -> None:
-        self._count = self._left = self._urgent_left = 0
+        self._count = 0
+        """The number of announcements in the latest burst."""
+        self._left = 0
+        """How many of them are still to be sent."""
+        self._urgent_left = 0
+        """How many of those are urgent. A burst that is not urgent inherits this from the one that it replaces."""
         self.due_ms = NEVER_MS
 
     @property
@@ -33,13 +38,15 @@ class AnnouncementTimer:
 
     def burst(self, now: int, count: int, *, urgent: bool = True) -> None:
         """Announce `count` times, beginning now."""
-        self._count = self._left = count
+        self._count = count
+        self._left = count
         self._urgent_left = count if urgent else min(count, self._urgent_left)
         self.due_ms = now
 
     def cancel(self) -> None:
         """Announce nothing more, because the group is given away."""
-        self._left = self._urgent_left = 0
+        self._left = 0
+        self._urgent_left = 0
         self.due_ms = NEVER_MS
 
     def take(self, now: int, *, interval_ms: int, refresh_ms: int) -> None:

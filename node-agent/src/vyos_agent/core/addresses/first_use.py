@@ -11,9 +11,10 @@ from collections.abc import Collection, Iterable
 from vyos_agent.core.model import NEVER_MS
 from vyos_api.agent.node_config import Address
 
-ASK_AGAIN_MS, ASK_AGAIN_MAX_MS = 1_000, 10_000
-"""The first and the longest delay before an address that another host has is probed again. The delay doubles after each
-conflict probe, which consists of three requests."""
+ASK_AGAIN_MS = 1_000
+"""The first delay before an address that another host has is probed again. It doubles after each conflict probe."""
+ASK_AGAIN_MAX_MS = 10_000
+"""The longest such delay."""
 
 
 class FirstUse:
@@ -25,6 +26,7 @@ class FirstUse:
         self.is_about_to_add = False
         """Whether the group was claimed for the first time, and the kernel has not added the addresses yet."""
         self._unheld: frozenset[str] = frozenset()
+        """The addresses that no member has held, by `Address.scoped`."""
         self._asks = False
         self._ask_ms = 0
         self._wait_ms = ASK_AGAIN_MS
@@ -42,7 +44,8 @@ class FirstUse:
             self._wait_ms = ASK_AGAIN_MS
         self._unheld = new
         self._asks = asks
-        self.awaited &= bool(self.withheld)
+        if not self.withheld:
+            self.awaited = False
 
     def known(self, addresses: Iterable[str]) -> frozenset[str]:
         """Return the group's addresses that a member has held."""
@@ -57,7 +60,9 @@ class FirstUse:
 
     def ask(self, addresses: Iterable[Address], now: int) -> tuple[Address, ...]:
         """Return the withheld addresses if a conflict probe is due, and schedule the next probe."""
-        due = tuple(address for address in addresses if address.scoped in self.withheld) if now >= self._ask_ms else ()
+        if now < self._ask_ms:
+            return ()
+        due = tuple(address for address in addresses if address.scoped in self.withheld)
         if due:
             self._ask_ms = now + self._wait_ms
             self._wait_ms = min(2 * self._wait_ms, ASK_AGAIN_MAX_MS)

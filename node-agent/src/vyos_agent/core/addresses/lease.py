@@ -3,6 +3,10 @@
 The lease is this node's right to hold addresses. It ends with their lifetime in the kernel or, if they are quiet, a
 fixed time after the last accepted frame. One lease covers all addresses of a cluster on this node, because they are
 renewed in one batch (docs/protocol.md, section 13).
+
+A member that hangs cannot remove its addresses. So they normally get a short lifetime, which each heartbeat renews, and
+the kernel removes them when the heartbeats stop. A *top-up* is a renewal between two heartbeats. *Quiet* addresses have
+a long lifetime instead, and are rarely renewed. They rely on the guardian, a second process, to remove them.
 """
 
 from __future__ import annotations
@@ -47,7 +51,8 @@ class AddressLease:
         """When the next renewal is needed; 0 if it is needed now."""
         self.top_up_ms = 0
         """When the addresses must be renewed if no frame is sent before; 0 means never."""
-        self._expiry_ms = self._frame_ms = 0
+        self._expiry_ms = 0
+        self._frame_ms = 0
 
     @property
     def end_ms(self) -> int:
@@ -70,8 +75,8 @@ class AddressLease:
         self._expiry_ms = now + life_ms
         self.write_by_ms = write_by_ms
         self.fresh_until_ms = fresh_until_ms
-        rare = life_ms == QUIET_LIFETIME_MS and fresh_until_ms > now
-        self.top_up_ms = fresh_until_ms if rare else self._expiry_ms - TOP_UP_MS
+        is_quiet = life_ms == QUIET_LIFETIME_MS and fresh_until_ms > now
+        self.top_up_ms = fresh_until_ms if is_quiet else self._expiry_ms - TOP_UP_MS
 
     def outdate(self) -> None:
         """Force the next renewal, even if nothing has changed."""
@@ -79,7 +84,9 @@ class AddressLease:
 
     def lapse(self) -> None:
         """End the lease: nothing may be added, renewed or announced until the next renewal."""
-        self._expiry_ms = self.fresh_until_ms = self.top_up_ms = 0
+        self._expiry_ms = 0
+        self.fresh_until_ms = 0
+        self.top_up_ms = 0
 
     def may_top_up(self, now: int, keepalive_ms: int, alone: bool) -> bool:
         """Whether addresses may be renewed between frames ([LEASE-4]).

@@ -1,4 +1,8 @@
-"""Turn the results of single runs into a steady state, so that neither one failure nor flapping moves a group."""
+"""Turn the results of single runs into a steady state, so that neither one failure nor flapping moves a group.
+
+As in HAProxy, `fall` failures in a row make a check fail, and `rise` successes in a row make it pass again. In
+addition, `rise` doubles with each relapse: with a `rise` of 2, a flapping check needs 2, then 4, then 8 successes.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ class Damping:
     def needed(self) -> int:
         """The number of results in a row that change the state."""
         if self.passes is False:
-            return self.rise << self._doublings
+            return self.rise << self._doublings  # doubled so many times
         return self.fall
 
     def record(self, passed: bool, at_ms: int) -> bool:

@@ -37,12 +37,12 @@ class CheckResults:
 
     def passed(self, group: Group) -> int:
         """Return how many checks have not failed, not counting those of Services ([CHECK-2])."""
-        return sum(passes is not False for passes in self.own(group).values())
+        return len([name for name, passes in self.own(group).items() if passes is not False])
 
     def unserved(self, group: Group) -> int:
         """Return how many checks of Services have not passed."""
         results = self._results.get(group.name, {})
-        return sum(check.of_service and not results.get(check.name) for check in group.checks)
+        return len([check for check in group.checks if check.of_service and not results.get(check.name)])
 
     def judged(self, group: Group) -> bool:
         """Whether each of the group's own checks has a result."""
@@ -55,13 +55,17 @@ class CheckResults:
         fail, because link checks are not polled.
         """
         results = self.of(group)
-        failed = [c for c in group.checks if results.get(c.name) is False and not c.of_service]
-        if failed and all(c.immediate for c in failed):
+        failed = [check for check in group.checks if results.get(check.name) is False and not check.of_service]
+        if failed and all(check.immediate for check in failed):
             return None
-        return max((c.interval_ms + c.timeout_ms for c in failed if not c.immediate), default=0)
+        return max((check.interval_ms + check.timeout_ms for check in failed if not check.immediate), default=0)
 
     def healthy(self, group: Group) -> bool | None:
         """Return whether this member passes every check that an owner must pass; None if a result is missing."""
         results = self.of(group)
         required = [results.get(check.name) for check in group.checks if check.on_failure == "Release"]
-        return False if False in required else None if None in required else True
+        if False in required:
+            return False
+        if None in required:
+            return None
+        return True

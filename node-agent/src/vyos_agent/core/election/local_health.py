@@ -1,4 +1,9 @@
-"""What the daemon has reported about this node: its links, monitors, checks and permanent addresses."""
+"""What is known about this node itself: its links, ports, monitors, checks and permanent addresses.
+
+The daemon's events and `Ports` write these facts. `Groups` condenses them into this member's `Health` in each group.
+A *port* is an interface with shared addresses. It is an *uplink* if it has the next hop of a default route, and
+otherwise a *LAN*. A group's first LAN is its *main LAN*.
+"""
 
 from __future__ import annotations
 
@@ -128,15 +133,20 @@ class LocalHealth:
         return {address.interface: self.ports.get(address.interface, unknown) for address in group.addresses}
 
     def damage(self, group: Group, *, by_trust_order: bool) -> PortDamage:
-        """Return the damage of a group's ports ([PORT-4]). Without `by_trust_order`, count as 0.3 does ([PORT-10])."""
+        """Return the damage of a group's ports ([PORT-4]).
+
+        `by_trust_order` is false while a peer runs release 0.3. That knows neither unstable ports nor minor damage, and
+        all members must rank alike ([PORT-10]).
+        """
         ports = self.ports_of(group)
         uplinks: list[Damage] = []
         lans: list[Damage] = []
         for interface, port in ports.items():
             side = uplinks if port.is_uplink else lans
             side.append(port.damage if self.up(interface) else Damage.TOTAL)
-        if {Damage.TOTAL} in (set(uplinks), set(lans)):
+        if _are_all_dead(uplinks) or _are_all_dead(lans):
             return PortDamage(Damage.USELESS)
+
         total = sum(uplinks) + sum(lans)
         if not by_trust_order:
             return PortDamage(min(total, PORTS_DAMAGE_MAX))
@@ -194,3 +204,7 @@ class LocalHealth:
         """Return the carrier of every heartbeat interface, then of the other interfaces of this node's addresses."""
         mine = {address.interface for address in config.addresses if address.interface is not None}
         return {name: self.up(name) for name in dict.fromkeys([*config.interfaces, *sorted(mine)])}
+
+
+def _are_all_dead(ports: list[Damage]) -> bool:
+    return set(ports) == {Damage.TOTAL}

@@ -28,6 +28,7 @@ class Claim:
 
     owner: MemberId
     epoch: int
+    """Rises with each change of the owner, so that the newer of two claims wins."""
     rank: int
     """The rank that the owner states in its own frame."""
     withholds_all: bool = False
@@ -95,7 +96,7 @@ class Candidate(msgspec.Struct, frozen=True):
 
 def strongest(claims: Iterable[Claim]) -> Claim | None:
     """Return the claim that wins the settlement."""
-    return max(claims, key=lambda c: c.strength, default=None)
+    return max(claims, key=lambda claim: claim.strength, default=None)
 
 
 def position(candidates: Sequence[Candidate], me: Candidate) -> int:

@@ -3,6 +3,14 @@
 A member that cannot send heartbeats usually receives none either. It makes no first claim until it can send frames, and
 has listened ([ELECT-14]). A link that works again may still be blocked by spanning tree, so a member that had no
 working link makes no claim at all until it hears a member ([LINK-4]).
+
+For example, a standby's only heartbeat cable is pulled, and plugged in again:
+
+    0 s    The carrier is lost. After a dead interval, the owner looks dead.
+    60 s   The carrier returns, but the switch still drops all frames. `may_claim` is false.
+    90 s   The switch port opens, and the owner is heard. A claim at 60 s would now be a second owner.
+
+If nobody is heard, the wait ends shortly after initDeadInterval, because the owner may really have died.
 """
 
 from __future__ import annotations
@@ -22,7 +30,7 @@ class Reachability:
         self.accepted = True
         """Whether the newest frame was accepted for sending."""
         self._listens_since_ms = now
-        self._met = False
+        self._heard_all = False
         """Whether all members have been alive since `_listens_since_ms`."""
         self._mute_since_ms: int | None = None
         self._works = True
@@ -38,6 +46,7 @@ class Reachability:
         self._own_fault = False
         """Whether sending fails although all links have a carrier. A peer's death cannot cause such a fault."""
         self._served_alone: frozenset[str] = frozenset()
+        """The groups that this member served without a living peer just before its daemon restarted."""
         self._reclaim_ms = 0
 
     @property
@@ -52,29 +61,36 @@ class Reachability:
         if works or peers.living():  # a living member has heard this node, whatever is known about the links
             if self._mute_since_ms is not None and now - self._mute_since_ms >= config.dead_ms:
                 self._listens_since_ms = now
-                self._met = False
+                self._heard_all = False
             self._mute_since_ms = None
         elif self._mute_since_ms is None:
             self._mute_since_ms = now
-        self._met = self._met or peers.all_members_alive()
-        carriers = sum(health.up(link) for link in config.interfaces if isinstance(link, str))
+        self._heard_all = self._heard_all or peers.all_members_alive()
+
+        carriers = len([link for link in config.interfaces if isinstance(link, str) and health.up(link)])
         # The kernel accepts unicast frames even without a carrier.
         self._track_outage(works and (carriers > 0 or not peers.members), carriers, config, peers, now)
         self._own_fault = not works and all(map(health.up, config.interfaces))
         return (self.mute, self.may_claim(now)) != before
 
     def _track_outage(self, works: bool, carriers: int, config: Config, peers: Peers, now: int) -> None:
+        """Begin the wait for a blocked switch port when a link recovers, and end it when a member is heard."""
         lost_ms = self._lost_ms
-        if lost_ms is not None and any(peer.last_ms > lost_ms for peer in peers.table.values()):
-            self._lost_ms = None
-            self._wait_until_ms = 0
-            self._had_peers = False
-        elif lost_ms is not None and ((works and not self._works) or carriers > self._carriers):
-            flapping = self._wait_until_ms and now - lost_ms < config.init_dead_ms
-            wait_ms = config.init_dead_ms + PORT_LATE_MS + config.keepalive_ms
-            self._wait_until_ms = self._wait_until_ms if flapping else now + wait_ms
+        if lost_ms is not None:
+            has_recovered = (works and not self._works) or carriers > self._carriers
+            # A flapping link must not extend the wait forever.
+            is_flapping = self._wait_until_ms != 0 and now - lost_ms < config.init_dead_ms
+            if any(peer.last_ms > lost_ms for peer in peers.table.values()):
+                self._lost_ms = None
+                self._wait_until_ms = 0
+                self._had_peers = False
+            elif has_recovered and not is_flapping:
+                self._wait_until_ms = now + config.init_dead_ms + PORT_LATE_MS + config.keepalive_ms
+
         if self._works and not works:
-            self._lost_ms, self._had_peers = now, self._had_peers or bool(peers.living())
+            self._lost_ms = now
+            if peers.living():
+                self._had_peers = True
         self._works = works
         self._carriers = carriers
 
@@ -88,7 +104,7 @@ class Reachability:
 
     def may_claim_first(self, init_dead_ms: int, now: int) -> bool:
         """Whether this node may claim a group that never had an owner."""
-        return not self.mute and (self._met or now >= self._listens_since_ms + init_dead_ms)
+        return not self.mute and (self._heard_all or now >= self._listens_since_ms + init_dead_ms)
 
     def record_restart(self, served_alone: frozenset[str], reclaim_ms: int) -> None:
         """Let this node claim these groups at `reclaim_ms`: no switch port is blocked, and no peer boots with it."""

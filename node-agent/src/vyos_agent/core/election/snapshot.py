@@ -1,9 +1,18 @@
-"""The input of every decision: the condition of this node, and what all peers report about one group."""
+"""The input of every decision: the condition of this node, and what all peers report about one group.
+
+`Node` makes one `NodeSnapshot` for each decision. For each group, `view` condenses the peers' newest frames into a
+`GroupView`. A `GroupSnapshot` joins the two with this member's health, and goes to the group's state machine.
+
+A *claim* is a member's statement that it owns a group. Claims are also *relayed*. If r3 cannot hear the owner r1, but
+both hear r2, then r2's frames tell r3 of the claim, and r3 does not take over. A relayed report may be stale, so it
+counts only if the reporter has a newer frame of the claimant than this node has.
+"""
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
+from typing import NamedTuple
 
 import msgspec
 
@@ -205,7 +214,7 @@ class GroupView:
     def blocked_until_ms(self) -> int | None:
         """The earliest time at which any member may claim the group, if no more frames arrive."""
         blocked = (self.releasing_until_ms, self.unknown_until_ms)
-        return max((b for b in blocked if b is not None), default=None)
+        return max((until_ms for until_ms in blocked if until_ms is not None), default=None)
 
     @property
     def all_know_trust_order(self) -> bool:
@@ -227,66 +236,109 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
     identity = group_id(group)
     members = member_ids(group)
     living = peers.living()
-    ranks = {p.id: rank_of(p.id, group) for p in living if p.id in members and p.generation != generation}
-    standings = {
-        p.id: _standing(p, e, ranks.get(p.id, e.rank), reachable)
-        for p in living
-        if (e := p.groups.get(identity)) is not None
+    standings = _standings(living, group, reachable, generation)
+
+    # Who claims the group? This node relays only what it has heard itself.
+    claims = {
+        member: Claim(member, standing.entry.epoch, standing.entry.rank, standing.entry.withholds_all)
+        for member, standing in standings.items()
+        if standing.entry.state in OWNING
     }
-    owners = {m: s.entry for m, s in standings.items() if s.entry.state in OWNING}
-    claims = {m: Claim(m, e.epoch, e.rank, e.withholds_all) for m, e in owners.items()}
-    yielding = [s for s in standings.values() if s.entry.state is State.YIELDING]
-    releases = (Claim(s.peer.id, RELEASING_EPOCH, s.entry.rank) for s in yielding)
+    yielding = [standing for standing in standings.values() if standing.entry.state is State.YIELDING]
+    releases = (Claim(standing.peer.id, RELEASING_EPOCH, standing.entry.rank) for standing in yielding)
     heard_claim = strongest(claims.values()) or strongest(releases)
-    _relayed(peers, living, identity, generation, now, claims)
-    releasing = [p.old_claims[identity] for p in living if identity in p.old_claims]
-    releasing += [s.peer.last_ms + s.peer.dead_ms for s in yielding]
+    _apply_relayed(peers, living, identity, generation, now, claims)
+    epochs = [standing.entry.epoch for standing in standings.values()]
+    epochs += [claim.epoch for claim in claims.values()]
+
+    # Who may hold its addresses without a claim, and until when?
+    releasing_ms = [peer.old_claims[identity] for peer in living if identity in peer.old_claims]
+    releasing_ms += [standing.peer.last_ms + standing.peer.dead_ms for standing in yielding]
     # A group that a member has not named yet may follow in another part of its frame, within two keepalives.
-    silent = [p for p in living if p.id in members and p.id not in standings]
+    silent = [peer for peer in living if peer.id in members and peer.id not in standings]
     named_ms = peers.groups_since_ms.get(identity, 0)
-    unknown = [max(p.since_ms, named_ms) + 2 * p.keepalive_ms for p in silent]
-    offering = [s for m, s in standings.items() if m in peers.members and not s.peer.leaving and s.entry.candidate]
+    unknown_ms = [max(peer.since_ms, named_ms) + 2 * peer.keepalive_ms for peer in silent]
+
+    # Who could take it?
+    offering = [
+        standing
+        for member, standing in standings.items()
+        if member in peers.members and not standing.peer.leaving and standing.entry.candidate
+    ]
     return GroupView(
         claims=tuple(claims.values()),
-        releasing_until_ms=max((ms for ms in releasing if ms > now), default=None),
-        unknown_until_ms=max((ms for ms in unknown if ms > now), default=None),
-        candidates=tuple(s.candidate for s in offering if s.entry.state is State.STANDBY),
-        silent=tuple(Candidate(p.id, rank_of(p.id, group)) for p in silent),
-        coming=tuple(s.candidate for s in offering if s.entry.state is State.LISTENING),
+        releasing_until_ms=max((ms for ms in releasing_ms if ms > now), default=None),
+        unknown_until_ms=max((ms for ms in unknown_ms if ms > now), default=None),
+        candidates=tuple(standing.candidate for standing in offering if standing.entry.state is State.STANDBY),
+        silent=tuple(Candidate(peer.id, rank_of(peer.id, group)) for peer in silent),
+        coming=tuple(standing.candidate for standing in offering if standing.entry.state is State.LISTENING),
         heard_claim=heard_claim,
-        epoch=max([s.entry.epoch for s in standings.values()] + [c.epoch for c in claims.values()], default=0),
+        epoch=max(epochs, default=0),
         standings=standings,
-        occupied=frozenset(m for m, s in standings.items() if s.entry.occupied),
+        occupied=frozenset(member for member, standing in standings.items() if standing.entry.occupied),
     )
 
 
-def _standing(peer: Peer, entry: wire.GroupEntry, rank: int, reachable: frozenset[MemberId]) -> Standing:
-    """Combine a peer with its entry. `rank` comes from the entry, or from this node if the configurations differ."""
-    candidate = Candidate(peer.id, rank, entry.health, entry.list_hash, entry.in_sync)
-    return Standing(peer, entry, candidate, peer.id in reachable)
+def _standings(
+    living: list[Peer], group: Group, reachable: frozenset[MemberId], generation: int
+) -> dict[MemberId, Standing]:
+    """Return the standing of each living peer that has named the group."""
+    identity = group_id(group)
+    members = member_ids(group)
+    standings = {}
+    for peer in living:
+        entry = peer.groups.get(identity)
+        if entry is None:
+            continue
+        rank = entry.rank
+        if peer.id in members and peer.generation != generation:
+            rank = rank_of(peer.id, group)  # ranks from two configurations cannot be compared
+        candidate = Candidate(peer.id, rank, entry.health, entry.list_hash, entry.in_sync)
+        standings[peer.id] = Standing(peer, entry, candidate, direct=peer.id in reachable)
+    return standings
 
 
-def _relayed(
+class _RelayedReport(NamedTuple):
+    """What one peer reports about a third member that may claim the group."""
+
+    reporter: Peer
+    entry: wire.GroupEntry
+    """The reporter's entry for the group, which names the claim that it has heard."""
+    about: MemberId
+    relay: RelayedFrame
+
+
+def _relayed_reports(
+    peers: Peers, living: list[Peer], group: GroupId, claims: Mapping[MemberId, Claim]
+) -> list[_RelayedReport]:
+    """Return the reports about all claimants, oldest first, so that newer ones replace older ones ([LIFE-10])."""
+    reporters = [peer for peer in living if peer.newer_frames and group in peer.groups]
+    claimants = sorted(claims.keys() | {reporter.groups[group].claim_owner for reporter in reporters})
+    reports = []
+    for reporter in reporters:
+        for about in claimants:
+            relay = reporter.newer_frames.get(about)
+            if relay is not None:
+                reports.append(_RelayedReport(reporter, reporter.groups[group], about, relay))
+
+    def frames_ahead(report: _RelayedReport) -> int:
+        peer = peers.table.get(report.about)
+        return ahead(report.relay.entry.sequence, peer.newest if peer else 0)
+
+    return sorted(reports, key=frames_ahead)
+
+
+def _apply_relayed(
     peers: Peers, living: list[Peer], group: GroupId, generation: int, now: int, claims: dict[MemberId, Claim]
 ) -> None:
-    """Apply reports about third members, if the reporter has newer frames of them than this node.
+    """Update `claims` by the reports about third members, if the reporter has newer frames of them than this node.
 
     If the reporter and this node have heard different incarnations, it is unknown which one is newer, so the higher
     claim counts ([LIFE-8]). A report that a member claims nothing counts only from a member with the same
     configuration. In another configuration the group may not exist, and a member without the group ignores its claims
     ([LIFE-7]).
     """
-    reporters = [(p, entry) for p in living if p.newer_frames and (entry := p.groups.get(group)) is not None]
-    claimants = sorted(claims.keys() | {entry.claim_owner for _, entry in reporters})
-    reports = [
-        (reporter, reported, about, relay)
-        for reporter, reported in reporters
-        for about in claimants
-        if (relay := reporter.newer_frames.get(about)) is not None
-    ]
-    # Sort the reports by sequence, so that newer reports replace older reports ([LIFE-10]).
-    reports.sort(key=lambda r: ahead(r[3].entry.sequence, peer.newest if (peer := peers.table.get(r[2])) else 0))
-    for reporter, reported, about, relay in reports:
+    for reporter, reported, about, relay in _relayed_reports(peers, living, group, claims):
         peer = peers.table.get(about)
         if not is_newer(peer, relay.entry) or not _is_current(peer, reporter, relay, now):
             continue
@@ -294,8 +346,8 @@ def _relayed(
             continue
         if reported.claim_owner == about:
             heard = claims.get(about)
-            same_life = peer is None or peer.incarnation == relay.entry.incarnation
-            if same_life or heard is None or reported.claim_epoch > heard.epoch:
+            same_incarnation = peer is None or peer.incarnation == relay.entry.incarnation
+            if same_incarnation or heard is None or reported.claim_epoch > heard.epoch:
                 claims[about] = Claim(about, reported.claim_epoch, reported.claim_rank, reported.claim_withholds_all)
         elif not reported.claim_owner and reporter.generation == generation and _knows_better(peer, reporter, relay):
             claims.pop(about, None)

@@ -1,4 +1,9 @@
-"""What this node knows about one other member."""
+"""What this node knows about one other member. `Peers` fills it in from the member's frames.
+
+An *incarnation* is one run of a member's daemon. Its frames have rising sequence numbers. A large frame is sent in
+several *parts*, each with a number of its own. Each frame *acknowledges* the newest frame that its sender has from each
+other member. A *link* is the index of a heartbeat interface. All times are on this node's clock.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +22,13 @@ LOSS_WINDOW = 32
 """For how many frames of a peer the losses on each link are remembered."""
 HALF = 1 << 31
 """Two serial numbers can be ordered only if they differ by less than half their range (RFC 1982)."""
+
+
+class FrameStamp(msgspec.Struct, frozen=True):
+    """The sequence number of a frame, and when this node sent or received it."""
+
+    sequence: int = 0
+    at_ms: int = 0
 
 
 class LastFrame(msgspec.Struct, frozen=True):
@@ -60,7 +72,9 @@ class Peer:
     was_alive: bool = False
     incarnation: int = 0
     newest: int = 0
+    """The sequence number of the newest frame that was accepted from the peer."""
     last_ms: int = FOREVER_AGO
+    """When this node last received a fresh frame from the peer."""
     dead_ms: int = 0
     keepalive_ms: int = 0
     generation: int = 0
@@ -76,7 +90,7 @@ class Peer:
     """The newest sequence number that the peer has acknowledged in a frame whose parts have all arrived."""
     acking: int = 0
     """The newest sequence number that the peer has acknowledged, even in an incomplete frame."""
-    ack_clock: tuple[int, int] = (0, 0)
+    ack_clock: FrameStamp = dataclasses.field(default_factory=FrameStamp)
     """The newest sequence number that the peer has acknowledged, and when it was sent, to date the peer's frames."""
     sent_ms: int = FOREVER_AGO
     """The earliest time, by this node's clock, at which the peer can have sent its newest frame."""
@@ -98,7 +112,7 @@ class Peer:
     """The peer's reports about the members that it has heard more recently than this node has."""
     old_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """Until when the peer may still have the addresses of each group that it owned before its restart."""
-    links: dict[int, tuple[int, int]] = dataclasses.field(default_factory=dict)
+    links: dict[int, FrameStamp] = dataclasses.field(default_factory=dict)
     """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
     missed: dict[int, int] = dataclasses.field(default_factory=dict)
     """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
@@ -129,22 +143,27 @@ class Peer:
 
     def is_heard_on(self, link: int) -> bool:
         """Whether the peer is heard on this link. Frames from before it last became a candidate do not count."""
-        return link in self.heard_on and self.links[link][0] >= self.fit_since
+        return link in self.heard_on and self.links[link].sequence >= self.fit_since
 
     def missed_on(self, link: int, until: int) -> int:
         """Return one bit for each frame up to the sequence `until` that a link has lost, the lowest for the newest."""
-        gap = max(0, until - self.links[link][0]) if link in self.heard_on else wire.LEAVE_AHEAD
-        # A new beginning, or sequences that were never sent on this link.
-        if gap >= wire.LEAVE_AHEAD or self.changes_path:
+        if link not in self.heard_on or self.changes_path:  # the frames may never have been sent on this link
             return 0
-        return (self.missed.get(link, 0) << gap | (1 << gap) - 1) % (1 << LOSS_WINDOW)
+        gap = max(0, until - self.links[link].sequence)
+        if gap >= wire.LEAVE_AHEAD:  # a leave frame of the guardian skips this many numbers
+            return 0
+        lost_before = self.missed.get(link, 0) << gap
+        lost_since = (1 << gap) - 1
+        return (lost_before | lost_since) % (1 << LOSS_WINDOW)
 
     def names(self, group: GroupId, sequence: int | None = None) -> bool:
         """Whether the member names a group in the frame with this sequence number, by default its newest complete one.
 
         `groups` keeps the last entry of a removed group.
         """
-        return self.named_in.get(group, 0) > (self.whole if sequence is None else sequence) - self.parts
+        if sequence is None:
+            sequence = self.whole
+        return self.named_in.get(group, 0) > sequence - self.parts
 
 
 def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:

@@ -1,9 +1,18 @@
-"""The table of all other members: replay protection and failure detection.
+"""The table of all other members: replay protection and failure detection (docs/protocol.md, sections 6 and 7).
 
-A peer is *verified*, and becomes alive, by a frame that cannot be a replay, because it acknowledges a frame that this
-node sent recently. The peer stays alive while this node, or a member that this node hears, has received a frame from it
-within its dead interval. The sequences of a dead peer are kept, so that a replay cannot revive it (docs/protocol.md,
-sections 6 and 7).
+**The problem.** A frame's HMAC shows who made it, but not when. Any host on the LAN could replay the frames of a dead
+owner, and so prevent the takeover. Sequence numbers alone do not help, because they begin again with each *incarnation*
+(one run of a daemon), and the members share no clock.
+
+**The idea.** Each frame acknowledges the newest frame of every peer. A frame that acknowledges what this node sent a
+moment ago cannot be an old recording. Such a frame *verifies* its sender, which becomes alive:
+
+    b -> a   frame 1, acknowledges nothing   a drops it as unproved, but *lists* it in its next frame
+    a -> b   frame 70, acknowledges b's 1    b has verified a
+    b -> a   frame 2, acknowledges a's 70    a has verified b
+
+The peer stays alive while this node, or a member that this node hears, has received a newer frame from it within its
+dead interval. After its death, it must acknowledge a frame that was sent since, so that a replay cannot revive it.
 """
 
 from __future__ import annotations
@@ -14,7 +23,15 @@ import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.membership.gaps import GapHistogram
-from vyos_agent.core.membership.peer import FOREVER_AGO, DuplicateMember, LastFrame, Peer, RelayedFrame, is_newer
+from vyos_agent.core.membership.peer import (
+    FOREVER_AGO,
+    DuplicateMember,
+    FrameStamp,
+    LastFrame,
+    Peer,
+    RelayedFrame,
+    is_newer,
+)
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NEVER_MS, Drop, GroupId, MemberId
 from vyos_api.states_and_reasons import OWNING, State
@@ -35,6 +52,11 @@ UNPROVED_MAX = 32
 """How many unproved incarnations one frame lists. The frame counts its peer entries in one byte, including up to 64
 members and 16 strangers."""
 _ORDER = operator.attrgetter("member", "incarnation")
+
+
+class _Unproved(msgspec.Struct, frozen=True):
+    member: MemberId
+    frame: LastFrame
 
 
 class Peers:
@@ -62,10 +84,11 @@ class Peers:
 
     def configure(self, members: frozenset[MemberId], now: int, groups: frozenset[GroupId] = frozenset()) -> None:
         """Apply the members and groups of a configuration. A removed member stays in the table while it is alive."""
+        removed = self.groups_since_ms.keys() - groups
         for peer in self.table.values():
-            peer.groups = {g: e for g, e in peer.groups.items() if g in groups or g not in self.groups_since_ms}
-            peer.named_in = {g: sequence for g, sequence in peer.named_in.items() if g in peer.groups}
-        self.groups_since_ms = {g: self.groups_since_ms.get(g, now) for g in groups}
+            peer.groups = {group: entry for group, entry in peer.groups.items() if group not in removed}
+            peer.named_in = {group: sequence for group, sequence in peer.named_in.items() if group in peer.groups}
+        self.groups_since_ms = {group: self.groups_since_ms.get(group, now) for group in groups}
         for member in (members - self.members) & self.table.keys():
             self.table[member].gaps = GapHistogram()
         self.members = members - {self.me}
@@ -86,13 +109,17 @@ class Peers:
             if whole is None:
                 return Drop.NEVER_SENT
             acked = whole
+
         if frame.sender == self.me:
             self._record_duplicate(frame, at_ms, acked, dead_ms)
             return Drop.OWN_NAME
         peer = self.table.get(frame.sender) or self._admit(frame.sender, at_ms)
         if peer is None:
             return Drop.TABLE_FULL
-        if (peer.alive or at_ms < peer.presumed_dead_until_ms) and frame.incarnation == peer.incarnation:
+
+        # A verified incarnation only needs a newer frame that was not delayed. Any other must prove that it is alive.
+        is_verified = peer.alive or at_ms < peer.presumed_dead_until_ms
+        if is_verified and frame.incarnation == peer.incarnation:
             recent = entry is None or self._is_recent(peer, frame, entry.age_ms, acked, at_ms, dead_ms)
             if frame.sequence <= peer.newest:
                 return self._copy(peer, frame, at_ms, link) if recent else Drop.OLD
@@ -110,10 +137,11 @@ class Peers:
                 self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
             self._mark_alive(peer, frame, at_ms)
+
         self._accept(peer, frame, at_ms, acked)
         self._record_promise(peer, frame, entry, acked)
         if entry is not None:
-            peer.sent_ms = peer.ack_clock[1] + entry.age_ms
+            peer.sent_ms = peer.ack_clock.at_ms + entry.age_ms
         peer.gaps.record(frame, at_ms)
         if acked or frame.parts == 1:  # the age of a part is unknown unless it names this node
             peer.last_ms = at_ms
@@ -132,7 +160,7 @@ class Peers:
         if old is None or old.incarnation != frame.incarnation or frame.sequence > old.sequence:
             self._duplicate_frame = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         if self._proves(acked, 0, at_ms, dead_ms):
-            settled = any(e.state not in (State.LISTENING, State.NONE) for e in frame.groups)
+            settled = any(entry.state not in (State.LISTENING, State.NONE) for entry in frame.groups)
             self.duplicate = DuplicateMember(frame.incarnation, settled)
 
     def _proves(self, acked: int, ack_floor: int, at_ms: int, dead_ms: int) -> bool:
@@ -153,23 +181,26 @@ class Peers:
         """
         if age_ms == wire.AGE_MS_MAX:
             return True  # the member has not heard this node for too long, so the frame's age is unknown
-        known, sent_ms = peer.ack_clock
-        sent = sent_ms if acked == known else self.sent.at_ms(acked)
-        if sent is None:
+        acked_ms = peer.ack_clock.at_ms if acked == peer.ack_clock.sequence else self.sent.at_ms(acked)
+        if acked_ms is None:
             return False
-        return at_ms - (sent + age_ms + age_ms // CLOCK_ERROR) <= max(dead_ms, frame.dead_ms)
+        sent_ms = acked_ms + age_ms + age_ms // CLOCK_ERROR
+        return at_ms - sent_ms <= max(dead_ms, frame.dead_ms)
 
     def _mark_alive(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
+        """Begin afresh with a peer that has just been verified, after its death or a restart."""
         if peer.alive:  # the previous incarnation may have left its addresses behind
             until_ms = peer.last_ms + peer.dead_ms
             for group, entry in peer.groups.items():
                 if entry.state in OWNING:
                     peer.old_claims[group] = until_ms
         self.changed = True
-        peer.alive = peer.was_alive = True
+        peer.alive = True
+        peer.was_alive = True
         peer.incarnation = frame.incarnation
         peer.ack_floor = self.sent.newest
-        peer.acked = peer.acking = 0
+        peer.acked = 0
+        peer.acking = 0
         peer.since_ms = at_ms
         peer.presumed_dead_until_ms = FOREVER_AGO
         peer.relayed_alive_ms = FOREVER_AGO
@@ -178,20 +209,25 @@ class Peers:
         peer.newer_frames = {}
         peer.links = {}
         peer.heard_on = frozenset()
-        peer.parts_in_order = peer.whole = peer.fit_since = 0
+        peer.parts_in_order = 0
+        peer.whole = 0
+        peer.fit_since = 0
         peer.unproved.clear()
         peer.promises.forget()
 
     def _accept(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
+        """Record all that a fresh frame states, and flag the changes on which a decision can depend."""
         for entry in frame.groups:
             if entry != peer.groups.get(entry.group):
                 self._record_group(peer, entry, frame.sequence)
             if entry.group in peer.groups:
                 peer.named_in[entry.group] = frame.sequence
+
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
         if frame.part == 0 and frame.node != peer.options:
-            self.revised |= (frame.node.macs, frame.node.digest) != (peer.options.macs, peer.options.digest)
+            if (frame.node.macs, frame.node.digest) != (peer.options.macs, peer.options.digest):
+                self.revised = True
             peer.options = frame.node
         peer.changes_path = frame.changes_path
         peer.cut_off = frame.cut_off
@@ -201,21 +237,31 @@ class Peers:
         if frame.consent is not peer.consent:
             peer.consent = frame.consent
             self.changed = True
-            peer.reconnects += frame.consent is wire.Consent.BACKING_OFF  # it may have announced this node's addresses
-        self.judge_ms = min(self.judge_ms, at_ms + frame.dead_ms if frame.dead_ms == peer.dead_ms else at_ms)
+            if frame.consent is wire.Consent.BACKING_OFF:
+                peer.reconnects += 1  # after a false takeover, it may have announced this node's addresses
+
+        # With another dead interval, all timeouts of the peer must be computed again at once.
+        timeout_ms = at_ms + frame.dead_ms if frame.dead_ms == peer.dead_ms else at_ms
+        self.judge_ms = min(self.judge_ms, timeout_ms)
+
         self._record_part(peer, frame, acked)
         sent_ms = self.sent.at_ms(acked)
         if sent_ms is not None:
-            if sent_ms - peer.ack_clock[1] > DEAF_KEEPALIVES * frame.keepalive_ms:
+            if sent_ms - peer.ack_clock.at_ms > DEAF_KEEPALIVES * frame.keepalive_ms:
                 peer.reconnects += 1
                 self.changed = True
-            peer.ack_clock = (acked, sent_ms)
+            peer.ack_clock = FrameStamp(acked, sent_ms)
+
         peer.newest = frame.sequence
         peer.dead_ms = frame.dead_ms
         peer.keepalive_ms = frame.keepalive_ms
         peer.generation = frame.generation
         peer.leaving = frame.leaving
         peer.listed = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
+        self._record_third_members(peer, frame, at_ms)
+
+    def _record_third_members(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
+        """Record what a frame says about other members. Of several incarnations of one, the living one counts."""
         best: dict[MemberId, wire.PeerEntry] = {}
         for listed in frame.peers:
             if listed.member == self.me:
@@ -224,7 +270,7 @@ class Peers:
             if listed.member not in best or listed.state is wire.PeerState.ALIVE:
                 best[listed.member] = listed
         if frame.parts == 1 and peer.newer_frames:
-            peer.newer_frames = {m: relay for m, relay in peer.newer_frames.items() if m in best}
+            peer.newer_frames = {member: relay for member, relay in peer.newer_frames.items() if member in best}
         for listed in best.values():
             self._relay(peer, listed, at_ms, frame.sequence)
 
@@ -240,7 +286,8 @@ class Peers:
         peer.groups[entry.group] = entry
         if entry.state is not State.LISTENING:
             peer.old_claims.pop(entry.group, None)
-        self.revised |= peer.listening != was_listening
+        if peer.listening != was_listening:
+            self.revised = True
 
     def _record_part(self, peer: Peer, frame: wire.Frame, acked: int) -> None:
         """Record one part of a frame. An acknowledgement counts once all parts have arrived in order.
@@ -254,7 +301,8 @@ class Peers:
         if peer.parts_in_order == frame.parts:
             peer.acked = peer.acking
             peer.whole = frame.sequence
-            self.changed |= frame.parts > 1 and bool(peer.newer_frames)  # the peer's relayed reports now count
+            if frame.parts > 1 and peer.newer_frames:
+                self.changed = True  # the peer's relayed reports now count
 
     def _record_promise(self, peer: Peer, frame: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
         """Record the peer's promise about its votes. A promise counts only once the frame is complete."""
@@ -286,16 +334,18 @@ class Peers:
 
     def _record_link(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> None:
         if frame.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
-            self.changed |= link in peer.links and peer.links[link][0] < peer.fit_since
-            peer.missed[link] = peer.missed_on(link, frame.sequence - 1) << 1
-            peer.links[link] = (frame.sequence, at_ms)
+            if link in peer.links and peer.links[link].sequence < peer.fit_since:
+                self.changed = True  # `Peer.is_heard_on` may become true
+            peer.missed[link] = peer.missed_on(link, frame.sequence - 1) << 1  # a 0 for this frame
+            peer.links[link] = FrameStamp(frame.sequence, at_ms)
             if link not in peer.heard_on:
                 peer.heard_on |= {link}
-                self.revised = self.changed = True
+                self.revised = True
+                self.changed = True
 
     def _copy(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> Drop | None:
         """Record only the link on which a duplicate frame arrived. A duplicate on one link is a replay ([LIFE-5])."""
-        newest, _ = peer.links.get(frame.link, (0, 0))
+        newest = peer.links[frame.link].sequence if frame.link in peer.links else 0
         if frame.sequence <= newest:
             return Drop.OLD
         self._record_link(peer, frame, at_ms, link)
@@ -313,15 +363,15 @@ class Peers:
             peer.unverified_macs = frame.node.macs or peer.unverified_macs
         if peer.was_alive and frame.incarnation == peer.incarnation:
             assert peer.listed is not None
-            peer.listed = heard if heard.sequence > peer.listed.sequence else peer.listed
+            if heard.sequence > peer.listed.sequence:
+                peer.listed = heard
             return
         old = peer.unproved.get(frame.incarnation)
         if old is None or heard.sequence > old.sequence:
             peer.unproved[frame.incarnation] = heard
         if len(peer.unproved) > INCARNATIONS_MAX:
-            del peer.unproved[
-                min(peer.unproved, key=lambda life: (peer.unproved[life].acked, peer.unproved[life].at_ms))
-            ]
+            stalest = min(peer.unproved.values(), key=lambda last: (last.acked, last.at_ms))
+            del peer.unproved[stalest.incarnation]
 
     def _admit(self, sender: MemberId, at_ms: int) -> Peer | None:
         """Add a sender outside the configuration to the table. Returns None if the table is full."""
@@ -332,7 +382,7 @@ class Peers:
         return self.table.get(sender)
 
     def _forget_strangers(self) -> None:
-        strangers = [p for p in self.table.values() if p.id not in self.members and not p.alive]
+        strangers = [peer for peer in self.table.values() if peer.id not in self.members and not peer.alive]
         for peer in strangers:
             del self.table[peer.id]
 
@@ -353,7 +403,7 @@ class Peers:
             return
         if awake:
             self._expire(now)
-        self._mute(now)
+        self._expire_links(now)
         self.judge_ms = self._first_timeout_ms()
 
     def _first_timeout_ms(self) -> int:
@@ -362,7 +412,7 @@ class Peers:
             if peer.alive:
                 first_ms = min(first_ms, self.evidence_ms(peer) + peer.dead_ms)
             for link in peer.heard_on:
-                first_ms = min(first_ms, peer.links[link][1] + peer.dead_ms)
+                first_ms = min(first_ms, peer.links[link].at_ms + peer.dead_ms)
         return first_ms
 
     def presume_dead(self, peer: Peer, now: int) -> None:
@@ -371,34 +421,36 @@ class Peers:
         self._mark_dead(peer, now)
 
     def _expire(self, now: int) -> None:
-        dead = [p for p in self.table.values() if p.alive and now >= self.evidence_ms(p) + p.dead_ms]
+        dead = [peer for peer in self.table.values() if peer.alive and now >= self.evidence_ms(peer) + peer.dead_ms]
         for peer in dead:
             self._mark_dead(peer, now)
 
     def _mark_dead(self, peer: Peer, now: int) -> None:
-        self.changed = self.revised = True
+        self.changed = True
+        self.revised = True
         peer.alive = False
         peer.ack_floor = self.sent.newest
         peer.since_ms = now
 
-    def _mute(self, now: int) -> None:
+    def _expire_links(self, now: int) -> None:
         for peer in self.table.values():
-            heard_on = frozenset(i for i in peer.heard_on if now - peer.links[i][1] < peer.dead_ms)
+            heard_on = frozenset(link for link in peer.heard_on if now - peer.links[link].at_ms < peer.dead_ms)
             if heard_on != peer.heard_on:
                 peer.heard_on = heard_on
-                self.revised = self.changed = True
+                self.revised = True
+                self.changed = True
 
     def living(self) -> list[Peer]:
         """Return the peers that are alive."""
-        return [p for p in self.table.values() if p.alive]
+        return [peer for peer in self.table.values() if peer.alive]
 
     def all_members_alive(self) -> bool:
         """Whether every other member of the configuration is alive."""
-        return all(self.table[m].alive for m in self.members)
+        return all(self.table[member].alive for member in self.members)
 
     def largest_dead_ms(self, mine_ms: int) -> int:
         """Return the largest dead interval of any member, including this node and dead members."""
-        return max(mine_ms, *(p.dead_ms for p in self.table.values()), 0)
+        return max(mine_ms, *(peer.dead_ms for peer in self.table.values()), 0)
 
     def entries(self, now: int, dead_ms: int, votes: int = 0) -> tuple[wire.PeerEntry, ...]:
         """Return the peer list of this node's frame, which acknowledges the newest frame of each peer.
@@ -407,18 +459,19 @@ class Peers:
         if it was heard within the last dead interval, because an older acknowledgement proves nothing.
         """
         listed: list[wire.PeerEntry] = []
-        others: list[tuple[MemberId, LastFrame]] = []
-        for p in self.table.values():
-            if p.listed is not None:
-                entry = _entry(p.id, p.listed, now, alive=p.alive and p.listed.sequence == p.newest)
+        others: list[_Unproved] = []
+        for peer in self.table.values():
+            if peer.listed is not None:
+                entry = _entry(peer.id, peer.listed, now, alive=peer.alive and peer.listed.sequence == peer.newest)
                 listed.append(self._promise(entry, votes) if votes else entry)
-            if p.unproved:
-                others += [(p.id, heard) for heard in p.unproved.values()]
+            if peer.unproved:
+                others += [_Unproved(peer.id, heard) for heard in peer.unproved.values()]
         if self._duplicate_frame is not None:
-            others.append((self.me, self._duplicate_frame))
+            others.append(_Unproved(self.me, self._duplicate_frame))
         if others:
-            late = sorted((o for o in others if now - o[1].at_ms <= dead_ms), key=lambda o: -o[1].at_ms)
-            listed += [_entry(member, heard, now, alive=False) for member, heard in late[:UNPROVED_MAX]]
+            recent = [other for other in others if now - other.frame.at_ms <= dead_ms]
+            recent.sort(key=lambda other: other.frame.at_ms, reverse=True)
+            listed += [_entry(other.member, other.frame, now, alive=False) for other in recent[:UNPROVED_MAX]]
         return tuple(sorted(listed, key=_ORDER))
 
     def _promise(self, entry: wire.PeerEntry, votes: int) -> wire.PeerEntry:

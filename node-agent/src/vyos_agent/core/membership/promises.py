@@ -1,5 +1,8 @@
 """What this node and one other member have promised each other about votes (docs/protocol.md, section 26).
 
+With a quorum rule, an owner holds addresses only while it has enough votes. It cannot learn in time that a voter has
+changed its mind, so each voter promises to keep its vote for a dead interval.
+
 One byte in each entry of a frame's peer list states the promise of the sender to that peer. It is 0 in a cluster
 without a quorum.
 """
@@ -48,7 +51,9 @@ class Promises:
         if not votes & PROMISED:
             return False
         before = (self.knows_me, self.free, self.joint, self.grant_ms > sent_ms)
-        self.knows_me, self.free, self.joint = True, bool(votes & FREE), bool(votes & JOINT)
+        self.knows_me = True
+        self.free = bool(votes & FREE)
+        self.joint = bool(votes & JOINT)
         self.pledging = max(self.pledging, acked)
         self.grant_ms = sent_ms + 1_000 * (votes & GRANT_S)
         return before != (self.knows_me, self.free, self.joint, self.grant_ms > sent_ms)

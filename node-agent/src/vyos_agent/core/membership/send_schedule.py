@@ -6,16 +6,19 @@ from vyos_agent.core.model import NEVER_MS
 
 REPLY_GAP_MS = 10
 """The shortest time between two replies, however many are requested ([BELIEF-5], [SEND-3])."""
-RETRY_MS, RETRY_MAX_MS = 10, 200
-"""The first and the longest delay before a failed send is retried ([SEND-8]). At least two retries fit into the
-lifetime that an address has left when its renewal is due ([LEASE-4])."""
+RETRY_MS = 10
+"""The first delay before a failed send is retried ([SEND-8])."""
+RETRY_MAX_MS = 200
+"""The longest such delay. Two retries fit into the lifetime that is left when a renewal is due ([LEASE-4])."""
 
 
 class SendSchedule:
     """When this node sent its last frame, and when the next frames are due."""
 
     def __init__(self, now: int) -> None:
-        self.last_ms = self.next_ms = self.failing_since_ms = now
+        self.last_ms = now
+        self.next_ms = now
+        self.failing_since_ms = now
         self.reply_ms = NEVER_MS
         """When an extra frame is due, to reply to a peer or to relay a claim."""
         self._replied_ms = now - REPLY_GAP_MS

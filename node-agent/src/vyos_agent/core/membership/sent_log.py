@@ -1,4 +1,8 @@
-"""When this node sent each of its frames."""
+"""When this node sent each of its frames.
+
+Members never compare their clocks. But each frame of a peer acknowledges a sequence number of this node, and cannot be
+older than that frame. So this log dates a peer's frames and votes by this node's own clock.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,8 @@ class SentLog:
     def __init__(self) -> None:
         self.newest = 0
         self._forgotten = 0
+        """The highest sequence number whose entry was deleted."""
+        # One entry in each list for each frame. A frame in several parts has the sequence number of its last part.
         self._sequences: list[int] = []
         self._sent_ms: list[int] = []
         self._dead_ms: list[int] = []
@@ -39,7 +45,7 @@ class SentLog:
     def skip(self, count: int) -> None:
         """Skip `count` sequence numbers, because the guardian has used some of them for its leave frame."""
         self.newest += count
-        self._sequences[-1:] = [self.newest]
+        self._sequences[-1:] = [self.newest]  # the skipped numbers count as parts of the last frame
 
     def _index(self, sequence: int) -> int | None:
         return bisect.bisect_left(self._sequences, sequence) if self._forgotten < sequence <= self.newest else None
