@@ -1,9 +1,11 @@
 """How an owner defends its addresses on the LAN against a second owner: by announcing them again.
 
 The neighbor caches of clients follow the last announcement, so the owner that stays must be the last one to announce
-(docs/protocol.md [SETTLE-5]). For example, r1 and r2 both own a group when a partition heals. r1 has the stronger claim,
-and announces once when it hears r2. Until r2 has removed the addresses, its kernel still replies to ARP requests, and
-may win clients back. So r1 sends a full burst when r2 has released the group.
+(docs/protocol.md [SETTLE-5]).
+
+For example, r1 and r2 both own a group when a partition heals. r1 has the stronger claim, and announces once when it
+hears r2. Until r2 has removed the addresses, its kernel still replies to ARP requests, and may win clients back. So r1
+sends a full burst when r2 has released the group.
 """
 
 from __future__ import annotations

@@ -4,9 +4,9 @@ The lease is this node's right to hold addresses. It ends with their lifetime in
 fixed time after the last accepted frame. One lease covers all addresses of a cluster on this node, because they are
 renewed in one batch (docs/protocol.md, section 13).
 
-A member that hangs cannot remove its addresses. So they normally get a short lifetime, which each heartbeat renews, and
+A member that hangs cannot remove its addresses. So they can get a short lifetime, which each heartbeat renews, and
 the kernel removes them when the heartbeats stop. A *top-up* is a renewal between two heartbeats. *Quiet* addresses have
-a long lifetime instead, and are rarely renewed. They rely on the guardian, a second process, to remove them.
+a long lifetime instead, and are rarely renewed. They rely on another fence, such as the guardian process.
 """
 
 from __future__ import annotations

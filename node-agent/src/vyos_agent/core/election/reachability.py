@@ -4,9 +4,9 @@ A member that cannot send heartbeats usually receives none either. It makes no f
 has listened ([ELECT-14]). A link that works again may still be blocked by spanning tree, so a member that had no
 working link makes no claim at all until it hears a member ([LINK-4]).
 
-For example, a standby's only heartbeat cable is pulled, and plugged in again:
+For example, a standby's only cable is pulled, and plugged in again:
 
-    0 s    The carrier is lost. After a dead interval, the owner looks dead.
+    0 s    The carrier is lost. The owner soon looks dead, but a member without any link cannot take over.
     60 s   The carrier returns, but the switch still drops all frames. `may_claim` is false.
     90 s   The switch port opens, and the owner is heard. A claim at 60 s would now be a second owner.
 
