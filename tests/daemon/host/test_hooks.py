@@ -286,7 +286,9 @@ class Cluster:
 
     def __init__(self, hooks: Hooks) -> None:
         self.desired = values.desired()
-        self.node = SimpleNamespace(state=lambda group: State.STANDBY, peers=tuple, rivals=lambda group: frozenset())
+        self.node = SimpleNamespace(
+            state=lambda group: State.STANDBY, peers=tuple, members=SimpleNamespace(rivals=lambda group: frozenset())
+        )
         self.moves = HookComponent(self, hooks)  # type: ignore[arg-type]
         self.moves.configure()
         self.preparation_changed()
