@@ -1,4 +1,12 @@
-"""The health checks and monitors of a group, from the interfaces, scripts and addresses that VRRP tracks."""
+"""The health checks and monitors of a group, from the interfaces, scripts and addresses that VRRP tracks.
+
+In VRRP, a failed check without a weight is a fault: the router gives up its addresses. This becomes
+`onFailure: Release`. A check with a weight only changes the priority. A VyosCluster has no weights, and prefers the
+member that passes more checks. So a weight of -10 on a master with priority 150 did nothing against a backup with 100,
+but the converted check moves the group. Each such difference gets a note in the report.
+
+The parameter `at` is the group's path in the manifest, such as spec.groups[0].
+"""
 
 from __future__ import annotations
 
@@ -15,9 +23,10 @@ from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, VrrpCheck, free_name, valid_name
 
-INTERVAL_MS = [durations.parse_ms(text) for text in (limits.CHECK_INTERVAL_LEAST, limits.CHECK_INTERVAL_MOST)]
-TIMEOUT_MS = [durations.parse_ms(text) for text in (limits.CHECK_TIMEOUT_LEAST, limits.CHECK_TIMEOUT_MOST)]
-"""The lowest and the highest value that the API accepts."""
+# The lowest and the highest value that the API accepts.
+INTERVAL_MS = (durations.parse_ms(limits.CHECK_INTERVAL_LEAST), durations.parse_ms(limits.CHECK_INTERVAL_MOST))
+TIMEOUT_MS = (durations.parse_ms(limits.CHECK_TIMEOUT_LEAST), durations.parse_ms(limits.CHECK_TIMEOUT_MOST))
+
 REPLACED = ("keepalived.service", "conntrackd.service")
 """Units that no longer run after the migration."""
 
@@ -32,6 +41,7 @@ def monitors(group: VrrpGroup, shared: set[str], at: str, report: ConversionRepo
         else:
             report.where.setdefault(f"{at}.monitors", ping.at)
             pinged_by.setdefault(ping.address, []).append(node)
+
     for ping in (ping for _, ping in pings if ping.address in pinged_by):
         others = [node for node in group.order if node not in pinged_by[ping.address]]
         who = f", and {', '.join(others)} will ping it too" if others else ""
@@ -52,7 +62,10 @@ def checks(
         if why := _always_fails(check, units):
             report.add_note(check.at, f"{check.name}: not converted: {why}")
             continue
-        uses_by_check.setdefault(dataclasses.replace(check, weight=int(bool(check.weight))), []).append((node, check))
+        # Checks that differ only in the size of their weight become one check.
+        normalized = dataclasses.replace(check, weight=1 if check.weight else 0)
+        uses_by_check.setdefault(normalized, []).append((node, check))
+
     entries: list[dict[str, Any]] = []
     # If there are too many checks, prefer the unweighted checks, whose failure releases the group.
     kept = sorted(uses_by_check, key=lambda check: check.weight)[: limits.CHECKS]
@@ -70,9 +83,12 @@ def checks(
         if members != group.order:
             entry["members"] = members
             report.add_note(check.at, f"{name} is checked on {', '.join(members)} only, and passes on the others")
-        entries.append(entry if check.weight else entry | {"onFailure": "Release"})
+        if not check.weight:
+            entry["onFailure"] = "Release"
+        entries.append(entry)
         for node, use in uses:
             _compare_weight(group, node, use, report)
+
     weighted = [check for check in kept if check.weight]
     weights = {abs(use.weight) for check in weighted for _, use in uses_by_check[check]}
     if len(weighted) > 1 or len(weights) > 1:
@@ -103,16 +119,19 @@ def _tracked(group: VrrpGroup, report: ConversionReport) -> list[tuple[str, Vrrp
         for instance in group.on(node):
             if instance.interface and instance.tracks_interface:
                 tracked.append((node, VrrpCheck.of_link(instance.interface)))
-    held = {
-        node: {i.interface_of(address) for i in group.on(node) for address in i.addresses.values()}
-        for node in group.order
-    }
-    if len(held[group.order[0]]) > 1:
+
+    address_links: dict[str, set[str | None]] = {node: set() for node in group.order}
+    for node in group.order:
+        for instance in group.on(node):
+            address_links[node].update(map(instance.interface_of, instance.addresses.values()))
+    if len(address_links[group.primary]) > 1:
         what = f"if one link of {group.name} is down and no other member can take over, the owner may keep the group"
         report.add_note(group.at, f"{what}, while VRRP had no master")
+
     needed = []
     for node, check in tracked:
-        if check.link is None or check.link not in held[node] or check.reverse or _needs_check(group, node, check):
+        agent_monitors_it = check.link is not None and check.link in address_links[node] and not check.reverse
+        if not agent_monitors_it or _needs_check(group, node, check):
             needed.append((node, check))
         elif check.weight:
             text = "a member that loses the link of one of the group's addresses always releases the group"
@@ -127,10 +146,15 @@ def _needs_check(group: VrrpGroup, node: str, check: VrrpCheck) -> bool:
     One check is enough for that.
     """
     instances = group.on(node)
-    own = [instance.interface.text for instance in instances if instance.interface]
-    elsewhere = any(a.interface not in (None, *own) for instance in instances for a in instance.addresses.values())
-    more = elsewhere or any(i.routing for i in instances) or any(t.scripts for on, t in group.tracking if on == node)
-    return more and not check.weight and [check.link] == own[:1]
+    vrrp_links = [instance.interface.text for instance in instances if instance.interface]
+    if check.weight or not vrrp_links or check.link != vrrp_links[0]:
+        return False
+
+    addresses = [address for instance in instances for address in instance.addresses.values()]
+    has_other_links = any(address.interface not in (None, *vrrp_links) for address in addresses)
+    has_routing = any(instance.routing for instance in instances)
+    has_scripts = any(tracking.scripts for router, tracking in group.tracking if router == node)
+    return has_other_links or has_routing or has_scripts
 
 
 def _test(name: str, check: VrrpCheck, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
@@ -147,11 +171,17 @@ def _test(name: str, check: VrrpCheck, files: HookFiles, report: ConversionRepor
             return {"unit": {"name": unit}, **times}
         if tcp := command.tcp():
             return {"tcp": tcp, **times}
+
+    # No other kind of check fits, so an executable runs the test.
     line = command.line() if command else f"grep -qsx 1 {shlex.quote(f'/sys/class/net/{check.link}/carrier')}"
     # Use exec, because `pgrep -f` could match a parent shell that has this file's name in its command line.
     executable = files.add_check(name, f"exec sh <<'END'\n! {line}\nEND" if check.reverse else f"exec {line}")
+
     what = f"runs {command.title}" if command else f"tests the carrier of {check.link}"
-    what = check.purpose or what + (", and inverts the result (reverse)" if check.reverse else "")
+    if check.purpose:
+        what = check.purpose
+    elif check.reverse:
+        what += ", and inverts the result (reverse)"
     if files.directory:
         report.add_note(check.at, f"{check.name}: {files.directory / executable} {what}")
     else:
@@ -161,6 +191,7 @@ def _test(name: str, check: VrrpCheck, files: HookFiles, report: ConversionRepor
 
 
 def _times(check: VrrpCheck, report: ConversionReport) -> dict[str, Any]:
+    """Return a check's interval, timeout, fall and rise, each clamped to the limits of the API."""
     fields: dict[str, Any] = {}
     for field, value, (least, most), spell in (
         ("interval", check.interval_ms, INTERVAL_MS, timing.text),

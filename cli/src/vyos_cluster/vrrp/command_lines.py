@@ -9,8 +9,8 @@ import shlex
 
 _NAME = r"[A-Za-z0-9_][A-Za-z0-9_.@-]*"
 _PROCESS = re.compile(rf"(?:killall(?: -q)? -(?:s )?0|pkill -0(?: -x)?|pidof(?: -[sq])?|pgrep(?: -x)?) ({_NAME})")
-_STATUS = re.compile(rf"systemctl (?:is-active|status) ({_NAME})|service ({_NAME}) status")
-_TCP = re.compile(r"< ?/dev/tcp/([0-9.]+|localhost)/([0-9]{1,5})")
+_STATUS = re.compile(rf"systemctl (?:is-active|status) (?P<unit>{_NAME})|service (?P<service>{_NAME}) status")
+_TCP = re.compile(r"< ?/dev/tcp/(?P<host>[0-9.]+|localhost)/(?P<port>[0-9]{1,5})")
 _ACTION = re.compile(
     rf"systemctl (?P<verb>start|restart|stop) (?P<units>{_NAME}(?: {_NAME})*)"
     rf"|service (?P<unit>{_NAME}) (?P<late_verb>start|restart|stop)"
@@ -27,6 +27,7 @@ class Command:
 
     words: tuple[str, ...]
     user: tuple[str, ...] = ()
+    """(), (USER,) or (USER, GROUP)."""
 
     @classmethod
     def split(cls, text: str, user: tuple[str, ...] = ()) -> Command:
@@ -40,16 +41,20 @@ class Command:
     @property
     def title(self) -> str:
         """The program, for notes. It omits the arguments, which may be secret."""
-        return f"{self.words[0]} with its arguments from this line" if self.words[1:] else self.words[0]
+        program, *arguments = self.words
+        return f"{program} with its arguments from this line" if arguments else program
 
     def line(self, *more: str) -> str:
         """Return the command for a shell script, with further arguments."""
         command = shlex.join([*self.words, *more])
-        if self.user[:1] in ((), ("root",)):
+        if not self.user:
             return command
         user, *group = map(shlex.quote, self.user)
+        if user == "root":
+            return command
+        gid = group[0] if group else f"$(id -g {user})"
         # runuser is unsuitable, because it stays as the parent process, and `pgrep -f NAME` would match it.
-        return f"setpriv --reuid {user} --regid {group[0] if group else f'$(id -g {user})'} --init-groups -- {command}"
+        return f"setpriv --reuid {user} --regid {gid} --init-groups -- {command}"
 
     def process(self) -> str | None:
         """Return the name of the process, if the command only tests that one exists."""
@@ -59,12 +64,14 @@ class Command:
     def active_unit(self) -> str | None:
         """Return the name of the unit, if the command only tests that it is active."""
         match = _STATUS.fullmatch(";".join(self._simple()))
-        return (match[1] or match[2]) if match else None
+        return (match["unit"] or match["service"]) if match else None
 
     def tcp(self) -> dict[str, object] | None:
         """Return the field `tcp` of a check, if the command only connects to a port."""
-        match = _TCP.fullmatch(self.words[2]) if self.words[1:2] == ("-c",) and len(self.words) == 3 else None
-        return {"address": match[1].replace("localhost", "127.0.0.1"), "port": int(match[2])} if match else None
+        match self.words:
+            case [_shell, "-c", script] if target := _TCP.fullmatch(script):
+                return {"address": target["host"].replace("localhost", "127.0.0.1"), "port": int(target["port"])}
+        return None
 
     def unit_actions(self) -> list[tuple[str, bool]]:
         """Return each unit and whether it runs afterwards, if the command only starts and stops units."""
@@ -84,17 +91,25 @@ class Command:
     def controls_conntrackd(self) -> bool:
         """Return whether this only runs conntrackd, or one of its scripts, judging by the path."""
         program = next((word for word in self.words if posixpath.basename(word) not in _LAUNCHERS), "")
-        return bool(_CONNTRACKD.search(program)) or set(dict(self.unit_actions())) == {"conntrackd"}
+        units = {unit for unit, _ in self.unit_actions()}
+        return bool(_CONNTRACKD.search(program)) or units == {"conntrackd"}
 
     def _simple(self) -> list[str]:
-        """Split this command line into simple commands, and normalize them, for example by removing directories."""
-        parts = [list(self.words)]
-        if len(self.words) == 3 and posixpath.basename(self.words[0]) in ("sh", "bash") and self.words[1] == "-c":
-            text = re.sub(r"\s*(?:[12&]?> ?/dev/null|2>&1)", "", self.words[2])
-            parts = [part.split() for part in re.split(r";|&&", text) if part.strip()]
+        """Split this command line into simple commands, in the spelling that this module's patterns expect.
+
+        `sh -c "/bin/systemctl -q stop a; /etc/init.d/b stop >/dev/null"` gives "systemctl stop a" and "service b stop".
+        """
+        match self.words:
+            case [shell, "-c", script] if posixpath.basename(shell) in ("sh", "bash"):
+                without_redirections = re.sub(r"\s*(?:[12&]?> ?/dev/null|2>&1)", "", script)
+                parts = [part.split() for part in re.split(r";|&&", without_redirections) if part.strip()]
+            case _:
+                parts = [list(self.words)]
+
         commands = []
         for program, *rest in parts:
             directory, name = posixpath.split(program)
             kept = [word for word in rest if name != "systemctl" or word not in _NO_EFFECT]
-            commands.append(" ".join([*(["service"] if directory == "/etc/init.d" else []), name, *kept]))
+            command = " ".join([name, *kept])
+            commands.append(f"service {command}" if directory == "/etc/init.d" else command)
         return commands

@@ -1,4 +1,7 @@
-"""Conversion of conntrackd to connection sync. conntrackd syncs all entries, so sync is enabled for all groups."""
+"""Conversion of conntrackd to connection sync. conntrackd syncs all entries, so sync is enabled for all groups.
+
+A router uses conntrackd if it has VyOS's `service conntrack-sync`, or if one of its scripts or checks mentions it.
+"""
 
 from __future__ import annotations
 
@@ -21,16 +24,26 @@ def replace(
     uses = [use for _, tracking in trackings for use in _uses(tracking)]
     if not services and not uses:
         return
-    named = [(node, service.interface) for node, service in services if service.interface]
-    for node, interface in named[1:]:
-        links.compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
-    field = services[0][1].field(spec["interfaces"]) if services else {}
-    controlling = (i for i, group in enumerate(groups) if any(t.conntrack or _uses(t) for _, t in group.tracking))
-    scope = conntrack_sync.copy_all(spec["groups"], next(controlling, 0), field)
+
+    links.compare_with_first([(node, service.interface) for node, service in services if service.interface], report)
+    field: dict[str, Any] = {}
+    if services:
+        _, first_service = services[0]
+        field = first_service.field(spec["interfaces"])
+    scope = conntrack_sync.copy_all(spec["groups"], _controlling(groups), field)
+
     for _, service in services:
         report.add_note(service.at, f"{service.note(spec['interfaces'])}; {scope}")
     for at, what in uses:
         report.add_note(at, f"connectionSync replaces {what}; by hand: disable conntrackd; {scope}")
+
+
+def _controlling(groups: Sequence[VrrpGroup]) -> int:
+    """Return the index of the first group whose state conntrackd follows; 0 if there is none."""
+    for index, group in enumerate(groups):
+        if any(tracking.conntrack or _uses(tracking) for _, tracking in group.tracking):
+            return index
+    return 0
 
 
 def _uses(tracking: Tracking) -> list[tuple[Place, str]]:

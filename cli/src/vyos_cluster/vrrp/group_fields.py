@@ -1,4 +1,8 @@
-"""The groups of a VyosCluster: members, failback, addresses, routes and rules."""
+"""Conversion of VRRP's groups to the items of `spec.groups`: members, failback, addresses, routes and rules.
+
+Each router has its own VRRP configuration, but a VyosCluster has one for all. Where the routers differ, a note in the
+report says what is used. The parameter `at` is a group's path in the manifest, such as spec.groups[0].
+"""
 
 from __future__ import annotations
 
@@ -18,24 +22,29 @@ Held = dict[str, tuple[Instance, VirtualAddress]]
 
 def entries(groups: Sequence[VrrpGroup], files: HookFiles, report: ConversionReport) -> list[dict[str, Any]]:
     """Return `spec.groups`, without connection sync."""
-    shared = {str(network.ip) for group in groups for instance in group.instances for network in instance.addresses}
+    shared = {str(network.ip) for group in groups for network in group.addresses}
     converted: list[dict[str, Any]] = []
     for i, (group, mac) in enumerate(zip(groups, virtual_macs.fields(groups, report), strict=True)):
         at = f"spec.groups[{i}]"
         report.where[at] = group.at
         name = _name(group, [entry["name"] for entry in converted], report)
-        entry: dict[str, Any] = {"name": name, "primary": group.order[0], "secondaries": group.order[1:]}
-        entry |= _failback(group, report) | checks.monitors(group, shared, at, report)
+        primary, *secondaries = group.order
+        entry: dict[str, Any] = {"name": name, "primary": primary, "secondaries": secondaries}
+        entry |= _failback(group, report)
+        entry |= checks.monitors(group, shared, at, report)
+
         services = _services(group, at, report)
         if not services:
             report.add_error(group.at, f"{group.name} has no virtual address, so there is nothing to share")
         if len(services) > limits.SERVICES:
             text = f"{group.name} has {len(services)} addresses, and a group has at most {limits.SERVICES}"
             report.add_error(group.at, f"{text}; divide them among several instances or sync groups")
+
         units = scripts.host_services(group, groups, limits.SERVICES - len(services), report)
         entry |= checks.checks(group, at, units, files, report)
         scripts.hooks(group, name, units, files, report)
-        entry |= {"services": services + units} | _routing(group, converted, at, report)
+        entry["services"] = services + units
+        entry |= _routing(group, converted, at, report)
         converted.append(entry | mac)
     return converted
 
@@ -50,25 +59,32 @@ def _name(group: VrrpGroup, taken: Sequence[str], report: ConversionReport) -> s
 
 def _failback(group: VrrpGroup, report: ConversionReport) -> dict[str, Any]:
     """Return the failback fields. They follow the primary's settings, because normally only the primary preempts."""
-    primary = group.on(group.order[0])
+    primary = group.on(group.primary)
     failback = group.preempts
     delay_ms = max(instance.preempt_delay_ms.value for instance in primary) if failback else 0
-    last = group.on(group.order[-1])[0]
-    for node in group.order[:-1]:
+
+    *preferred_nodes, last_node = group.order
+    last_priority = group.on(last_node)[0].best_priority
+    for node in preferred_nodes:
         first = group.on(node)[0]
-        if not failback and first.preempt.value and first.best_priority > last.best_priority:
-            text = f"{node} does not take {group.name} back from {group.order[-1]}, as it did in VRRP"
+        if not failback and first.preempt.value and first.best_priority > last_priority:
+            text = f"{node} does not take {group.name} back from {last_node}, as it did in VRRP"
             report.add_note(
                 first.priority.at, f"{text}: autoFailback applies to all members, and is false", Rank.OTHER_OWNER
             )
+
     for instance in group.instances:
         if failback and not instance.preempt.value:
-            text = f"not converted: the primary {group.order[0]} preempts, so autoFailback is true"
+            text = f"not converted: the primary {group.primary} preempts, so autoFailback is true"
             report.add_note(instance.preempt.at, f"preemption is off on this router only: {text}", Rank.OTHER_OWNER)
         if instance.preempt_delay_ms.value not in (0, delay_ms):
             rest = f"failbackDelay is {timing.text(delay_ms)}" if delay_ms else "there is no delayed failback"
             report.add_note(instance.preempt_delay_ms.at, f"preemption delay: not converted: {rest} in the group")
-    return {"autoFailback": failback} | ({"failbackDelay": timing.text(delay_ms)} if delay_ms else {})
+
+    fields: dict[str, Any] = {"autoFailback": failback}
+    if delay_ms:
+        fields["failbackDelay"] = timing.text(delay_ms)
+    return fields
 
 
 def _routing(
@@ -76,13 +92,19 @@ def _routing(
 ) -> dict[str, Any]:
     """Return the routes and rules that all members have. `preceding` has the groups that are already converted."""
     fields: dict[str, list[dict[str, Any]]] = {}
-    by_node = {node: [pair for instance in group.on(node) for pair in instance.routing] for node in group.order}
-    for field, item in (pair for items in by_node.values() for pair in items):
+    all_items = []
+    values_by_node = {}
+    for node in group.order:
+        items = [pair for instance in group.on(node) for pair in instance.routing]
+        all_items += items
+        values_by_node[node] = [item.value for _, item in items]
+
+    for field, item in all_items:
         kept = fields.get(field, [])
         most = limits.ROUTES if field == "routes" else limits.RULES
         if item.value in kept:
             continue
-        if missing := [node for node, items in by_node.items() if item.value not in (i.value for _, i in items)]:
+        if missing := [node for node, values in values_by_node.items() if item.value not in values]:
             why = f"all members must have the same {field}, but this line differs on {', '.join(missing)}"
         elif other := next((entry for entry in preceding if item.value in entry.get(field, [])), None):
             why = f"only one group can have this line, and {other['name']} has it"
@@ -100,7 +122,8 @@ def _services(group: VrrpGroup, at: str, report: ConversionReport) -> list[str]:
     services: list[str] = []
     for virtual in group.virtual_routers:
         for held in _addresses(virtual, report):
-            report.where[f"{at}.services[{len(services)}]"] = next(iter(held.values()))[1].at
+            _, address = next(iter(held.values()))
+            report.where[f"{at}.services[{len(services)}]"] = address.at
             services.append(_service(held, group, report))
     return services
 
@@ -110,7 +133,8 @@ def _addresses(virtual: VirtualRouter, report: ConversionReport) -> list[Held]:
     by_ip: dict[Ip, Held] = {}
     for node, instance in virtual.instances.items():
         for network, address in instance.addresses.items():
-            _, first = by_ip.setdefault(network.ip, {}).setdefault(node, (instance, address))
+            held = by_ip.setdefault(network.ip, {})
+            _, first = held.setdefault(node, (instance, address))
             if first is not address:
                 report.add_error(
                     address.at,

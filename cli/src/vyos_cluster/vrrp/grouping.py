@@ -1,4 +1,12 @@
-"""The groups of a cluster: instances of all routers that share addresses, and instances that move together."""
+"""The groups of a cluster: instances of all routers that share addresses, and instances that move together.
+
+Each router's file has only that router's VRRP *instances*. `convert` finds the groups in three steps:
+
+1. Instances on different routers with a common address, or else the same name, form a *virtual router*. For example,
+   LAN on r1 and VI_1 on r2 both have 192.0.2.1.
+2. The virtual routers of a sync group form one group. Each other virtual router is a group of its own.
+3. If that makes more groups than a cluster may have, similar groups are merged.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +16,10 @@ from collections.abc import Sequence
 
 from vyos_api import limits
 from vyos_cluster.output.diagnostics import Place, Rank
-from vyos_cluster.vrrp.model import ConversionReport, Instance, Ip, Router, Tracking
+from vyos_cluster.vrrp.model import ConversionReport, Instance, Interface, Ip, Router, Tracking
 
 Key = tuple[Ip, str | None]
+"""A virtual address, with its interface if it is link-local."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -48,16 +57,29 @@ class VrrpGroup:
         return [instance for virtual in self.virtual_routers for instance in virtual.instances.values()]
 
     @property
+    def addresses(self) -> set[Interface]:
+        """The virtual addresses that any router has."""
+        return {address for instance in self.instances for address in instance.addresses}
+
+    @property
+    def primary(self) -> str:
+        """The node name of the preferred router."""
+        return self.order[0]
+
+    @property
     def preempts(self) -> bool:
         """Whether the primary takes the addresses back. In VRRP, an equal priority does not preempt."""
-        first = self.on(self.order[0])
-        second = self.on(self.order[:2][-1])
-        return all(i.preempt.value for i in first) and _priorities(first) != _priorities(second)
+        if len(self.order) < 2:
+            return False
+        first = self.on(self.primary)
+        second = self.on(self.order[1])
+        return all(instance.preempt.value for instance in first) and _priorities(first) != _priorities(second)
 
 
 def groups(routers: Sequence[Router], report: ConversionReport) -> list[VrrpGroup]:
     """Return the groups in the order of the configuration."""
     virtual_routers, by_instance = _virtual_routers(routers)
+
     sync_tracking: dict[str, list[tuple[str, Tracking]]] = {}
     for router in routers:
         for sync_group in router.sync_groups.values():
@@ -72,14 +94,17 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[VrrpGrou
                 else:
                     text = f"{member.text} is already in group {synced.sync_group}, so group {name} does not contain it"
                     report.add_note(member.at, text)
-    made: dict[str | int, VrrpGroup] = {}
+
+    made: dict[str | int, VrrpGroup] = {}  # by the name of the sync group, or else the index of the virtual router
     for i, virtual in enumerate(virtual_routers):
         name = virtual.sync_group or virtual.first.name.text
         group = made.setdefault(virtual.sync_group or i, VrrpGroup(name, virtual.first.name.at))
         group.virtual_routers.append(virtual)
         group.tracking += [(node, instance.tracking) for node, instance in virtual.instances.items()]
+
     for key, group in made.items():
-        group.tracking += sync_tracking.get(key, []) if isinstance(key, str) else []
+        if isinstance(key, str):
+            group.tracking += sync_tracking.get(key, [])
         group.order = _order(group, [router.node for router in routers], report)
     return _within_limit(list(made.values()), report)
 
@@ -97,18 +122,21 @@ def _within_limit(all_groups: list[VrrpGroup], report: ConversionReport) -> list
 def _alike(all_groups: Sequence[VrrpGroup], *, same_tracking: bool) -> list[list[VrrpGroup]]:
     """Partition the groups into sets with the same interfaces, order and preemption. Each set fits into one group."""
     parts: list[list[VrrpGroup]] = []
-    latest: dict[object, list[VrrpGroup]] = {}
+    latest: dict[object, list[VrrpGroup]] = {}  # for each key, the part that is being filled
     for group in all_groups:
-        interfaces = frozenset(i.interface.text for i in group.instances if i.interface)
-        delay_ms = max(i.preempt_delay_ms.value for i in group.on(group.order[0]))
-        tracked = {(node, c.command, c.link) for node, tracking in group.tracking for c in tracking.checks}
+        interfaces = frozenset(instance.interface.text for instance in group.instances if instance.interface)
+        delay_ms = max(instance.preempt_delay_ms.value for instance in group.on(group.primary))
+        tracked = {(node, check.command, check.link) for node, tracking in group.tracking for check in tracking.checks}
         pinged = {ping.address for _, tracking in group.tracking for ping in tracking.pings}
-        macs = {i.virtual_mac.mac for i in group.instances if i.virtual_mac}
-        more = frozenset([*tracked, *pinged, *macs]) if same_tracking else None
-        key = (interfaces, tuple(group.order), group.preempts, delay_ms, more)
+        macs = {instance.virtual_mac.mac for instance in group.instances if instance.virtual_mac}
+        options = frozenset([*tracked, *pinged, *macs]) if same_tracking else None
+        key = (interfaces, tuple(group.order), group.preempts, delay_ms, options)
+
         part = latest.get(key, [])
-        if not part or len({n for g in (*part, group) for i in g.instances for n in i.addresses}) > limits.SERVICES:
-            part = latest[key] = []
+        addresses = group.addresses.union(*(other.addresses for other in part))
+        if not part or len(addresses) > limits.SERVICES:
+            part = []
+            latest[key] = part
             parts.append(part)
         part.append(group)
     return parts
@@ -143,25 +171,26 @@ def _virtual_routers(
     by_name: dict[str, VirtualRouter] = {}
     by_instance: dict[tuple[str, str], VirtualRouter] = {}
     for router in routers:
-        rest = []
+        # All matches by address come first, so that a match by name cannot take their virtual router.
+        unmatched = []
         for name, instance in router.instances.items():
-            matches = [
-                known
-                for key in _keys(instance)
-                if (known := by_address.get(key)) and router.node not in known.instances
-            ]
+            sharing = [by_address[key] for key in _keys(instance) if key in by_address]
+            matches = [known for known in sharing if router.node not in known.instances]
             if matches:
                 matches[0].instances[router.node] = instance
                 by_instance[router.node, name] = matches[0]
             else:
-                rest.append((name, instance))
-        for name, instance in rest:
+                unmatched.append((name, instance))
+
+        for name, instance in unmatched:
             virtual = by_name.get(name)
             if virtual is None or router.node in virtual.instances:
                 virtual = VirtualRouter()
                 virtual_routers.append(virtual)
             virtual.instances[router.node] = instance
             by_instance[router.node, name] = virtual
+
+        # Let the following routers find this router's instances.
         for name, instance in router.instances.items():
             virtual = by_instance[router.node, name]
             by_name.setdefault(name, virtual)
@@ -172,7 +201,10 @@ def _virtual_routers(
 
 def _keys(instance: Instance) -> list[Key]:
     """Return what identifies the addresses of an instance. A link-local address is unique only on its interface."""
-    return [(n.ip, instance.interface_of(a) if n.is_link_local else None) for n, a in instance.addresses.items()]
+    return [
+        (network.ip, instance.interface_of(address) if network.is_link_local else None)
+        for network, address in instance.addresses.items()
+    ]
 
 
 def _order(group: VrrpGroup, nodes: Sequence[str], report: ConversionReport) -> list[str]:
@@ -181,11 +213,18 @@ def _order(group: VrrpGroup, nodes: Sequence[str], report: ConversionReport) -> 
     priorities = {node: _priorities(group.on(node)) for node in members}
     sources = _sources(group, members)
     ranked = sorted(members, key=lambda node: (priorities[node], -sources.get(node, 0)))
-    tied = next((pair for pair in itertools.pairwise(ranked) if priorities[pair[0]] == priorities[pair[1]]), None)
-    if tied:
-        text = f"{tied[0]} and {tied[1]} have the same priority, and VRRP then prefers the higher interface address"
-        unknown = ", which is not in these files; the order of the command line is used, so correct it if necessary"
-        report.add_note(group.on(tied[0])[0].priority.at, f"{text}{f', that of {tied[0]}' if sources else unknown}")
+
+    for node, following in itertools.pairwise(ranked):
+        if priorities[node] != priorities[following]:
+            continue
+        text = f"{node} and {following} have the same priority, and VRRP then prefers the higher interface address"
+        if sources:
+            text += f", that of {node}"
+        else:
+            text += ", which is not in these files; the order of the command line is used, so correct it if necessary"
+        report.add_note(group.on(node)[0].priority.at, text)
+        break
+
     for virtual in group.virtual_routers[1:]:
         values = [virtual.instances[node].best_priority for node in ranked if node in virtual.instances]
         if values != sorted(values, reverse=True):
@@ -198,10 +237,11 @@ def _order(group: VrrpGroup, nodes: Sequence[str], report: ConversionReport) -> 
 
 def _sources(group: VrrpGroup, nodes: Sequence[str]) -> dict[str, int]:
     """Return the interface address of each router as a number, or an empty dict if any address is unknown."""
-    first = {node: group.on(node)[0] for node in nodes}
-    sources = {
-        node: int(i.source)
-        for node, i in first.items()
-        if i.source and any(i.source.version == n.version for n in i.addresses)
-    }
-    return sources if len(sources) == len(first) else {}
+    sources = {}
+    for node in nodes:
+        instance = group.on(node)[0]
+        versions = {network.version for network in instance.addresses}
+        if instance.source is None or instance.source.version not in versions:
+            return {}
+        sources[node] = int(instance.source)
+    return sources

@@ -1,4 +1,8 @@
-"""The directory of hooks and of executables for checks, which call the scripts of VRRP."""
+"""The directory of hooks and of executables for checks, which call the scripts of VRRP. `convert --hooks` writes it.
+
+VRRP names a script for each instance and state. An agent runs one hook for each event, with the arguments EVENT CLUSTER
+GROUP. So each hook is a shell `case` over CLUSTER/GROUP/NODE, and all routers can have the same files.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +15,7 @@ from vyos_api import limits
 from vyos_api.states_and_reasons import HookEvent, Reason
 from vyos_cluster.vrrp.model import Script, ScriptEvent, free_name
 
+# Shell patterns for the reasons of a release that correspond to VRRP's FAULT and STOP.
 _FAULT = "|".join((Reason.LINK_LOST, Reason.CHECK_FAILED, Reason.ADD_FAILED, Reason.SERVICE_FAILED))
 _STOP = "|".join((Reason.LEAVING, Reason.REMOVED))
 _ONCE = """\
@@ -26,6 +31,7 @@ class HookFiles:
     cluster: str
     directory: Path | None = None
     _checks: dict[str, str] = dataclasses.field(default_factory=dict)
+    """The shell command of each executable, by file name."""
     _cases: dict[str, str] = dataclasses.field(default_factory=dict)
     """The branches of each hook, one for each group and router."""
 
@@ -45,11 +51,11 @@ class HookFiles:
         """Add the calls of the scripts that a group has on a router."""
 
         def calls(event: ScriptEvent) -> list[str]:
-            return [s.command.line() for s in scripts if s.event is event] + [
-                s.command.line(*s.subject, event.upper(), str(s.priority))
-                for s in scripts
-                if s.event is ScriptEvent.ANY
-            ]
+            commands = [script.command.line() for script in scripts if script.event is event]
+            for script in scripts:
+                if script.event is ScriptEvent.ANY:
+                    commands.append(script.command.line(*script.subject, event.upper(), str(script.priority)))
+            return commands
 
         backup = calls(ScriptEvent.BACKUP)
         fault = calls(ScriptEvent.FAULT)
@@ -59,6 +65,7 @@ class HookFiles:
             # VRRP enters BACKUP when a fault ends. No hook runs then, so run the BACKUP scripts right after FAULT's.
             branches = {_FAULT: fault + backup, _STOP: stop or backup, "*": backup}
             release = ['case "$VYOS_CLUSTER_REASON" in', *_branches(branches), "esac"]
+
         key = shlex.quote(f"{self.cluster}/{group}/{node}")
         hooks = {HookEvent.ACQUIRE: calls(ScriptEvent.MASTER), HookEvent.RELEASE: release, HookEvent.STANDBY: backup}
         for hook, lines in hooks.items():
@@ -74,11 +81,13 @@ class HookFiles:
         for hook, cases in self._cases.items():
             once = _ONCE if hook == HookEvent.ACQUIRE else ""
             bodies[hook] = f'{once}case "$2/$3/$VYOS_CLUSTER_NODE" in\n{cases}esac\n'
+
         self.directory.mkdir(0o755, parents=True, exist_ok=True)
         ours = [p for p in self.directory.iterdir() if p.is_file() and p.read_bytes().startswith(head.encode())]
         for path in (self.directory / name for name in bodies):
             if path.exists() and path not in ours:
                 raise FileExistsError(f"{path} exists; name another directory, and merge the two files by hand")
+
         for path in ours:  # a hook of an earlier run would call scripts that are gone
             path.unlink()
         for name, body in bodies.items():
@@ -87,4 +96,10 @@ class HookFiles:
 
 
 def _branches(branches: Mapping[str, Sequence[str]]) -> list[str]:
-    return [line for key, body in branches.items() for line in (f"{key})", *(f"    {b}" for b in body), "    ;;")]
+    """Return the lines of a shell `case` for these commands by pattern."""
+    lines = []
+    for pattern, commands in branches.items():
+        lines.append(f"{pattern})")
+        lines += [f"    {command}" for command in commands]
+        lines.append("    ;;")
+    return lines

@@ -1,4 +1,9 @@
-"""Reader of the VRRP part of a keepalived.conf, as keepalived.conf(5) defines it."""
+"""Reader of the VRRP part of a keepalived.conf, as keepalived.conf(5) defines it.
+
+`convert` calls `read` for each router. `keepalived_text` expands the macros, `keepalived_blocks` parses the statements,
+and this module turns them into a `Router`. It follows what keepalived does, which is not always what the file says. For
+example, `nopreempt` has no effect with `state MASTER`. Such options, and those that a VyosCluster lacks, get a note.
+"""
 
 from __future__ import annotations
 
@@ -125,14 +130,18 @@ class _Reader(Reader):
         super().__init__(router, report)
         self.version = Setting(2, router.at)
         self.user: tuple[str, ...] = ()
+        """The default user and group of scripts."""
         self.vmac_prefix = "vrrp"
-        self.definitions = {(s.option.text, s.values[0].text): s for s in statements if s.values}
-        self.rule_priorities = dict.fromkeys((False, True), keepalived_routing.FIRST_PRIORITY)
-        """The default priority of the next rule, for IPv4 (False) and IPv6 (True)."""
+        self.definitions = {(block.option.text, block.values[0].text): block for block in statements if block.values}
+        """The top-level blocks by kind and name, such as ("vrrp_script", "check_dns")."""
+        self.rule_priorities = dict.fromkeys((4, 6), keepalived_routing.FIRST_PRIORITY)
+        """The default priority of the next rule, by IP version."""
         self.weighing: set[str] = set()
         """The sync groups whose instances use weights."""
         self.files: dict[str, list[Statement]] = {}
         """The tracked files, by instance name. Their effect depends on the instance's sync group."""
+
+        # global_defs is read first, because it has the defaults for the other blocks.
         for statement in sorted(statements, key=lambda s: s.option.text != "global_defs"):
             match statement.option.text:
                 case "global_defs":
@@ -171,7 +180,8 @@ class _Reader(Reader):
                 case "script_user":
                     self.user = texts(statement.values[:2])
                 case "vmac_prefix":
-                    self.vmac_prefix = word.text if (word := self.value(statement.words)) else self.vmac_prefix
+                    if prefix := self.value(statement.words):
+                        self.vmac_prefix = prefix.text
                 case "vrrp_version":
                     self.version = self.integer(statement.words, 2, 3) or self.version
                 case _:
@@ -184,9 +194,13 @@ class _Reader(Reader):
         if name.text in self.router.instances:
             self.report.add_error(name.at, f"there are two vrrp_instance {name.text}; rename one")
             return
-        instance = self.router.instances[name.text] = Instance.named(name)
+
+        instance = Instance.named(name)
+        self.router.instances[name.text] = instance
         for statement in block.inner:
             self._option(instance, statement)
+
+        # The remaining steps depend on several options, which may be in any order.
         for statement in block.inner:
             if statement.option.text == "use_vmac":
                 self._use_vmac(instance, statement)
@@ -194,9 +208,14 @@ class _Reader(Reader):
         _add_arguments(instance.tracking, "INSTANCE", name, instance.priority.value)
         if any(s.option.text == "state" and texts(s.values[:1]) == ("MASTER",) for s in block.inner):
             self._initial_master(instance)
-        versions = [self.integer(s.words, 2, 3) or self.version for s in block.inner if s.option.text == "version"]
-        ipv6 = any(network.version == 6 for network in list(instance.addresses)[:1])
-        if [self.version, *versions][-1].value == 2 and not ipv6 and instance.advert_ms.value % 1_000:
+
+        version = self.version
+        for statement in block.inner:
+            if statement.option.text == "version":
+                version = self.integer(statement.words, 2, 3) or self.version
+        first_address = next(iter(instance.addresses), None)
+        is_ipv6 = first_address is not None and first_address.version == 6  # IPv6 always uses VRRP version 3
+        if version.value == 2 and not is_ipv6 and instance.advert_ms.value % 1_000:
             text = "keepalived rounds this to whole seconds in VRRP version 2; the exact value is used here"
             self.report.add_note(instance.advert_ms.at, f"advert_int: {text}")
 
@@ -215,17 +234,21 @@ class _Reader(Reader):
     def _weigh(self, instance: Instance) -> None:
         """Apply the weights as keepalived does: priorities are fixed in most sync groups, and for an address owner."""
         name = instance.name.text
-        sync = next((g for g in self.router.sync_groups.values() if name in texts(g.members)), None)
-        in_step = sync is not None and sync.name.text not in self.weighing
-        fixed = in_step or instance.priority.value == OWNER_PRIORITY
+        sync = next((group for group in self.router.sync_groups.values() if name in texts(group.members)), None)
+        fixed_by_sync = sync is not None and sync.name.text not in self.weighing
+        fixed = fixed_by_sync or instance.priority.value == OWNER_PRIORITY
         for item in self.files.get(name, ()):
             instance.tracking.checks += self._file(item, fixed_priority=fixed)
+
         if fixed:
-            where = f"in a sync group without {_SYNC_WEIGHTS[0]}" if in_step else f"with priority {OWNER_PRIORITY}"
+            where = (
+                f"in a sync group without {_SYNC_WEIGHTS[0]}" if fixed_by_sync else f"with priority {OWNER_PRIORITY}"
+            )
             for check in (check for check in instance.tracking.checks if check.weight):
                 text = f"not converted: keepalived ignores it, because it has a weight {where}"
                 self.report.add_note(check.at, f"{check.name}: {text}")
             instance.tracking.checks = [check for check in instance.tracking.checks if not check.weight]
+
         checks = instance.tracking.checks + (sync.tracking.checks if sync else [])
         instance.bonus = sum(max(check.weight, 0) for check in checks)
 
@@ -273,13 +296,15 @@ class _Reader(Reader):
     def _routing(self, instance: Instance, field: str, line: Statement) -> None:
         words = texts(line.words)
         at = line.option.at
-        ipv6 = "inet6" in words or any(":" in word for word in words)
+        ip_version = 6 if "inet6" in words or any(":" in word for word in words) else 4
         try:
             if field == "routes":
                 item = keepalived_routing.route(words)
             else:
-                item = keepalived_routing.rule(words, self.rule_priorities[ipv6])
-                self.rule_priorities[ipv6] -= item["priority"] == self.rule_priorities[ipv6]
+                default_priority = self.rule_priorities[ip_version]
+                item = keepalived_routing.rule(words, default_priority)
+                if item["priority"] == default_priority:
+                    self.rule_priorities[ip_version] -= 1
         except ValueError as error:
             self.report.add_note(at, f"not converted: {error}; {reasons.ROUTING}")
             return
@@ -296,9 +321,11 @@ class _Reader(Reader):
                 key = "address" if "address" not in options else word.text
                 options[key] = word
             elif value := next(rest, None):
+                # Of an option that is not converted, keep the name for the note below.
                 options[word.text] = value if word.text in ("dev", "brd", "broadcast") else word
             else:
                 self.report.add_error(word.at, f"{word.text} needs a value")
+
         address = options.pop("address", None)
         interface = options.pop("dev", None)
         broadcast = options.pop("brd", None) or options.pop("broadcast", None)
@@ -307,6 +334,7 @@ class _Reader(Reader):
         if address is None:
             self.report.add_error(words[0].at, "a virtual address is missing in this line")
             return
+
         for word in options.values():
             if "/" in word.text or "." in word.text or ":" in word.text:
                 self.report.add_error(word.at, f"write {word.text!r} into a line of its own: a line has one address")
@@ -324,7 +352,9 @@ class _Reader(Reader):
         if name.text in self.router.sync_groups:
             self.report.add_error(name.at, f"there are two vrrp_sync_group {name.text}; rename one")
             return
-        group = self.router.sync_groups[name.text] = SyncGroup(name)
+
+        group = SyncGroup(name)
+        self.router.sync_groups[name.text] = group
         for statement in block.inner:
             if statement.option.text == "group" and statement.inner:
                 group.members += [word for member in statement.inner for word in member.words]
@@ -364,30 +394,41 @@ class _Reader(Reader):
         return command if command.words else None
 
     def _weight(self, *sources: Sequence[Word], most: int = WEIGHT_MOST) -> tuple[int, bool]:
-        """Read `weight N [reverse|noreverse]` as the fields of a VrrpCheck. A later source overrides an earlier one."""
+        """Read `weight N [reverse|noreverse]`. A later source overrides an earlier one.
+
+        Returns `weight` and `reverse` of a VrrpCheck. With `reverse`, that weight is -N.
+        """
         weight = 0
         reverse = False
         for words in sources:
             if texts(words[:1]) == ("weight",):
                 unsigned = [dataclasses.replace(word, text=word.text.removeprefix("+")) for word in words]
-                weight = number.value if (number := self.integer(unsigned, -most, most)) else 0
-                reverse = words[2].text == "reverse" if words[2:] else reverse
-        return -weight if reverse else weight, reverse
+                number = self.integer(unsigned, -most, most)
+                weight = number.value if number else 0
+                if len(words) > 2:
+                    reverse = words[2].text == "reverse"
+        if reverse:
+            weight = -weight
+        return weight, reverse
 
     def _file(self, item: Statement, *, fixed_priority: bool = False) -> list[VrrpCheck]:
         """Return the checks for a tracked file. `weight` comes from `item` or the file's definition, or is 1."""
         name = item.option
         block = self.definitions.get(("track_file", name.text)) or self.definitions.get(("vrrp_track_file", name.text))
         options = {statement.option.text: statement.words for statement in block.inner} if block else {}
-        if "file" not in options or not (path := self.value(options["file"])):
+        path = self.value(options["file"]) if "file" in options else None
+        if path is None:
             self.report.add_note(name.at, f"{name.text}: no track_file names its file, so keepalived ignores it")
             return []
+
         default = [Word("weight", name.at), Word("1", name.at)]
         weight, reverse = self._weight(options.get("weight", default), item.values, most=FILE_WEIGHT_MOST)
         if fixed_priority:
-            if (-weight if reverse else weight) not in (0, 1):  # keepalived replaces the default by 0
+            written_weight = -weight if reverse else weight
+            if written_weight not in (0, 1):  # keepalived replaces the default by 0
                 return [VrrpCheck(name.text, name.at, weight=weight)]  # `_weigh` reports and removes it
             weight = 0
+
         initial = 0
         if init := options.get("init_file"):
             initial = next((int(text) for text in texts(init) if re.fullmatch("-?[0-9]{1,9}", text)), 0)
@@ -407,7 +448,7 @@ class _Reader(Reader):
         timeout_ms = None
         fall = 1
         rise = 1
-        weight: Sequence[Word] = ()
+        weight_words: Sequence[Word] = ()
         statements = block.inner if block else ()
         for statement in statements:
             match statement.option.text:
@@ -415,29 +456,48 @@ class _Reader(Reader):
                     command = self._command(statement)
                 case "process":
                     words = texts(statement.values)
-                    command = Command(("pgrep", "-f" if words[1:] else "-x", " ".join(words)))
+                    has_arguments = len(words) > 1
+                    command = Command(("pgrep", "-f" if has_arguments else "-x", " ".join(words)))
                 case "interval":
-                    interval_ms = value.value if (value := self.seconds(statement.words, reader.DAY_S)) else interval_ms
+                    if setting := self.seconds(statement.words, reader.DAY_S):
+                        interval_ms = setting.value
                 case "timeout":
-                    timeout_ms = value.value if (value := self.seconds(statement.words, reader.DAY_S)) else None
+                    setting = self.seconds(statement.words, reader.DAY_S)
+                    timeout_ms = setting.value if setting else None
                 case "fall":
-                    fall = value.value if (value := self.integer(statement.words, 1, reader.COUNT_MOST)) else fall
+                    if setting := self.integer(statement.words, 1, reader.COUNT_MOST):
+                        fall = setting.value
                 case "rise":
-                    rise = value.value if (value := self.integer(statement.words, 1, reader.COUNT_MOST)) else rise
+                    if setting := self.integer(statement.words, 1, reader.COUNT_MOST):
+                        rise = setting.value
                 case "weight":
-                    weight = statement.words
+                    weight_words = statement.words
                 case "user":
                     pass  # read below, because it may follow the script
                 case _:
                     self.not_converted(statement.option)
+
         if block is None or command is None:
             text = f"there is no {kind} {name.text} that says what to test, so keepalived ignores it"
             self.report.add_note(name.at, f"{name.text}: {text}")
             return
-        for user in (texts(s.values[:2]) for s in block.inner if s.option.text == "user"):
-            command = dataclasses.replace(command, user=user)
-        times = (interval_ms, timeout_ms or interval_ms, fall, rise)
-        tracking.checks.append(VrrpCheck(name.text, name.at, command, None, *times, *self._weight(weight, item.values)))
+
+        for statement in statements:
+            if statement.option.text == "user":
+                command = dataclasses.replace(command, user=texts(statement.values[:2]))
+        weight, reverse = self._weight(weight_words, item.values)
+        check = VrrpCheck(
+            name.text,
+            name.at,
+            command,
+            interval_ms=interval_ms,
+            timeout_ms=timeout_ms or interval_ms,
+            fall=fall,
+            rise=rise,
+            weight=weight,
+            reverse=reverse,
+        )
+        tracking.checks.append(check)
 
 
 def _add_arguments(tracking: Tracking, kind: str, name: Word, priority: int) -> None:

@@ -12,6 +12,7 @@ from vyos_cluster.vyos_config.tokenizer import Word
 
 DEPTH_MOST = 32
 _TOKEN = re.compile(r"""(?:"(?:[^"\\]|\\.)*"?|'[^']*'|\$\{[^{}]*\}|\\.|[^\s{}"'\\]|['\\])+|[{}]""")
+"""A brace, or a word. A word may contain quoted parts, ${MACROS} and escaped characters."""
 _PART = re.compile(r""""((?:[^"\\]|\\.)*)"?|'([^']*)'|\\(.)""")
 """A quoted part of a word, or an escaped character."""
 
@@ -42,12 +43,13 @@ class Statement:
 def parse(lines: Iterable[Line]) -> list[Statement]:
     """Return the top-level statements. Raises InvalidInput."""
     top: list[Statement] = []
-    levels = [top]
-    opened: list[Word] = []
-    for word, first in _words(lines):
+    levels = [top]  # the statements of each open block, innermost last
+    opened: list[Word] = []  # the names of the open blocks
+    for word, begins_line in _words(lines):
         level = levels[-1]
+        can_continue = bool(level) and level[-1].block is None  # a statement ends with its block
         if word.quoted or word.text not in ("{", "}"):
-            if first or not level or level[-1].block is not None:
+            if begins_line or not can_continue:
                 level.append(Statement([word]))
             else:
                 level[-1].words.append(word)
@@ -57,7 +59,7 @@ def parse(lines: Iterable[Line]) -> list[Statement]:
             levels.pop()
             opened.pop()
         else:
-            if not level or level[-1].block is not None:
+            if not can_continue:
                 raise InvalidInput((word.at, "{ needs a name before it"))
             if len(levels) > DEPTH_MOST:
                 raise InvalidInput((word.at, f"blocks can be nested {DEPTH_MOST} deep at most"))
@@ -79,6 +81,7 @@ def _words(lines: Iterable[Line]) -> Iterator[tuple[Word, bool]]:
 
 
 def _unquoted(part: re.Match[str]) -> str:
-    if part[1] is not None:
-        return re.sub(r"\\(.)", r"\1", part[1])
-    return part[2] if part[2] is not None else part[3]
+    double_quoted, single_quoted, escaped = part.groups()
+    if double_quoted is not None:
+        return re.sub(r"\\(.)", r"\1", double_quoted)
+    return single_quoted if single_quoted is not None else escaped

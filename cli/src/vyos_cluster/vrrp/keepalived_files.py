@@ -13,13 +13,18 @@ FAULT_WEIGHT = 254
 def checks(name: Word, path: str, initial: int, weight: int, *, reverse: bool) -> list[VrrpCheck]:
     """Return checks that rank a router by the sign of the number in the file. A missing file counts as `initial`.
 
+    A check can only pass or fail, so the size of the number is lost. With a weight of 10, there are two checks: "> 0"
+    and ">= 0". A router whose file has 1 passes both, one with 0 passes one, and one with -1 passes none. With a weight
+    of 0, any number but 0 is a fault.
+
     The sign of `weight` already includes `reverse`.
     """
 
-    def check(passes: str, effect: int) -> VrrpCheck:
-        program = f"BEGIN {{ n = {initial}; getline n < ARGV[1]; exit !(int(n) {passes} 0) }}"
-        purpose = f"tests that the number in {path} is {passes} 0"
-        return VrrpCheck(name.text, name.at, Command(("awk", program, path)), weight=effect, purpose=purpose)
+    def check(comparison: str, check_weight: int) -> VrrpCheck:
+        """Return a check that compares the number with 0. With a `check_weight` of 0, its failure is a fault."""
+        program = f"BEGIN {{ n = {initial}; getline n < ARGV[1]; exit !(int(n) {comparison} 0) }}"
+        purpose = f"tests that the number in {path} is {comparison} 0"
+        return VrrpCheck(name.text, name.at, Command(("awk", program, path)), weight=check_weight, purpose=purpose)
 
     if weight == 0:
         return [check("!=" if reverse else "==", 0)]

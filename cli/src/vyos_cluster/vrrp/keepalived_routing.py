@@ -1,5 +1,8 @@
-"""The lines of `virtual_routes` and `virtual_rules` of keepalived, which have the syntax of ip-route(8) and
-ip-rule(8)."""
+"""Conversion of a line of keepalived's `virtual_routes` or `virtual_rules` to an item of `routes` or `rules`.
+
+The lines have the syntax of ip-route(8) and ip-rule(8). For example, `default via 192.0.2.1 dev eth1` becomes
+{"to": "0.0.0.0/0", "via": "192.0.2.1", "interface": "eth1"}.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +12,14 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from vyos_api.agent.node_config import MAIN_TABLE
 from vyos_api.models.routing import Route, RoutingRule
 from vyos_api.schema.field_types import ApiModel
 
 FIRST_PRIORITY = 16_384
 """keepalived numbers rules without a priority downwards from here, so a later rule is tried first."""
+
+# The field for each keyword that takes a value.
 _ROUTE = {"to": "to", "via": "via", "gw": "via", "dev": "interface", "oif": "interface", "src": "from"}
 _ROUTE |= {"table": "table", "metric": "metric", "priority": "metric", "preference": "metric", "scope": "scope"}
 _RULE = {"from": "from", "to": "to", "fwmark": "mark", "table": "table", "lookup": "table"}
@@ -37,7 +43,8 @@ def route(words: Sequence[str]) -> dict[str, Any]:
         else:
             raise ValueError(f"a route has no option {word}")
     if item.get("to") in ("default", "default6", "any", "all"):
-        ipv6 = item["to"] == "default6" or "inet6" in words or ":" in item.get("via", "") + item.get("from", "")
+        addresses = item.get("via", "") + item.get("from", "")
+        ipv6 = item["to"] == "default6" or "inet6" in words or ":" in addresses
         item["to"] = "::/0" if ipv6 else "0.0.0.0/0"
     return _valid(Route, item)
 
@@ -50,7 +57,7 @@ def rule(words: Sequence[str], priority: int) -> dict[str, Any]:
     item = {field: value for field, value in item.items() if value != "all"}
     if not item.keys() & {"from", "to"}:  # avoid a rule for each IP version of the group's addresses
         item["from"] = "::/0" if "inet6" in words else "0.0.0.0/0"
-    return _valid(RoutingRule, {"table": 254, "priority": priority} | item)
+    return _valid(RoutingRule, {"table": MAIN_TABLE, "priority": priority} | item)
 
 
 def _options(words: Sequence[str], fields: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
@@ -74,6 +81,7 @@ def _options(words: Sequence[str], fields: Mapping[str, str]) -> tuple[dict[str,
 
 
 def _valid(model: type[ApiModel], item: dict[str, Any]) -> dict[str, Any]:
+    """Return the item with its fields in the model's order. Raises ValueError if the model rejects it."""
     try:
         model.model_validate(item)
     except ValidationError as error:

@@ -2,6 +2,11 @@
 
 keepalived.conf(5), section "Advanced configuration", defines them. Each character keeps the position at which it was
 written, so errors in the result point into the files.
+
+An expansion may produce text that needs another one. So `Expander` keeps a stack of lines. It pops a line, resolves one
+construct in it, and pushes the result back. On the router r1, the line `@r1 ~SEQ(N, 2) 10.0.${N}.1` first loses its
+condition. The loop then becomes four lines: `$N=1`, `10.0.${N}.1`, `$N=2` and `10.0.${N}.1`. These are ordinary
+definitions and uses of a macro, and yield `10.0.1.1` and `10.0.2.1`.
 """
 
 from __future__ import annotations
@@ -27,12 +32,13 @@ _TOO_MUCH = "this expands to too much text; does a macro contain itself?"
 
 _CODE = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\\.|[^"\\!#]|\\$)*')
 """The part of a line before a comment."""
-_CONDITION = re.compile(r"@(\^?)(\S+)\s+")
-_DEFINITION = re.compile(r"\$([A-Za-z_][A-Za-z0-9_]*)=[ \t]*")
-_REFERENCE = re.compile(r"\$(?:\{([A-Za-z_][A-Za-z0-9_]*)\}|([A-Za-z_][A-Za-z0-9_]*)(?=\s|$))")
-_SEQUENCE = re.compile(r"~SEQ(x?)\(\s*(\w+)\s*((?:,\s*-?\w+\s*){1,3})\)\s*")
-_LIST = re.compile(r"~LST\(\s*(\w+|\{[\w\s,]+\})\s*,((?:[^(){}]|\{[^(){}]*\})*)\)\s*")
-_ITEM = re.compile(r"\{([^{}]*)\}|([^,{}]+)")
+_CONDITION = re.compile(r"@(?P<negated>\^?)(?P<identity>\S+)\s+")
+_DEFINITION = re.compile(r"\$(?P<name>[A-Za-z_][A-Za-z0-9_]*)=[ \t]*")
+_REFERENCE = re.compile(r"\$(?:\{(?P<braced>[A-Za-z_][A-Za-z0-9_]*)\}|(?P<bare>[A-Za-z_][A-Za-z0-9_]*)(?=\s|$))")
+_SEQUENCE = re.compile(r"~SEQ(?P<hex>x?)\(\s*(?P<name>\w+)\s*(?P<numbers>(?:,\s*-?\w+\s*){1,3})\)\s*")
+_LIST = re.compile(r"~LST\(\s*(?P<names>\w+|\{[\w\s,]+\})\s*,(?P<items>(?:[^(){}]|\{[^(){}]*\})*)\)\s*")
+"""~LST(A, 1, 2), or with several variables ~LST({A, B}, {1, x}, {2, y})."""
+_ITEM = re.compile(r"\{(?P<braced>[^{}]*)\}|(?P<bare>[^,{}]+)")
 _INCLUDE = re.compile(r"include[rmwba]?\s+(?=\S)")
 
 
@@ -45,7 +51,8 @@ class Line:
 
     def at(self, index: int) -> Place:
         """Return the position at which the character was written."""
-        start, place = next((m for m in reversed(self.marks) if m[0] <= index), self.marks[0])
+        preceding = ((start, place) for start, place in reversed(self.marks) if start <= index)
+        start, place = next(preceding, self.marks[0])
         return dataclasses.replace(place, column=place.column + index - start)
 
     def cut(self, start: int, end: int | None = None) -> Line:
@@ -68,11 +75,12 @@ class Line:
 
     def split(self) -> list[Line]:
         """Return the lines of a text that contains several."""
-        ends = [m.end() for m in re.finditer("\n", self.text)]
-        return [
-            self.cut(start, end - 1 if end is not None else None)
-            for start, end in zip([0, *ends], [*ends, None], strict=True)
-        ]
+        lines = []
+        start = 0
+        for newline in re.finditer("\n", self.text):
+            lines.append(self.cut(start, newline.start()))
+            start = newline.end()
+        return [*lines, self.cut(start)]
 
 
 @dataclasses.dataclass(slots=True)
@@ -99,7 +107,8 @@ class Expander:
             steps += 1 + len(line.text) // LINE_SIZE
             if steps > LINES_MOST:
                 raise InvalidInput((line.at(0), _TOO_MUCH))
-            line = line.cut(len(line.text) - len(line.text.lstrip()))
+            indentation = len(line.text) - len(line.text.lstrip())
+            line = line.cut(indentation)
             if line.text and (expanded := self._expand(line)):
                 yield expanded
 
@@ -113,11 +122,11 @@ class Expander:
         if line.text[0] == "@":
             self._condition(line)
         elif match := _DEFINITION.match(line.text):
-            self._macros[match[1]] = line.cut(match.end())
+            self._macros[match["name"]] = line.cut(match.end())
         elif line.text.startswith(("~SEQ", "~LST")):
             self._loop(line)
-        elif reference := next((m for m in _REFERENCE.finditer(line.text) if (m[1] or m[2]) in self._macros), None):
-            value = self._macros[reference[1] or reference[2]]
+        elif reference := self._first_reference(line):
+            value = self._macros[_without_braces(reference)]
             parts = (line.cut(0, reference.start()), value, line.cut(reference.end()))
             self._push(Line.joined(parts).split())
         elif match := _INCLUDE.match(line.text):
@@ -126,23 +135,33 @@ class Expander:
             return line
         return None
 
+    def _first_reference(self, line: Line) -> re.Match[str] | None:
+        """Return the first use of a macro that is defined."""
+        return next((use for use in _REFERENCE.finditer(line.text) if _without_braces(use) in self._macros), None)
+
     def _condition(self, line: Line) -> None:
+        """Queue the rest of the line if it applies to this router. `@r1` is for r1 only, and `@^r1` for all others."""
         if match := _CONDITION.match(line.text):
-            self.conditions.setdefault(match[2], line.at(0))
-            if (match[2] == self.identity) != bool(match[1]):
+            self.conditions.setdefault(match["identity"], line.at(0))
+            is_named = match["identity"] == self.identity
+            applies = not is_named if match["negated"] else is_named
+            if applies:
                 self._push([line.cut(match.end())])
 
     def _loop(self, line: Line) -> None:
         """Queue the rest of the line once for each value, after definitions of the loop's variables."""
         if match := _SEQUENCE.match(line.text):
-            names = [match[2]]
+            names = [match["name"]]
             rounds = _sequence(line, match)
         elif match := _LIST.match(line.text):
-            names = re.findall(r"\w+", match[1])
-            rounds = [[text.strip() for text in (m[1] or m[2] or "").split(",")] for m in _ITEM.finditer(match[2])]
-            rounds = [values for values in rounds if values != [""]]
+            names = re.findall(r"\w+", match["names"])
+            rounds = []
+            for item in map(_without_braces, _ITEM.finditer(match["items"])):
+                if item.strip():
+                    rounds.append([value.strip() for value in item.split(",")])
         else:
             raise InvalidInput((line.at(0), "this is not a valid ~SEQ or ~LST; write the lines that it stands for"))
+
         rest = line.cut(match.end())
         queued = []
         for values in rounds:
@@ -156,6 +175,7 @@ class Expander:
         wanted = os.path.join(os.path.dirname(at.file), pattern)
         matches = (path for path in glob.iglob(wanted.replace("\0", "")) if os.path.isfile(path))
         paths = sorted(itertools.islice(matches, FILES_MOST + 1))
+
         if not paths and not glob.has_magic(pattern):
             text = f"there is no file {wanted}; copy it from the router, or remove this line if the router has none"
             raise InvalidInput((at, text))
@@ -165,11 +185,17 @@ class Expander:
         if paths and os.path.isabs(pattern):
             text = "is read from this machine; if it belongs to another router, copy it, and write a relative path here"
             self.notes.append(Note(at, f"{pattern} {text}"))
+
         self._files += len(paths)
         if self._files > FILES_MOST:
             raise InvalidInput((at, f"more than {FILES_MOST} files are included; does a file include itself?"))
         for path in reversed(paths):
             self._push(list(_statements(_read(path), path)))
+
+
+def _without_braces(match: re.Match[str]) -> str:
+    """Return the name in a match of _REFERENCE, or the values in a match of _ITEM."""
+    return match["braced"] or match["bare"] or ""
 
 
 def _read(path: str) -> str:
@@ -182,16 +208,23 @@ def _read(path: str) -> str:
 def _sequence(line: Line, match: re.Match[str]) -> list[list[str]]:
     """Return the values of ~SEQ(VAR, [START, [STEP,]] END)."""
     try:
-        numbers = [int(text, 0) for text in re.findall(r"-?\w+", match[3])]
+        numbers = [int(text, 0) for text in re.findall(r"-?\w+", match["numbers"])]
     except ValueError:
-        raise InvalidInput((line.at(match.start(3)), "~SEQ takes numbers only")) from None
-    end = numbers[-1]
-    start = numbers[0] if len(numbers) > 1 else 1 if end > 0 else -1
-    step = numbers[1] if len(numbers) > 2 else 1 if end >= start else -1
-    values = range(start, end + (1 if step > 0 else -1), step) if step else range(0)
-    if not values or values[LINES_MOST:]:
+        raise InvalidInput((line.at(match.start("numbers")), "~SEQ takes numbers only")) from None
+
+    if len(numbers) == 3:
+        start, step, end = numbers
+    else:
+        end = numbers[-1]
+        default_start = 1 if end > 0 else -1
+        start = numbers[0] if len(numbers) == 2 else default_start
+        step = 1 if end >= start else -1
+
+    beyond_end = end + 1 if step > 0 else end - 1
+    values = range(start, beyond_end, step) if step else range(0)
+    if not values or values[LINES_MOST:]:  # len() would overflow for a huge range
         raise InvalidInput((line.at(0), f"~SEQ must stand for 1 to {LINES_MOST} lines"))
-    return [[f"{value:x}" if match[1] else str(value)] for value in values]
+    return [[f"{value:x}" if match["hex"] else str(value)] for value in values]
 
 
 def _statements(text: str, file: str) -> Iterator[Line]:
@@ -201,20 +234,27 @@ def _statements(text: str, file: str) -> Iterator[Line]:
         raise InvalidInput(
             (Place(file=file), f"the file has more than {LINES_MOST} lines; remove what is not about VRRP")
         )
+
     for number, raw in enumerate(text.split("\n"), 1):
         line = _code(raw.rstrip("\r"), Place(number, file=file))
         continues = line.text.endswith("\\") and raw != ""
         if continues:
             line = line.cut(0, len(line.text) - 1)
+        has_code = bool(line.text.strip())
         if macro:
-            macro += [Line("\n", ((0, line.at(0)),)), line] if line.text.strip() else []
+            if has_code:
+                newline = Line("\n", ((0, line.at(0)),))
+                macro += [newline, line]
         elif continues and _DEFINITION.search(line.text):
             macro = [line]
         else:
             yield line
-        if len(macro) > 2 * MACRO_LINES_MOST:
+
+        if len(macro) > 2 * MACRO_LINES_MOST:  # each line adds two parts
             raise InvalidInput((macro[0].at(0), f"this macro has more than {MACRO_LINES_MOST} lines"))
-        if macro and (not raw.strip("\r") or (line.text.strip() and not continues)):
+        # An empty line ends a macro, but a line with only a comment does not.
+        is_empty = not raw.strip("\r")
+        if macro and (is_empty or (has_code and not continues)):
             yield Line.joined(macro)
             macro = []
     if macro:
@@ -222,6 +262,7 @@ def _statements(text: str, file: str) -> Iterator[Line]:
 
 
 def _code(raw: str, at: Place) -> Line:
+    """Return a line without its comment. Raises InvalidInput."""
     match = _CODE.match(raw)
     end = match.end() if match else 0
     line = Line(raw, ((0, at),))

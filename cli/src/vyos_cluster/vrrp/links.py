@@ -1,4 +1,4 @@
-"""The interfaces of a VyosCluster, and the addresses for unicast heartbeats."""
+"""Conversion of the paths of VRRP's advertisements to those of heartbeats: interfaces, and multicast or unicast."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from vyos_cluster.output.diagnostics import Place, Rank
 from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.model import ConversionReport, Instance
+from vyos_cluster.vyos_config.tokenizer import Word
 
 _LISTED = "unicast peer: heartbeats use unicastAddresses instead of multicast on this interface"
 _OF_NODES = (
@@ -22,23 +23,35 @@ _OF_NODES = (
 
 def compare(first: tuple[str, str | None], other: tuple[str, str | None], at: Place, report: ConversionReport) -> None:
     """Add a note if two routers name the same interface differently. `first` and `other` are (node, interface)."""
-    if first[1] and other[1] and first[1] != other[1]:
-        text = f"{first[0]} uses {first[1]} for this, and {other[0]} {other[1]}, but a VyosCluster has one name for all"
-        fix = f"by hand: give both the same alternative name (ip link property add dev {other[1]} altname NAME)"
-        report.add_note(at, f"{text}; {fix}, and write it instead of {first[1]}", Rank.REQUIRED)
+    node, name = first
+    other_node, other_name = other
+    if name and other_name and name != other_name:
+        text = f"{node} uses {name} for this, and {other_node} {other_name}, but a VyosCluster has one name for all"
+        fix = f"by hand: give both the same alternative name (ip link property add dev {other_name} altname NAME)"
+        report.add_note(at, f"{text}; {fix}, and write it instead of {name}", Rank.REQUIRED)
+
+
+def compare_with_first(interfaces: Sequence[tuple[str, Word]], report: ConversionReport) -> None:
+    """Add a note for each pair of node and interface that names another interface than the first pair."""
+    if not interfaces:
+        return
+    (first_node, first_interface), *others = interfaces
+    for node, interface in others:
+        compare((first_node, first_interface.text), (node, interface.text), interface.at, report)
 
 
 def heartbeat_interfaces(groups: Sequence[VrrpGroup], report: ConversionReport) -> list[str]:
     """Return the interfaces that carried VRRP."""
     positions: dict[str, Place] = {}
     for virtual in (virtual for group in groups for virtual in group.virtual_routers):
-        named = [(node, i.interface) for node, i in virtual.instances.items() if i.interface]
-        for node, interface in named[1:]:
-            compare((named[0][0], named[0][1].text), (node, interface.text), interface.at, report)
-        for _, interface in named[:1]:
+        named = [(node, instance.interface) for node, instance in virtual.instances.items() if instance.interface]
+        compare_with_first(named, report)
+        if named:
+            _, interface = named[0]
             positions.setdefault(interface.text, interface.at)
     if not positions and groups:
         report.add_error(groups[0].at, "no instance names an interface, and heartbeats need one; add it")
+
     for name, at in list(positions.items())[limits.INTERFACES :]:
         report.add_note(
             at, f"{name} will carry no heartbeats, because a cluster uses {limits.INTERFACES} interfaces at most"
@@ -50,7 +63,7 @@ def heartbeat_interfaces(groups: Sequence[VrrpGroup], report: ConversionReport) 
 
 def multicast_group(groups: Sequence[VrrpGroup]) -> dict[str, str]:
     """Return an IPv6 `mcastGroup` if all addresses are IPv6. It has link scope, so link-local addresses are enough."""
-    versions = {network.version for group in groups for instance in group.instances for network in instance.addresses}
+    versions = {network.version for group in groups for network in group.addresses}
     return {"mcastGroup": "ff02::4:2"} if versions == {6} else {}
 
 
@@ -60,17 +73,9 @@ def unicast(groups: Sequence[VrrpGroup], interfaces: Sequence[str], report: Conv
     Otherwise, return `unicast`, or no field if VRRP uses multicast only.
     """
     instances = [instance for group in groups for instance in group.instances]
-    members = {node for group in groups for node in group.order}
-    shared = {str(network.ip) for instance in instances for network in instance.addresses}
-    by_interface: dict[str, dict[str, str]] = {}
-    for virtual in (virtual for group in groups for virtual in group.virtual_routers):
-        interface = virtual.first.interface
-        if interface and interface.text in interfaces and any(i.peers for i in virtual.instances.values()):
-            taken = shared.union(*(addresses.values() for addresses in by_interface.values()))
-            own = _own_addresses(virtual.instances)
-            usable = own.keys() == members and len(set(own.values()) - taken) == len(members)
-            by_interface[interface.text] = by_interface.get(interface.text) or (own if usable else {})
+    by_interface = _unicast_addresses(groups, interfaces)
     complete = bool(by_interface) and all(by_interface.values())
+
     listed = {address for addresses in by_interface.values() for address in addresses.values()} if complete else set()
     sources = {str(instance.source) for instance in instances}
     knows_all_sources = complete or all(instance.source is not None for instance in instances)
@@ -85,6 +90,7 @@ def unicast(groups: Sequence[VrrpGroup], interfaces: Sequence[str], report: Conv
             if knows_all_sources and _ip(peer.text) not in {None, *sources, *listed}:
                 text = f"no router here sends from {peer.text}; if another one runs VRRP, name it too"
                 report.add_note(peer.at, text, Rank.TWO_OWNERS)
+
     if not complete:
         return {"unicast": True} if any(instance.peers for instance in instances) else {}
     return {
@@ -96,18 +102,53 @@ def unicast(groups: Sequence[VrrpGroup], interfaces: Sequence[str], report: Conv
     }
 
 
+def _unicast_addresses(groups: Sequence[VrrpGroup], interfaces: Sequence[str]) -> dict[str, dict[str, str]]:
+    """Return the members' addresses by interface and node, for the heartbeat interfaces on which VRRP uses unicast.
+
+    An interface has an empty dict unless each member has an address there that nothing else uses.
+    """
+    members = {node for group in groups for node in group.order}
+    taken = {str(network.ip) for group in groups for network in group.addresses}
+    by_interface: dict[str, dict[str, str]] = {}
+    for virtual in (virtual for group in groups for virtual in group.virtual_routers):
+        interface = virtual.first.interface
+        uses_unicast = any(instance.peers for instance in virtual.instances.values())
+        if not uses_unicast or interface is None or interface.text not in interfaces:
+            continue
+        if by_interface.get(interface.text):
+            continue
+        own = _own_addresses(virtual.instances)
+        unused = set(own.values()) - taken
+        if own.keys() == members and len(unused) == len(members):
+            by_interface[interface.text] = own
+            taken |= unused
+        else:
+            by_interface[interface.text] = {}
+    return by_interface
+
+
 def _own_addresses(instances: Mapping[str, Instance]) -> dict[str, str]:
-    """Infer each router's own address from the other routers' unicast peers. Ambiguous routers are omitted."""
-    peers = {node: {ip for peer in i.peers if (ip := _ip(peer.text))} for node, i in instances.items()}
+    """Infer each router's own address from the other routers' unicast peers. Ambiguous routers are omitted.
+
+    A router's address is one to which all others send. If r1 sends to 10.0.0.2, and r2 to 10.0.0.1, then r1 has
+    10.0.0.1. The result is empty if the addresses have different IP versions.
+    """
+    peers = {}
+    for node, instance in instances.items():
+        peers[node] = {ip for peer in instance.peers if (ip := _ip(peer.text))}
+
     by_node = {}
     for node, instance in instances.items():
-        others = [sent for other, sent in peers.items() if other != node]
-        wanted = others[0].intersection(*others) if others else set()
-        if str(instance.source) in wanted:
+        peers_of_others = [addresses for other, addresses in peers.items() if other != node]
+        common = set.intersection(*peers_of_others) if peers_of_others else set()
+        possible = common - peers[node]
+        if str(instance.source) in common:
             by_node[node] = str(instance.source)
-        elif not instance.source_option and len(rest := wanted - peers[node]) == 1:
-            by_node[node] = rest.pop()
-    return by_node if len({":" in address for address in by_node.values()}) == 1 else {}
+        elif not instance.source_option and len(possible) == 1:
+            by_node[node] = possible.pop()
+
+    versions = {ipaddress.ip_address(address).version for address in by_node.values()}
+    return by_node if len(versions) == 1 else {}
 
 
 def _ip(text: str) -> str | None:

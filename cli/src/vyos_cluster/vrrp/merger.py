@@ -21,6 +21,7 @@ _WITHOUT_KUBERNETES = "without Kubernetes, add that Secret to the file (docs/flo
 def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: ConversionReport) -> dict[str, Any]:
     """Return the VyosCluster. Raises InvalidInput with all errors, including those that the report already has."""
     _raise_errors(report)
+
     groups = grouping.groups(routers, report)
     if not groups:
         report.add_error(
@@ -28,7 +29,7 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
         )
     for group in groups:
         if len(group.order) < 2:
-            text = f"{group.name} is on {group.order[0]} only, but a group needs two members"
+            text = f"{group.name} is on {group.primary} only, but a group needs two members"
             report.add_error(
                 group.at, f"{text}; name the other router too, enable it there, or remove {group.name} here"
             )
@@ -37,14 +38,18 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
         hint = f"use sync groups of at most {limits.SERVICES} addresses, or convert some with another --name"
         report.add_error(groups[limits.GROUPS].at, f"{text}; {hint}")
     _raise_errors(report)
+
     interfaces = links.heartbeat_interfaces(groups, report)
     unicast = links.unicast(groups, interfaces, report)
     entries = group_fields.entries(groups, files, report)
     spec = {"interfaces": interfaces, **timing.fields(groups, routers, report), **links.multicast_group(groups)}
     cluster = names.manifest(spec | unicast | names.reference | {"groups": entries})
     _raise_errors(report)
+
     conntrackd.replace(routers, groups, cluster["spec"], report)
     valid_spec = _validate(cluster, report)
+
+    # The steps that remain for the user.
     report.add_note(routers[0].at, _firewall_note(valid_spec), Rank.TWO_OWNERS)
     report.notes += host_access.notes(valid_spec, routers[0].at, has_hooks=files.needed)
     create = f"kubectl --namespace {names.namespace} create secret generic {names.secret_name}"

@@ -20,8 +20,9 @@ Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 PRIORITY = 100
+"""The default priority in VRRP (RFC 5798), VyOS and keepalived."""
 ADVERT_MS = 1_000
-"""Defaults of VRRP (RFC 5798), VyOS and keepalived."""
+"""Their default interval between advertisements."""
 OWNER_PRIORITY = 255
 """The priority of a router whose own address is the virtual one (RFC 5798, 5.2.4)."""
 
@@ -37,7 +38,7 @@ def free_name(name: str, taken: Collection[str], most: int) -> str:
     number = 1
     while candidate in taken:
         number += 1
-        candidate = f"{name[: most - 5]}-{number}"
+        candidate = f"{name[: most - len('-9999')]}-{number}"
     return candidate
 
 
@@ -166,7 +167,9 @@ class Instance:
     @property
     def best_priority(self) -> int:
         """The priority while all checks pass."""
-        return max(self.priority.value, min(self.priority.value + self.bonus, OWNER_PRIORITY - 1))
+        if self.priority.value == OWNER_PRIORITY:
+            return OWNER_PRIORITY
+        return min(self.priority.value + self.bonus, OWNER_PRIORITY - 1)
 
     def interface_of(self, address: VirtualAddress) -> str | None:
         """Return the interface of one of this instance's virtual addresses."""
@@ -176,7 +179,13 @@ class Instance:
     def named(cls, name: Word) -> Instance:
         """Return an instance with the defaults."""
         at = name.at
-        return cls(name, Setting(PRIORITY, at), Setting(ADVERT_MS, at), Setting(True, at), Setting(0, at))
+        return cls(
+            name,
+            priority=Setting(PRIORITY, at),
+            advert_ms=Setting(ADVERT_MS, at),
+            preempt=Setting(True, at),
+            preempt_delay_ms=Setting(0, at),
+        )
 
 
 @dataclasses.dataclass(slots=True)

@@ -24,17 +24,18 @@ from vyos_cluster.vrrp.model import (
 )
 from vyos_cluster.vyos_config.tokenizer import Word
 
+# The limits of keepalived's options. VyOS has stricter limits.
 ADVERT_LEAST_MS = 10
 ADVERT_MOST_S = 255
 PREEMPT_DELAY_MOST_S = 1_000
 DAY_S = 86_400
 COUNT_MOST = 1_000_000
-"""The limits of keepalived's options. VyOS has stricter limits."""
 
 
 def without_prefix(address: Word) -> Word:
     """Remove the prefix length from the address of a sender or a peer. keepalived ignores it."""
-    return dataclasses.replace(address, text=address.text.partition("/")[0])
+    ip, _, _ = address.text.partition("/")
+    return dataclasses.replace(address, text=ip)
 
 
 class Reader:
@@ -71,7 +72,8 @@ class Reader:
                 vrid = self.integer(words, 1, 255)
                 instance.vrid = Setting(vrid.value, words[0].at) if vrid else None
             case "mcast_src_ip" | "unicast_src_ip" | "hello-source-address":
-                instance.source, instance.source_option = self.ip([without_prefix(word) for word in words]), words[0]
+                instance.source = self.ip([without_prefix(word) for word in words])
+                instance.source_option = words[0]
             case _:
                 return False
         return True
@@ -96,25 +98,29 @@ class Reader:
     def finish(self) -> None:
         """Complete the router after its last option."""
         instances = self.router.instances.values()
-        # VRRP's macvlans will no longer exist, so replace each reference to a macvlan with its parent interface.
-        below = {i.virtual_mac.interface: i.interface.text for i in instances if i.virtual_mac and i.interface}
         for instance in instances:
             if instance.priority.value == OWNER_PRIORITY and not instance.preempt.value:
                 self.report.add_note(instance.preempt.at, f"a router with priority {OWNER_PRIORITY} always preempts")
                 instance.preempt = Setting(True, instance.preempt.at)
+
+        # VRRP's macvlans will no longer exist, so replace each reference to a macvlan with its parent interface.
+        parents = {
+            instance.virtual_mac.interface: instance.interface.text
+            for instance in instances
+            if instance.virtual_mac and instance.interface
+        }
+        for instance in instances:
             for network, address in instance.addresses.items():
-                if address.interface in below:
-                    instance.addresses[network] = dataclasses.replace(address, interface=below[address.interface])
+                if address.interface in parents:
+                    instance.addresses[network] = dataclasses.replace(address, interface=parents[address.interface])
             for _, item in instance.routing:
-                if item.value.get("interface") in below:
-                    item.value["interface"] = below[item.value["interface"]]
+                if item.value.get("interface") in parents:
+                    item.value["interface"] = parents[item.value["interface"]]
         for tracking in self.router.trackings:
-            tracking.checks = [
-                dataclasses.replace(check, name=below[check.link], link=below[check.link])
-                if check.link in below
-                else check
-                for check in tracking.checks
-            ]
+            for index, check in enumerate(tracking.checks):
+                if check.link in parents:
+                    parent = parents[check.link]
+                    tracking.checks[index] = dataclasses.replace(check, name=parent, link=parent)
 
     def permanent_address(self, at: Place, condition: str) -> None:
         """Report a virtual address that may also be configured permanently on the router."""
@@ -130,11 +136,10 @@ class Reader:
     def announcements(self, words: Sequence[Word]) -> None:
         """Read the number of gratuitous ARP packets, or the interval at which they are repeated."""
         if words[0].text.endswith("repeat"):
-            count = self.integer(words, 0, COUNT_MOST)
-            self.router.announcements += [count] if count else []
-        else:
-            refresh = self.seconds(words, DAY_S)
-            self.router.refresh_ms += [refresh] if refresh else []
+            if count := self.integer(words, 0, COUNT_MOST):
+                self.router.announcements.append(count)
+        elif refresh := self.seconds(words, DAY_S):
+            self.router.refresh_ms.append(refresh)
 
     def value(self, words: Sequence[Word]) -> Word | None:
         """Return the first value of an option."""
@@ -160,7 +165,8 @@ class Reader:
         if word is None:
             return None
         if match := re.fullmatch(r"([0-9]{1,9})(?:\.([0-9]{1,9}))?", word.text):
-            value_ms = int(match[1]) * 1_000 + int((match[2] or "").ljust(3, "0")[:3])
+            whole, decimals = match.groups(default="")
+            value_ms = int(whole) * 1_000 + int(decimals[:3].ljust(3, "0"))
             if least_ms <= value_ms <= most_s * 1_000:
                 return Setting(value_ms, word.at)
         text = f"{words[0].text} must be {least_ms / 1_000:g} to {most_s} seconds"
@@ -170,10 +176,11 @@ class Reader:
     def ip(self, words: Sequence[Word]) -> Ip | None:
         """Parse the value of an option as an IP address without a prefix length."""
         word = self.value(words)
+        if word is None:
+            return None
         try:
-            return ipaddress.ip_address(word.text) if word else None
+            return ipaddress.ip_address(word.text)
         except ValueError:
-            assert word is not None
             self.report.add_error(word.at, f"{words[0].text} must be an IP address, not {word.text!r}")
             return None
 
@@ -190,6 +197,7 @@ class Reader:
         if "/" not in word.text:
             text = f"an address without a prefix length is a /{network.network.prefixlen}"
             self.report.add_note(word.at, f"{text}; add the prefix length if that is wrong")
+
         known = instance.addresses.get(network)
         if interface and known and known.interface not in (None, interface):
             text = (
@@ -197,5 +205,6 @@ class Reader:
             )
             hint = "use an instance for each interface" if is_link_local(str(network.ip)) else "remove one"
             self.report.add_error(word.at, f"{text}; {hint}")
+        # A repetition without an interface must not replace an address that has one.
         if interface or known is None or not known.interface:
             instance.addresses[network] = VirtualAddress(network, word.at, interface, broadcast)

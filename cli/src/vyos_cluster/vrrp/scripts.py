@@ -1,4 +1,8 @@
-"""The scripts that VRRP runs when its state changes. They become host services or hooks."""
+"""The scripts that VRRP runs when its state changes. They become host services or hooks.
+
+If each router runs `systemctl start dnsmasq` as master and `systemctl stop dnsmasq` as backup, dnsmasq becomes a host
+service of the group, and those scripts are dropped. The agent's hooks call the scripts that do anything else.
+"""
 
 from __future__ import annotations
 
@@ -28,36 +32,70 @@ _DIFFERENCES = {
 
 def host_services(group: VrrpGroup, groups: Sequence[VrrpGroup], room: int, report: ConversionReport) -> list[str]:
     """Return at most `room` units that each member starts as master and stops as backup, for this group only."""
-    actions = [(node, script, script.command.unit_actions()) for node, script in _scripts(group)]
-    done = {(node, s.event, *action) for node, s, steps in actions for action in steps}
-    units = [
-        unit
-        for unit in dict.fromkeys(unit for _, _, steps in actions for unit, runs in steps if runs)
-        if all(
-            {(node, ScriptEvent.MASTER, unit, True), (node, ScriptEvent.BACKUP, unit, False)} <= done
-            for node in group.order
-        )
-        and not host_units.is_needed(host_units.full_name(unit))
-        and not any(unit in dict(s.command.unit_actions()) for g in groups if g is not group for _, s in _scripts(g))
-    ][: max(room, 0)]
-    # A script that remains must not start or stop a unit that the agent controls.
-    while mixed := {u for _, s, steps in actions if not _replaced(s, units) for u, _ in steps if u in units}:
-        units = [unit for unit in units if unit not in mixed]
-    for _, script, steps in actions:
-        for unit in (unit for unit, runs in steps if runs and unit in units):
-            what = f"{unit} is a host service of {group.name}, so the group also moves if it fails"
-            fix = f"by hand: systemctl disable {unit}, and allow it in the chart (agents.hostServices.allow)"
-            report.add_note(script.at, f"{what}; {fix}", Rank.REQUIRED)
+    scripts = [script for _, script in _scripts(group)]
+    of_other_groups: set[str] = set()
+    for other in groups:
+        if other is not group:
+            of_other_groups |= _controlled_units([script for _, script in _scripts(other)])
+
+    units: list[str] = []
+    for unit in dict.fromkeys(unit for script in scripts for unit in _started_units(script)):
+        if unit in of_other_groups or host_units.is_needed(host_units.full_name(unit)):
+            continue
+        if len(units) < room and _runs_on_master_only(group, unit):
+            units.append(unit)
+
+    # A script that remains must not start or stop a unit that the agent controls. Giving up such a unit may make
+    # another script remain, so this is repeated.
+    while True:
+        still_scripted = _controlled_units([script for script in scripts if not _replaced(script, units)])
+        if still_scripted.isdisjoint(units):
+            break
+        units = [unit for unit in units if unit not in still_scripted]
+
+    for script in scripts:
+        for unit in _started_units(script):
+            if unit in units:
+                what = f"{unit} is a host service of {group.name}, so the group also moves if it fails"
+                fix = f"by hand: systemctl disable {unit}, and allow it in the chart (agents.hostServices.allow)"
+                report.add_note(script.at, f"{what}; {fix}", Rank.REQUIRED)
     return units
+
+
+def _started_units(script: Script) -> list[str]:
+    return [unit for unit, runs in script.command.unit_actions() if runs]
+
+
+def _controlled_units(scripts: Sequence[Script]) -> set[str]:
+    """Return the units that these scripts start or stop."""
+    return {unit for script in scripts for unit, _ in script.command.unit_actions()}
+
+
+def _runs_on_master_only(group: VrrpGroup, unit: str) -> bool:
+    """Return whether each member starts a unit as master, and stops it as backup."""
+    starting = set()
+    stopping = set()
+    for node, script in _scripts(group):
+        actions = script.command.unit_actions()
+        if script.event is ScriptEvent.MASTER and (unit, True) in actions:
+            starting.add(node)
+        if script.event is ScriptEvent.BACKUP and (unit, False) in actions:
+            stopping.add(node)
+    return all(node in starting and node in stopping for node in group.order)
 
 
 def hooks(group: VrrpGroup, name: str, units: Sequence[str], files: HookFiles, report: ConversionReport) -> None:
     """Turn the scripts of the group `name` into hooks, unless its host services (`units`) replace them."""
-    rest = [(n, s) for n, s in _scripts(group) if not _replaced(s, units)]
-    for node in group.order:
-        files.add_scripts(name, node, [script for on, script in rest if on == node])
-    for _, script in rest:
-        nodes = dict.fromkeys(n for n, s in rest if (s.event, s.command.title) == (script.event, script.command.title))
+    remaining = [(node, script) for node, script in _scripts(group) if not _replaced(script, units)]
+    for member in group.order:
+        files.add_scripts(name, member, [script for node, script in remaining if node == member])
+
+    for _, script in remaining:
+        nodes = dict.fromkeys(
+            node
+            for node, other in remaining
+            if other.event is script.event and other.command.title == script.command.title
+        )
         what = f"{script.command.title} for group {name} in {_HOOK_TEXTS[script.event]} of {', '.join(nodes)}"
         if files.directory:
             text = f"{files.directory} runs {what}"
@@ -75,7 +113,8 @@ def hooks(group: VrrpGroup, name: str, units: Sequence[str], files: HookFiles, r
 
 def _scripts(group: VrrpGroup) -> list[tuple[str, Script]]:
     """Return the scripts with their nodes, except those that connection sync replaces."""
-    return [(node, s) for node, t in group.tracking for s in t.scripts if not s.command.controls_conntrackd()]
+    scripts = [(node, script) for node, tracking in group.tracking for script in tracking.scripts]
+    return [(node, script) for node, script in scripts if not script.command.controls_conntrackd()]
 
 
 def _replaced(script: Script, units: Sequence[str]) -> bool:

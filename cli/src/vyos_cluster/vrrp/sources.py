@@ -17,6 +17,7 @@ _VYOS = re.compile(
     r"|(high-availability|vrrp|interfaces|system|cluster)[ \t]*\{)",
     re.MULTILINE,
 )
+"""A line that shows a VyOS configuration: a `set` command, or the beginning of one of its blocks."""
 _KEEPALIVED = re.compile(r"^[ \t]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILINE)
 
 
@@ -44,7 +45,11 @@ class RouterFile:
 def parse(argument: str) -> RouterFile | None:
     """Parse a NODE=FILE argument. Returns None for a plain file name."""
     match = _ARGUMENT.fullmatch(argument)
-    return RouterFile(match[1], match[2] or match[1].partition(".")[0], match[3]) if match else None
+    if match is None:
+        return None
+    node, identity, file = match.groups()
+    short_name, _, _ = node.partition(".")
+    return RouterFile(node, identity or short_name, file)
 
 
 def is_keepalived(text: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from typing import Any
 
@@ -28,6 +29,7 @@ def fields(groups: Sequence[VrrpGroup], routers: Sequence[Router], report: Conve
     dead_ms = _dead_ms(groups, keepalive_ms, report)
     intervals: dict[str, Any] = {"keepaliveInterval": text(keepalive_ms), "deadInterval": text(dead_ms)}
     intervals |= _monitor_dead(groups, keepalive_ms, report)
+
     starts = [router.startup_ms for router in routers if router.startup_ms]
     if starts:
         start = _longest(starts)
@@ -67,9 +69,12 @@ def _dead_ms(groups: Sequence[VrrpGroup], keepalive_ms: int, report: ConversionR
 
     The result is up to one interval longer if `fence: Lifetime` then tolerates a lost heartbeat.
     """
-    lowest = min(instance.best_priority for group in groups for instance in group.on(group.order[1]))
-    dead_ms = 3 * keepalive_ms + keepalive_ms * (256 - lowest) / 256
-    vrrp_ms = int(-(-dead_ms // DEAD_STEP_MS)) * DEAD_STEP_MS
+    first_secondaries = [instance for group in groups for instance in group.on(group.order[1])]
+    lowest_priority = min(instance.best_priority for instance in first_secondaries)
+    skew_ms = keepalive_ms * (256 - lowest_priority) / 256
+    master_down_ms = 3 * keepalive_ms + skew_ms
+    vrrp_ms = math.ceil(master_down_ms / DEAD_STEP_MS) * DEAD_STEP_MS
+
     longer = range(vrrp_ms, min(vrrp_ms + keepalive_ms + 1, INTERVAL_UNDER_MS), DEAD_STEP_MS)
     safe_ms = next(
         (ms for ms in longer if lease_timing.lost_frames(dead_ms=ms, keepalive_ms=keepalive_ms) > 0), vrrp_ms
@@ -82,11 +87,14 @@ def _dead_ms(groups: Sequence[VrrpGroup], keepalive_ms: int, report: ConversionR
 
 
 def _monitor_dead(groups: Sequence[VrrpGroup], keepalive_ms: int, report: ConversionReport) -> dict[str, str]:
-    pings = [ping for group in groups for _, tracking in group.tracking for ping in tracking.pings]
+    trackings = [tracking for group in groups for _, tracking in group.tracking]
+    pings = [ping for tracking in trackings for ping in tracking.pings]
     if not pings:
         return {}
     longest = max(pings, key=lambda ping: ping.dead_ms)
-    dead_ms = min(max(longest.dead_ms, 3 * keepalive_ms), INTERVAL_UNDER_MS - 1_000)
+    least_ms = 3 * keepalive_ms
+    most_ms = INTERVAL_UNDER_MS - 1_000
+    dead_ms = min(max(longest.dead_ms, least_ms), most_ms)
     report.where["spec.monitorDeadInterval"] = longest.at
     for ping in (ping for ping in pings if ping.dead_ms != dead_ms):
         what = f"{ping.address} counts as unreachable after {text(dead_ms)} instead of {text(ping.dead_ms)}"
@@ -103,6 +111,7 @@ def _announcements(routers: Sequence[Router], report: ConversionReport) -> dict[
             report.add_note(
                 most.at, f"announcements.count must be 1 to {limits.ANNOUNCEMENTS}, so it is {settings['count']}"
             )
+
     if times := [refresh for router in routers for refresh in router.refresh_ms]:
         longest = _longest(times)
         if longest.value >= 1_000:

@@ -1,4 +1,8 @@
-"""Conversion of `interfaces … vrrp vrrp-group N` (EdgeOS, Vyatta, VyOS 1.1) to the paths of `high-availability`."""
+"""Conversion of `interfaces … vrrp vrrp-group N` (EdgeOS, Vyatta, VyOS 1.1) to the paths of `high-availability`.
+
+This lets `vyos` read both syntaxes. A path is the words of one `set` command. For example,
+`interfaces ethernet eth0 vif 10 vrrp vrrp-group 7 priority 150` becomes `vrrp group eth0-10-7 priority 150`.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +18,12 @@ def split_interface(path: ConfigPath) -> tuple[str, ConfigPath]:
     """Split an `interfaces` path into the kernel's interface name and the remaining words. Others give ("", ())."""
     if path[0].text != "interfaces" or len(path) < 3:
         return "", ()
-    name = path[2].text
-    rest = path[3:]
-    while rest[1:] and rest[0].text in ("vif", "vif-s", "vif-c"):
-        name = f"{name}.{rest[1].text}"
-        rest = rest[2:]
-    return name, rest
+    _, _kind, interface, *rest = path
+    name = interface.text
+    while len(rest) > 1 and rest[0].text in ("vif", "vif-s", "vif-c"):
+        _, vlan, *rest = rest
+        name = f"{name}.{vlan.text}"
+    return name, tuple(rest)
 
 
 def settings(paths: Iterable[ConfigPath]) -> Iterator[ConfigPath]:
@@ -28,17 +32,20 @@ def settings(paths: Iterable[ConfigPath]) -> Iterator[ConfigPath]:
     for path in paths:
         interface, rest = split_interface(path)
         match texts(rest):
-            case ["vrrp", "vrrp-group", vrid, *option]:
+            case ["vrrp", "vrrp-group", vrid, *_]:
+                _, _, interface_word, *_ = path
+                _, _, vrid_word, *option = rest
                 name = f"{interface.replace('.', '-')}-{vrid}"
-                group = _words(rest[2], "vrrp", "group", name)
-                if name not in known:
+                group = _words(vrid_word, "vrrp", "group", name)
+                if name not in known:  # the newer syntax has options for what this one says in the path
                     known.add(name)
-                    yield *group, *_words(path[2], "interface", interface)
-                    yield *group, *_words(rest[2], "vrid", vrid)
-                if option[1:] and option[0] == "sync-group":
-                    yield _words(rest[4], "vrrp", "sync-group", option[1], "member", name)
-                else:
-                    yield *group, *_option(rest[3:], interface, vrid)
+                    yield *group, *_words(interface_word, "interface", interface)
+                    yield *group, *_words(vrid_word, "vrid", vrid)
+                match option:
+                    case [Word(text="sync-group"), sync_group, *_]:
+                        yield _words(sync_group, "vrrp", "sync-group", sync_group.text, "member", name)
+                    case _:
+                        yield *group, *_option(tuple(option), interface, vrid)
             case ["vrrp", "start-delay", seconds] if seconds != "0":
                 yield _words(rest[2], "vrrp", "global-parameters", "startup-delay", seconds)
 
@@ -64,4 +71,5 @@ def _option(words: ConfigPath, interface: str, vrid: str) -> ConfigPath:
 
 
 def _words(origin: Word, *spelling: str) -> ConfigPath:
+    """Return new words at the position of `origin`, so that messages about them point into the file."""
     return tuple(Word(text, origin.at) for text in spelling)

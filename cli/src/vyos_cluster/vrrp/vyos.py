@@ -1,4 +1,9 @@
-"""Reader of `high-availability vrrp` of a VyOS configuration. `vyatta` converts the older syntax."""
+"""Reader of `high-availability vrrp` of a VyOS configuration. `vyatta` converts the older syntax.
+
+`convert` calls `read` for each router. The configuration arrives as *paths*: the words of one `set` command, such as
+`high-availability vrrp group LAN priority 150`. Each method matches the first words, and passes the others on. What
+VyOS calls a group is an `Instance` here. Options that a VyosCluster lacks get a note in the report.
+"""
 
 from __future__ import annotations
 
@@ -78,21 +83,28 @@ class _Reader(Reader):
     def __init__(self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...]) -> None:
         super().__init__(router, report)
         self.health: dict[Place, _Health] = {}
+        """The health checks, by the position of the name of their group or sync group."""
         self.virtual_macs: dict[str, Word] = {}
         """The option `rfc3768-compatibility`, by the name of its group."""
-        settings = [path[1:] for path in paths if path[0].text == "high-availability" and path[1:]]
+
+        settings = [tuple(rest) for top, *rest in paths if top.text == "high-availability" and rest]
         settings += vyatta.settings(paths)
-        disabled = [path[2] for path in settings if texts(path[:2] + path[3:]) == ("vrrp", "group", "disable")]
-        for group in disabled:
-            self.report.add_note(group.at, f"group {group.text}: not converted: it is disabled")
+        disabled = set()
         for path in settings:
-            if texts(path[:3]) not in [("vrrp", "group", group.text) for group in disabled]:
+            match texts(path):
+                case ["vrrp", "group", name, "disable"]:
+                    disabled.add(("vrrp", "group", name))
+                    self.report.add_note(path[2].at, f"group {name}: not converted: it is disabled")
+        for path in settings:
+            if texts(path[:3]) not in disabled:
                 self._node(path)
+
+        # The remaining steps depend on several options, which may be in any order.
         for health in self.health.values():
             self._health_check(health)
         if service := conntrack_sync.find(paths, "vrrp"):
-            unknown = SyncGroup(Word(service.group, service.at))
-            router.sync_groups.setdefault(service.group, unknown).tracking.conntrack = service
+            sync_group = router.sync_groups.setdefault(service.group, SyncGroup(Word(service.group, service.at)))
+            sync_group.tracking.conntrack = service
         own = list(_interface_addresses(paths))
         for instance in router.instances.values():
             self._complete(instance, own)
@@ -101,26 +113,30 @@ class _Reader(Reader):
     def _complete(self, instance: Instance, own: list[tuple[str, Ip]]) -> None:
         """Derive the settings that depend on several options. `own` lists the router's permanent addresses."""
         interface = instance.interface.text if instance.interface else ""
-        beside = [ip for name, ip in own if name == interface]
+        on_interface = [ip for name, ip in own if name == interface]
         # VRRP for IPv6 uses link-local addresses, which are not configured.
-        instance.source = instance.source or next((ip for ip in beside if ip.version == 4), None)
+        instance.source = instance.source or next((ip for ip in on_interface if ip.version == 4), None)
         name = next((name for name, ip in own if ip == instance.source), interface)
         if instance.source_option and name != interface:
             text = f"{instance.source} is on {name}, but heartbeats use {interface}; to use {name}, name it instead"
             self.report.add_note(
                 instance.source_option.at, f"{text} in interfaces and unicastAddresses", Rank.TWO_OWNERS
             )
-        if not beside:
+
+        if not on_interface:  # only the priority can then show that a virtual address is permanent
             self.owner_priority(instance)
         for network, address in instance.addresses.items():
             if (address.interface or interface, network.ip) in own:
                 self.permanent_address(address.at, f"this router has {network.ip} permanently")
+
         if option := self.virtual_macs.get(instance.name.text):
             version = next((network.version for network in instance.addresses), 4)
             suffix = "" if option.text == vyatta.VMAC else f"v{version}"
-            self.virtual_mac(instance, option, f"{interface}v{instance.vrid.value if instance.vrid else 0}{suffix}")
+            vrid = instance.vrid.value if instance.vrid else 0
+            self.virtual_mac(instance, option, f"{interface}v{vrid}{suffix}")
 
     def _node(self, path: ConfigPath) -> None:
+        """Read one path below `high-availability`."""
         match texts(path):
             case ["disable", *_]:
                 text = "high-availability is disabled; remove `disable` if it should be converted"
@@ -154,17 +170,21 @@ class _Reader(Reader):
             super().not_converted(option)
 
     def _garp(self, words: ConfigPath) -> None:
-        if words[1:] and words[1].text in ("master-repeat", "master-refresh"):
-            self.announcements(words[1:])
+        block, *option = words
+        if not option:
+            self.not_converted(block)
+        elif option[0].text in ("master-repeat", "master-refresh"):
+            self.announcements(option)
         else:
-            self.not_converted(words[1] if words[1:] else words[0])
+            self.not_converted(option[0])
 
     def _group(self, instance: Instance, words: ConfigPath) -> None:
         if self.instance_option(instance, words):
             return
         match words[0].text:
             case "peer-address":
-                instance.peers += [reader.without_prefix(peer)] if (peer := self.value(words)) else []
+                if peer := self.value(words):
+                    instance.peers.append(reader.without_prefix(peer))
             case "rfc3768-compatibility" | vyatta.VMAC:
                 self.virtual_macs[instance.name.text] = words[0]
             case "track" if texts(words[1:]) == ("exclude-vrrp-interface",):
@@ -173,7 +193,10 @@ class _Reader(Reader):
                 self._garp(words)
             case option if option in _ADDRESSES:
                 # With braces, the address is also on a separate line before its interface
-                interface = words[3].text if texts(words[2:3]) == ("interface",) and words[3:] else None
+                interface = None
+                match texts(words):
+                    case [_option, _address, "interface", name, *_]:
+                        interface = name
                 if address := self.value(words):
                     self.address(instance, address, interface)
             case _:
@@ -181,7 +204,8 @@ class _Reader(Reader):
 
     def _sync_group(self, group: SyncGroup, words: ConfigPath) -> None:
         if words[0].text == "member":
-            group.members += [member] if (member := self.value(words)) else []
+            if member := self.value(words):
+                group.members.append(member)
         else:
             self._tracking(group.name, group.tracking, words)
 
@@ -189,15 +213,19 @@ class _Reader(Reader):
         """Read an option that groups and sync groups have in common."""
         match texts(words):
             case ["transition-script", event, *_] if event in _SCRIPTS:
-                if (word := self.value(words[1:])) and (command := _transition(word.text)).words:
+                script = self.value(words[1:])
+                command = _transition(script.text) if script else None
+                if command and command.words:
                     tracking.scripts.append(Script(_SCRIPTS[event], f"transition-script {event}", command, words[1].at))
             case ["track", "interface", *_]:
-                tracking.checks += [VrrpCheck.of_link(interface)] if (interface := self.value(words[1:])) else []
-                if words[3:]:
+                if interface := self.value(words[1:]):
+                    tracking.checks.append(VrrpCheck.of_link(interface))
+                if len(words) > 3:  # an option of the interface, such as its weight
                     self.not_converted(words[3])
             case ["health-check", option, *_]:
                 if self.value(words[1:]):
-                    self.health.setdefault(name.at, _Health(name.text, tracking)).options[option] = words[1:]
+                    health = self.health.setdefault(name.at, _Health(name.text, tracking))
+                    health.options[option] = words[1:]
             case [block, _, *_] if block in _BLOCKS and block not in _NOT_CONVERTED:
                 self.not_converted(words[1])
             case _:
@@ -210,16 +238,18 @@ class _Reader(Reader):
             setting = self.integer(options[option], 1, reader.COUNT_MOST) if option in options else None
             return setting.value if setting else default
 
-        interval_ms = number("interval", 60) * 1_000
-        count = number("failure-count", 3)
+        interval_ms = number("interval", default=60) * 1_000
+        count = number("failure-count", default=3)
         if "ping" in options and (address := self.ip(options["ping"])):
-            health.tracking.pings.append(PingTarget(str(address), interval_ms * count, options["ping"][1].at))
-        if "script" in options and (command := Command.split(options["script"][1].text)).words:
-            name = f"health-check-{health.name}"
-            at = options["script"][1].at
-            health.tracking.checks.append(
-                VrrpCheck(name, at, command, interval_ms=interval_ms, timeout_ms=interval_ms, fall=count)
-            )
+            _, target, *_ = options["ping"]
+            health.tracking.pings.append(PingTarget(str(address), interval_ms * count, target.at))
+        if "script" in options:
+            _, script, *_ = options["script"]
+            command = Command.split(script.text)
+            if command.words:
+                name = f"health-check-{health.name}"
+                check = VrrpCheck(name, script.at, command, interval_ms=interval_ms, timeout_ms=interval_ms, fall=count)
+                health.tracking.checks.append(check)
 
 
 def _transition(text: str) -> Command:

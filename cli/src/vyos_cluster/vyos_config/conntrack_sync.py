@@ -1,4 +1,8 @@
-"""VyOS's `service conntrack-sync`, which corresponds to `connectionSync` of all groups."""
+"""VyOS's `service conntrack-sync`, which corresponds to `connectionSync` of all groups.
+
+conntrack-sync copies all conntrack entries of a router, whereas `connectionSync` copies those of one group's networks.
+So `convert` enables it for each group, and adds 0.0.0.0/0 or ::/0 to the networks of one of them.
+"""
 
 from __future__ import annotations
 
@@ -50,12 +54,26 @@ class ConntrackSync:
 def find(paths: Iterable[ConfigPath], mechanism: str) -> ConntrackSync | None:
     """Return the conntrack-sync settings, if any. `group` is "" unless they use `mechanism` (`vrrp` or `cluster`)."""
     ours = [path for path in paths if texts(path[:2]) in _SERVICES]
-    interface = next((path[3] for path in ours if path[3:] and path[2].text == "interface"), None)
-    unicast = any("peer" in texts(path[4:5]) or "remote-peer" in texts(path[2:3]) for path in ours)
-    for path in ours:
-        if path[5:] and texts(path[2:4]) == ("failover-mechanism", mechanism):
-            return ConntrackSync(path[5].text, interface, path[1].at, unicast)
-    return ConntrackSync("", interface, ours[0][1].at, unicast) if ours else None
+    if not ours:
+        return None
+
+    interfaces = []
+    unicast = False
+    for _, _, *option in ours:
+        match option:
+            case [Word(text="interface"), name, *_]:
+                interfaces.append(name)
+        match texts(option):
+            case [_, _, "peer", *_] | ["remote-peer", *_]:  # the first is `interface NAME peer ADDRESS`
+                unicast = True
+    interface = interfaces[0] if interfaces else None
+
+    for _, service, *option in ours:
+        match texts(option):
+            case ["failover-mechanism", kind, _, group, *_] if kind == mechanism:
+                return ConntrackSync(group, interface, service.at, unicast)
+    _, service, *_ = ours[0]
+    return ConntrackSync("", interface, service.at, unicast)
 
 
 def copy_all(groups: Sequence[dict[str, Any]], controlling: int, field: dict[str, Any]) -> str:
@@ -67,16 +85,21 @@ def copy_all(groups: Sequence[dict[str, Any]], controlling: int, field: dict[str
     ordered = [groups[controlling], *groups[:controlling], *groups[controlling + 1 :]]
     gateways = [(group, subnets) for group in ordered if (subnets := _subnets(group))]
     # List only IP versions with a shared address, because the owner must forward every listed version to be healthy.
-    catch_all: dict[int, str] = {}
+    catch_all: dict[int, str] = {}  # the name of the group that has the /0, by IP version
     for group, subnets in gateways:
         versions = sorted({subnet.version for subnet in subnets} - catch_all.keys())
         catch_all |= dict.fromkeys(versions, group["name"])
-        own = [str(subnet) for subnet in subnets if gateways[1:] and subnet.prefixlen and not subnet.is_link_local]
-        networks = [*(_ALL[version] for version in versions), *own][: limits.NETWORKS]
-        group["connectionSync"] = field | ({"networks": networks} if versions else {})
+        group["connectionSync"] = dict(field)
+        if not versions:  # the group keeps the default networks, which are its subnets
+            continue
+        networks = [_ALL[version] for version in versions]
+        if len(gateways) > 1:
+            networks += [str(subnet) for subnet in subnets if subnet.prefixlen and not subnet.is_link_local]
+        group["connectionSync"]["networks"] = networks[: limits.NETWORKS]
+
     families = " and ".join(f"IPv{version}" for version in catch_all)
     note = f"the agents sync all forwarded {families} connections, on TCP port 694"
-    if gateways[1:]:
+    if len(gateways) > 1:
         note += (
             "; while the groups have different owners, a connection without NAT survives only if it passes the owner "
             "of the first group that has its subnet, or else the owner of "
@@ -89,5 +112,6 @@ def _subnets(group: dict[str, Any]) -> list[ipaddress.IPv4Network | ipaddress.IP
     subnets = []
     for service in group.get("services", ()):
         with contextlib.suppress(ValueError):  # a host service
-            subnets.append(ipaddress.ip_interface("/".join(service.split("/")[:2])).network)
+            address = "/".join(service.split("/")[:2])  # of ADDRESS/PREFIX/INTERFACE
+            subnets.append(ipaddress.ip_interface(address).network)
     return list(dict.fromkeys(subnets))

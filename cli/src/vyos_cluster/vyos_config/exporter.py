@@ -19,13 +19,21 @@ from vyos_cluster.vyos_config import conntrack_sync, manifest_objects
 from vyos_cluster.vyos_config.manifest_objects import METADATA, NO_OPTION
 
 Lines = list[tuple[str, ...]]
+"""Settings below a top-level node, each as its words, such as ("group", "lan", "primary", "r1")."""
+
+# The minimum intervals of VyOS (vyatta-cluster, Config.pm).
 KEEPALIVE_LEAST_MS = 100
 DEAD_LEAST_MS = 300
-"""Minimum intervals of VyOS (vyatta-cluster, Config.pm)."""
+
 _CONVERTED = {  # VyOS has no option for other fields, so they must have their default
     Spec: (
-        *("interfaces", "keepalive_interval", "dead_interval", "monitor_dead_interval", "mcast_group"),
-        *("pre_shared_secret", "groups"),
+        "interfaces",
+        "keepalive_interval",
+        "dead_interval",
+        "monitor_dead_interval",
+        "mcast_group",
+        "pre_shared_secret",
+        "groups",
     ),
     Group: ("name", "primary", "secondaries", "auto_failback", "monitors", "services", "connection_sync"),
 }
@@ -41,6 +49,7 @@ _SERVICE = """service {{
 }}
 """
 _BARE = re.compile(r"[-A-Za-z0-9_.:/@#%+=,$!&*~^?|;<>()\[\]]+")
+"""A word that needs no quotes in config.boot."""
 
 
 def export(text: str, commands: bool) -> tuple[str, list[Note]]:
@@ -51,11 +60,13 @@ def export(text: str, commands: bool) -> tuple[str, list[Note]]:
         raise InvalidInput((Place(), f"exactly one VyosCluster must be given, not {len(clusters)}"))
     given = clusters[0]
     cluster = given.cluster()
+
     errors = [given.locate(problem) for problem in _unsupported_fields(given.raw, cluster)]
     secret = manifest_objects.Secret.find(cluster, given, objects)
     errors += manifest_objects.errors(objects, given, secret)
     if errors or secret is None:
         raise InvalidInput(*errors)
+
     lines = _options(given.raw["spec"], cluster.spec, secret.value)
     head = f"VyosCluster {cluster.metadata.name}, secret {secret.namespace}/{secret.name} {secret.key}"
     notes = manifest_objects.notes(text, secret)
@@ -69,7 +80,8 @@ def export(text: str, commands: bool) -> tuple[str, list[Note]]:
 
 def _conntrack_sync(spec: Spec) -> Lines:
     """Return the options of `service conntrack-sync`, which needs an interface."""
-    for group in spec.groups[_controlling(spec) or 0 :]:
+    first = _controlling(spec) or 0
+    for group in spec.groups[first:]:
         if group.connection_sync:
             interface = group.connection_sync.interface or spec.interfaces[0]
             return [("failover-mechanism", "cluster", "group", group.name), ("interface", interface)]
@@ -77,7 +89,10 @@ def _conntrack_sync(spec: Spec) -> Lines:
 
 
 def _controlling(spec: Spec) -> int | None:
-    """Return the index of the group for conntrack-sync to follow; None if no choice matches the spec."""
+    """Return the index of the group for conntrack-sync to follow; None if no choice matches the spec.
+
+    A choice matches if importing it would give each group the `connectionSync` that it has now.
+    """
     syncs = [g.connection_sync and g.connection_sync.model_dump(mode="json", exclude_none=True) for g in spec.groups]
     groups: list[dict[str, Any]] = [{"name": group.name, "services": group.services} for group in spec.groups]
     for index, sync in enumerate(syncs):
@@ -99,6 +114,7 @@ def _options(raw: dict[str, Any], spec: Spec, secret: str) -> Lines:
         if field in raw:
             lines.append((name, str(value)))
     lines.append(("pre-shared-secret", secret))
+
     for raw_group, group in zip(raw["groups"], spec.groups, strict=True):
         at = ("group", group.name)
         if "autoFailback" in raw_group:
@@ -114,15 +130,19 @@ def _options(raw: dict[str, Any], spec: Spec, secret: str) -> Lines:
 
 
 def _braces(lines: Lines) -> str:
+    """Return the `cluster` block of config.boot."""
     text = "cluster {\n"
-    group = ""
+    group_bodies: dict[str, str] = {}
     for line in lines:
-        if line[0] == "group" and line[1] != group:
-            text += ("    }\n" if group else "") + f"    group {_quote(line[1])} {{\n"
-            group = line[1]
-        words = line[2:] if line[0] == "group" else line
-        text += f"{'        ' if group else '    '}{words[0]} {_quote(words[1])}\n"
-    return text + ("    }\n" if group else "") + "}\n"
+        match line:
+            case ["group", group, option, value]:
+                group_bodies.setdefault(group, "")
+                group_bodies[group] += f"        {option} {_quote(value)}\n"
+            case [option, value]:
+                text += f"    {option} {_quote(value)}\n"
+    for group, body in group_bodies.items():
+        text += f"    group {_quote(group)} {{\n{body}    }}\n"
+    return text + "}\n"
 
 
 def _quote(word: str) -> str:
@@ -139,6 +159,7 @@ def _unsupported_fields(raw: Mapping[str, Any], cluster: VyosCluster) -> list[st
         for name, field in type(part).model_fields.items():
             if name not in _CONVERTED[type(part)] and getattr(part, name) != field.default:
                 errors.append(f"{at}.{field.alias or name}: {NO_OPTION}")
+
     spec = cluster.spec
     syncs = [
         (f"spec.groups[{i}].connectionSync", g.connection_sync) for i, g in enumerate(spec.groups) if g.connection_sync
@@ -146,6 +167,7 @@ def _unsupported_fields(raw: Mapping[str, Any], cluster: VyosCluster) -> list[st
     if _controlling(spec) is None:
         errors += [f"{at}.networks: {NO_OPTION}" for at, sync in syncs if sync.networks]
         errors += [f"{at}: conntrack-sync of VyOS follows one group only; remove it" for at, _ in syncs[1:]]
+
     if spec.keepalive_interval.ms < KEEPALIVE_LEAST_MS:
         errors.append(f"spec.keepaliveInterval: VyOS requires at least {KEEPALIVE_LEAST_MS} ms")
     if spec.dead_interval.ms < DEAD_LEAST_MS:

@@ -56,7 +56,7 @@ class Names:
 
 def names_in(source: Source) -> Names | None:
     """Return the names in the comment of an exported configuration, if there is one."""
-    matches = [m for c in source.comments if (m := ORIGIN.fullmatch(c.text))]
+    matches = [match for comment in source.comments if (match := ORIGIN.fullmatch(comment.text))]
     return Names(*matches[0].groups()) if matches else None
 
 
@@ -74,10 +74,12 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
         reader.take(path[1:])
     if sync:
         reader.connection_sync(sync)
+
     where = reader.where
-    start = source.paths[0][0].at
+    first_word, *_ = source.paths[0]
+    start = first_word.at
     if reader.secret is None:
-        reader.add_error(source.paths[0][0], f"{SECRET} is required")
+        reader.add_error(first_word, f"{SECRET} is required")
     cluster = names.manifest(reader.spec | names.reference)
     try:
         reader.notes += host_access.notes(parse(cluster).spec, start)
@@ -85,6 +87,7 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
         reader.errors += [(place_of(line, where, start), line) for line in error.problems]
     if reader.errors or reader.secret is None:
         raise InvalidInput(*reader.errors)
+
     metadata = {"name": names.secret_name, "namespace": names.namespace}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {names.key: reader.secret}}
     return [secret, cluster], reader.notes
@@ -92,17 +95,21 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
 
 def place_of(problem: str, where: dict[str, Place], start: Place) -> Place:
     """Return the position of the field with which a message begins, or else of its nearest known parent."""
-    field = problem.partition(": ")[0]
-    while field and field not in where:
-        field = field[: max(field.rfind("."), field.rfind("["), 0)]
+    field, _, _ = problem.partition(": ")
+    while field and field not in where:  # such as spec.groups[0].name, then spec.groups[0], then spec.groups
+        parent_end = max(field.rfind("."), field.rfind("["), 0)
+        field = field[:parent_end]
     return where.get(field, start)
 
 
 class _Reader:
+    """Builds a spec from the options of `cluster`. It collects the errors, so that one run reports all of them."""
+
     def __init__(self) -> None:
         self.spec: dict[str, Any] = {"interfaces": [], "groups": []}
         self.secret: str | None = None
         self.where: dict[str, Place] = {}
+        """The position in the file from which each field comes, by a path such as spec.groups[0].primary."""
         self.errors: list[tuple[Place, str]] = []
         self.notes: list[Note] = []
 
@@ -110,28 +117,34 @@ class _Reader:
         self.errors.append((word.at, text))
 
     def take(self, words: ConfigPath) -> None:
+        """Read the words after `cluster` of one setting, such as `group lan primary r1`."""
         if not words:
             return
         option = words[0]
         if option.text not in TOP:
             self.add_error(option, f"cluster has no option {option.text!r}; it has {', '.join(TOP)}")
-        elif len(words) < 2:
+            return
+        if len(words) < 2:
             self.add_error(option, f"{option.text} needs a value")
-        elif option.text == "group":
-            self._group(words[1], words[2:])
-        elif option.text == "interface" and words[2:] and words[2].text == "peer":
-            self._option(option.text, words[1])
+            return
+
+        _, value, *rest = words
+        if option.text == "group":
+            self._group(value, tuple(rest))
+        elif option.text == "interface" and rest and rest[0].text == "peer":
+            self._option(option.text, value)
             self.spec["unicast"] = True
             text = "heartbeats are sent to the addresses of the Nodes instead; write unicastAddresses to use others"
-            self.notes.append(Note(words[2].at, f"peer: {text}"))
-        elif self._ends(words):
-            self._option(option.text, words[1])
+            self.notes.append(Note(rest[0].at, f"peer: {text}"))
+        elif self._check_one_value(words):
+            self._option(option.text, value)
 
     def connection_sync(self, sync: ConntrackSync) -> None:
         groups = self.spec["groups"]
         interfaces = self.spec["interfaces"]
         names = [group["name"] for group in groups]
-        if sync.group in names and any("/" in service for group in groups for service in group.get("services", [])):
+        has_address = any("/" in service for group in groups for service in group.get("services", []))
+        if sync.group in names and has_address:
             scope = copy_all(groups, names.index(sync.group), sync.field(interfaces))
             self.notes.append(Note(sync.at, f"{sync.note(interfaces)}; {scope}"))
         else:
@@ -167,6 +180,7 @@ class _Reader:
         if i == len(groups):
             groups.append({"name": name.text})
             self.where |= {at: name.at, f"{at}.name": name.at}
+
         if not words:
             return
         option = words[0].text
@@ -174,7 +188,7 @@ class _Reader:
             self.add_error(words[0], f"group has no option {option!r}; it has {', '.join(GROUP)}")
         elif len(words) < 2:
             self.add_error(words[0], f"{option} needs a value")
-        elif self._ends(words):
+        elif self._check_one_value(words):
             self._group_option(groups[i], at, option, words[1])
 
     def _group_option(self, group: dict[str, Any], at: str, option: str, value: Word) -> None:
@@ -197,7 +211,8 @@ class _Reader:
             field = GROUP_LISTS[option]
             self._append(group, field, value, f"{at}.{field}")
 
-    def _ends(self, words: ConfigPath) -> bool:
+    def _check_one_value(self, words: ConfigPath) -> bool:
+        """Return whether an option has exactly one value. Further words are reported as an error."""
         if len(words) > 2:
             self.add_error(
                 words[2], f"{words[0].text} takes one value, and has no options; quote it if it contains spaces"

@@ -21,6 +21,7 @@ NO_OPTION = "VyOS has no option for it; remove it"
 METADATA = ("name", "uid", "generation", "creationTimestamp", "resourceVersion", "managedFields", "selfLink")
 """The metadata fields that an export accepts: `name`, and those that the API server sets."""
 _ORDINARY = (("apiVersion", "v1"), ("kind", "Secret"), ("type", "Opaque"), ("immutable", False))
+"""The fields and values that a Secret has again after an import, so that the export does not lose them."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -56,9 +57,8 @@ class Secret:
         try:
             content = manifest_file.content(self.given.raw, self.key)
         except manifest_file.ManifestError as error:
-            raise InvalidInput(
-                (self.given.place(str(error).partition(": ")[0]), f"{self.given.title}: {error}")
-            ) from None
+            at, problem = self.given.locate(str(error))
+            raise InvalidInput((at, f"{self.given.title}: {problem}")) from None
         try:
             value = (content or b"").decode()
         except UnicodeDecodeError:
@@ -84,7 +84,7 @@ def errors(objects: list[ManifestObject], cluster: ManifestObject, secret: Secre
         (secret.given.place(field), f"{secret.given.title}: {field}: {text}") for field, text in _secret_errors(secret)
     ]
     try:
-        assert secret.value
+        assert secret.value  # the property raises the errors
     except InvalidInput as error:
         problems += error.errors
     return problems

@@ -2,6 +2,10 @@
 
 `cluster { group a { primary n } }` and `set cluster group a primary n` both become the path (cluster, group, a,
 primary, n). `importer` interprets the paths of `cluster`, and `vrrp.vyos` those of `high-availability`.
+
+Commands often come from a terminal session or a shell script. Prompts and commands such as `commit` are skipped, and
+variables with a literal value are expanded. A command whose effect is known only by running the script, such as a `set`
+in a loop, is an error. Skipping it would silently convert another configuration than the router has.
 """
 
 from __future__ import annotations
@@ -33,16 +37,19 @@ _SESSION = re.compile(
 """Matches script commands that change no setting. `vyattacfg` is the Unix group that may change the configuration."""
 _CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:set|delete|edit|rename|copy|load|merge) \w")
 """A command that changes a setting, anywhere in a line."""
-_ASSIGNMENT = re.compile(r"""(?:export |readonly )?(\w+)=(?:(["']?)([\w./:-]+)\2|.*)""")
-_VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
+_ASSIGNMENT = re.compile(
+    r"""(?:export |readonly )?(?P<name>\w+)=(?:(?P<quote>["']?)(?P<literal>[\w./:-]+)(?P=quote)|.*)"""
+)
+_VARIABLE = re.compile(r"\$(?:(?P<bare>\w+)|\{(?P<braced>\w+)\})")
 # Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
 _QUOTED = r"""\"(?>(?:\\["\\]|[^"\n])*)\""""
 _QUOTED_LINES = r"""\"(?>(?:\\["\\]|[^"])*)\""""
 """A quoted value in config.boot, which can span several lines."""
 _WORD = re.compile(rf"{_QUOTED_LINES}|(?!\")\S+")
+"""A word in config.boot, which is quoted as a whole or not at all."""
 _COMMAND_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|[^\s\"'\\])+")
-_PART = re.compile(rf"({_QUOTED_LINES}|'[^'\n]*')|\\(.)", re.DOTALL)
-
+"""A word in a command. As in a shell, any part of it can be quoted."""
+_PART = re.compile(rf"(?P<quoted>{_QUOTED_LINES}|'[^'\n]*')|\\(?P<escaped>.)", re.DOTALL)
 
 WORDS_MOST = 100
 """Maximum number of words in a path. VyOS uses about ten."""
@@ -95,23 +102,35 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> So
     """
     comments: list[tuple[Place, str]] = []
     lines = list(_lines(text, comments, file))
-    commands = bool(lines) and not lines[0][0].quoted and lines[0][0].text in ("set", "delete", "edit")
-    # Other text may come before the commands. In config.boot, only `{` can follow `set`.
-    commands = commands or any(line[0].text == "set" and len(line) > 2 for line in lines)
-    parsed = list(_commands(lines, nodes) if commands else _braces(lines))
+    parsed = list(_commands(lines, nodes) if _has_commands(lines) else _braces(lines))
+    paths = tuple(line.path for line in parsed if line.path and line.node in nodes)
+
+    # A comment belongs to the first line that ends after it.
     ends = [line.end for line in parsed]
-    after = ((at, remark, bisect.bisect(ends, at)) for at, remark in comments)
-    attached = tuple(
-        Comment(remark, at, any(line.node in nodes for line in parsed[i : i + 1])) for at, remark, i in after
-    )
-    return Source(tuple(line.path for line in parsed if line.path and line.node in nodes), attached)
+    attached = []
+    for at, remark in comments:
+        following = bisect.bisect(ends, at)
+        ours = following < len(parsed) and parsed[following].node in nodes
+        attached.append(Comment(remark, at, ours))
+    return Source(paths, tuple(attached))
+
+
+def _has_commands(lines: list[ConfigPath]) -> bool:
+    """Return whether the lines are commands, and not a config.boot."""
+    if not lines:
+        return False
+    first_word, *_ = lines[0]
+    if not first_word.quoted and first_word.text in ("set", "delete", "edit"):
+        return True
+    # Other text may come before the commands. In config.boot, only `{` can follow `set`.
+    return any(line[0].text == "set" and len(line) > 2 for line in lines)
 
 
 def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line]:
     """Yield the `set` commands. Raises InvalidInput if another command may change the settings below `nodes`."""
-    variables: dict[str, str | None] = {}
-    blocks: list[Word] = []
-    prefixes: set[tuple[str, ...]] = {()}
+    variables: dict[str, str | None] = {}  # None if the value is computed, or assigned in a block
+    blocks: list[Word] = []  # the keywords of the shell's open conditions and loops
+    prefixes: set[tuple[str, ...]] = {()}  # the paths whose deletion would undo an earlier `set`
     for line in lines:
         first = line[0]
         text = " ".join(texts(line))
@@ -119,29 +138,36 @@ def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line
         if first.text in ("if", "for", "while", "until"):
             blocks.append(first)
         if assignment := _ASSIGNMENT.fullmatch(text):
-            variables[assignment[1]] = None if blocks else assignment[3]
+            variables[assignment["name"]] = None if blocks else assignment["literal"]
+
         if first.text == "set" and not path:
             raise InvalidInput((first.at, "`set` needs arguments"))
-        if first.text == "set" and not (blocks and path[0].text in nodes):
-            if path[0].text in nodes:
+        is_requested = bool(path) and path[0].text in nodes
+        if first.text == "set" and not (blocks and is_requested):
+            if is_requested:
                 _check_variables(path, variables)
                 prefixes.update(texts(path[:end]) for end in range(min(len(path), WORDS_MOST) + 1))
             yield _Line(path, path[0].text, line[-1].at)
         elif first.text == "delete" and texts(path) not in prefixes:
             pass  # scripts clear a node before they set it
         elif _CHANGE.search(text) or not (blocks or _SESSION.fullmatch(text)):
-            unsupported = [*blocks, first][0]
+            unsupported = blocks[0] if blocks else first
             fix = "remove it, or convert the output of `show configuration commands`"
             raise InvalidInput(
                 (unsupported.at, f"only `set` commands can be read here, not {unsupported.text!r}; {fix}")
             )
+
         if blocks and re.search(r"(^|; ?)(fi|done)\b", text):
             blocks.pop()
 
 
+def _variable_name(use: re.Match[str]) -> str:
+    return use["bare"] or use["braced"]
+
+
 def _expanded(word: Word, variables: dict[str, str | None]) -> Word:
     """Expand a script's variables in a word. Variables with an unknown value (None) are left unexpanded."""
-    text = _VARIABLE.sub(lambda use: variables.get(use[1] or use[2]) or use[0], word.text)
+    text = _VARIABLE.sub(lambda use: variables.get(_variable_name(use)) or use.group(), word.text)
     return dataclasses.replace(word, text=text)
 
 
@@ -149,14 +175,19 @@ def _check_variables(path: ConfigPath, assigned: Collection[str]) -> None:
     """Raise InvalidInput for an unexpanded variable in an option that would accept `$NAME` as a literal value."""
     for option, word in itertools.pairwise(path):
         use = _VARIABLE.match(word.text) if option.text in ("interface", "pre-shared-secret") else None
-        if use and (not word.quoted or option.text == "interface" or (use[1] or use[2]) in assigned):
+        if use is None:
+            continue
+        # A quoted secret may really begin with $, unless the script has a variable of that name.
+        is_literal = option.text == "pre-shared-secret" and word.quoted and _variable_name(use) not in assigned
+        if not is_literal:
             raise InvalidInput(
                 (word.at, f"{option.text}: the value of this variable is unknown; write it in single quotes")
             )
 
 
 def _braces(lines: list[ConfigPath]) -> Iterator[_Line]:
-    above: list[ConfigPath] = []
+    """Yield the lines of a config.boot, each with the words of its enclosing blocks. Raises InvalidInput."""
+    above: list[ConfigPath] = []  # the paths of the open blocks, innermost last
     for line in lines:
         first = line[0]
         last = line[-1]
@@ -165,22 +196,26 @@ def _braces(lines: list[ConfigPath]) -> Iterator[_Line]:
                 raise InvalidInput((line[1].at, "nothing may follow } on its line"))
             if not above:
                 raise InvalidInput((first.at, "} has no matching {"))
-            yield _Line((), above.pop()[0].text, first.at)
+            top_node, *_ = above.pop()
+            yield _Line((), top_node.text, first.at)
             continue
+
         words = line[:-1] if _is(last, "{") else line
         if not words:
             raise InvalidInput((first.at, "{ needs a name before it"))
         for word in words:
             if _is(word, "{") or _is(word, "}"):
                 raise InvalidInput((word.at, f"{word.text} must be the last word of its line, or quoted"))
-        path = (*(above[-1] if above else ()), *words)
+
+        path = above[-1] + words if above else words
         if len(path) > WORDS_MOST:
             raise InvalidInput((first.at, f"this line and its enclosing blocks have more than {WORDS_MOST} words"))
         yield _Line(path, path[0].text, last.at)
         if _is(last, "{"):
             above.append(path)
     if above:
-        raise InvalidInput((above[-1][-1].at, f"the block of {above[-1][-1].text!r} is never closed: a }} is missing"))
+        *_, name = above[-1]
+        raise InvalidInput((name.at, f"the block of {name.text!r} is never closed: a }} is missing"))
 
 
 def _is(word: Word, text: str) -> bool:
@@ -191,33 +226,37 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
     """Yield the words of each line that has any. Comments are appended to `comments`."""
     line: list[Word] = []
     i = 0
-    number = 1
-    start = 0
-    while i < len(text):
-        at = Place(number, i - start + 1, file=file)
+    line_number = 1
+    line_start = 0
+    while i < len(text):  # each round consumes text[i:end]
+        at = Place(line_number, i - line_start + 1, file=file)
         char = text[i]
         command = bool(line) and line[0].text in ("set", "delete", "echo", "printf", "logger")
-        if char.isspace() or char == "\ufeff":
+        may_begin_remark = not line or (command and text.startswith("# ", i))
+        if char.isspace() or char == "\N{BYTE ORDER MARK}":
             end = i + 1
             if char == "\n" and line:
                 yield tuple(line)
                 line = []
         elif text.startswith("/*", i):
-            end = text.find("*/", i + 2) + 2
-            if end == 1:
+            opened = i + len("/*")
+            closed = text.find("*/", opened)
+            if closed < 0:
                 raise InvalidInput((at, "the comment is never closed: */ is missing"))
-            comments.append((at, text[i + 2 : end - 2].strip()))
+            comments.append((at, text[opened:closed].strip()))
+            end = closed + len("*/")
         elif not line and (match := _TERMINAL.match(text, i) or _WRAPPER.match(text, i)):
             end = match.end()
-        elif (not line or (command and text.startswith("# ", i))) and (match := _REMARK.match(text, i)):
+        elif may_begin_remark and (match := _REMARK.match(text, i)):
             end = match.end()
             comments.append((at, match[0].removeprefix("//").removeprefix("#").strip()))
         else:
             word, end = _word(text, i, at, command=command)
             line.append(word)
+
         if breaks := text.count("\n", i, end):
-            number = number + breaks
-            start = text.rindex("\n", i, end) + 1
+            line_number += breaks
+            line_start = text.rindex("\n", i, end) + 1
         i = end
     if line:
         yield tuple(line)
@@ -235,12 +274,18 @@ def _word(text: str, i: int, at: Place, *, command: bool) -> tuple[Word, int]:
         if text[end] == "\\":
             raise InvalidInput((at, "a command cannot continue on the next line"))
         raise InvalidInput((after, f"the string is never closed: {text[end]} is missing"))
-    unquoted, quoted = _PART.subn(_unquoted, text[i:end]) if command or text[i] == '"' else (text[i:end], 0)
-    return Word(unquoted, at, bool(quoted)), end
+
+    if not command and text[i] != '"':
+        return Word(text[i:end], at), end
+    unquoted, quoted_parts = _PART.subn(_unquoted, text[i:end])
+    return Word(unquoted, at, quoted=quoted_parts > 0), end
 
 
 def _unquoted(part: re.Match[str]) -> str:
     """Return the text of a quoted part, or of an escaped character. Single quotes have no escapes."""
-    if part[1] is None:
-        return part[2]
-    return re.sub(r'\\(["\\])', r"\1", part[1][1:-1]) if part[1][0] == '"' else part[1][1:-1]
+    if part["quoted"] is None:
+        return part["escaped"]
+    content = part["quoted"][1:-1]
+    if part["quoted"].startswith("'"):
+        return content
+    return re.sub(r'\\(["\\])', r"\1", content)
