@@ -59,8 +59,9 @@ def down(name: Name = DEFAULT_NAME) -> None:
     """Stop a lab, or remove what a killed one left behind."""
     with exit_on_error("lab"):
         lab = _lab(name)
-        ended = lab.end_owner()
-        typer.echo("The lab was removed." if lab.sweep() or ended else f"There is no lab named {name}.")
+        was_running = lab.end_owner()
+        had_leftovers = lab.sweep()
+        typer.echo("The lab was removed." if was_running or had_leftovers else f"There is no lab named {name}.")
 
 
 @app.command()
@@ -109,6 +110,7 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
     except (OSError, UnicodeDecodeError) as error:
         raise CommandError(f"{file}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
     planned = layout.plan(text, fast=fast)
+
     over = threading.Event()
     began_s = time.monotonic()
     lock = threading.Lock()
@@ -126,6 +128,7 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
             signal.signal(number, stop)
         lab.sweep()
         lab.directory.mkdir(mode=0o700, parents=True)
+
         probes: list[PingProbe] = []
         gateway: GatewayProbe | None = None
         try:
@@ -138,12 +141,16 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
             option = "" if lab.name == DEFAULT_NAME else f" --name {lab.name}"
             kill = f"{_program()} lab kill {planned.routers[0]}{option}"
             echo(f"To see a failover, run this in another terminal: {kill}")
+
             probes += [PingProbe(lab, address, echo) for address in planned.addresses]
             owners = Owners(lab, planned.routers, planned.addresses, echo)
             if planned.gateway is not None:
-                gateway = GatewayProbe(lab, str(planned.gateway[1].host.ip), echo)
+                _, outside = planned.gateway
+                gateway = GatewayProbe(lab, str(outside.host.ip), echo)
+
             while not over.wait(POLL_S):
-                if owners.poll() and gateway is not None:
+                has_new_owner = owners.poll()
+                if has_new_owner and gateway is not None:
                     gateway.moved()
                 for probe in probes:
                     probe.poll()

@@ -27,7 +27,9 @@ class LabDaemon(NamedTuple):
 
     def state_rank(self, selection: Selection, state: State) -> tuple[bool, bool]:
         """Return whether the router is in this state for a selected group, and whether it is a member of one."""
-        states = [g.state for c in self.report.clusters for g in c.groups if selection.has(c.cluster, g.name)]
+        states = []
+        for cluster in self.report.clusters:
+            states += [group.state for group in cluster.groups if selection.has(cluster.cluster, group.name)]
         return state in states, bool(states)
 
 
@@ -46,7 +48,8 @@ def find(node: str | None, target: str | None, preferred: State) -> LabDaemon | 
     if not candidates:
         nodes = ", ".join(daemon.node for daemon in daemons)
         raise CommandError(f"no daemon of {node} runs in the lab: give --node with one of {nodes}")
-    groups = {(c.cluster, g.name) for daemon in daemons for c in daemon.report.clusters for g in c.groups}
+    clusters = [cluster for daemon in daemons for cluster in daemon.report.clusters]
+    groups = {(cluster.cluster, group.name) for cluster in clusters for group in cluster.groups}
     selection = select(target, sorted(groups), None)
     return max(candidates, key=lambda daemon: daemon.state_rank(selection, preferred))
 

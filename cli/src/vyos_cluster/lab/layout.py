@@ -1,5 +1,9 @@
 """Conversion of a manifest to the layout of its lab: interfaces, addresses and peers. This module creates nothing.
 
+`vyos-cluster lab up` runs each member in a network namespace. Each interface in the manifest becomes a LAN: a bridge
+with all routers, and with a client that pings the shared addresses and replies for the monitors. The routers and the
+client need addresses of their own, so they get free ones from the subnets of the shared addresses.
+
 The lab has only the addresses of the groups. Host services are omitted, because all routers share the machine's
 systemd: a failover in the lab would stop the machine's own ssh.
 """
@@ -27,6 +31,8 @@ FAST: dict[str, object] = {
     "initDeadInterval": "5s",
 }
 """The intervals of examples/demo.yaml."""
+FAST_DEAD_MS = 3_000
+"""The `deadInterval` of FAST."""
 SPARE = "10.254.{}.0/24"
 """Subnet of an interface that has no IPv4 shared address, because IPv4 multicast needs a source address."""
 OBJECT = "lab"
@@ -89,38 +95,46 @@ def plan(text: str, *, fast: bool = False) -> Layout:
     except manifest_file.ManifestError as error:
         raise CommandError(str(error)) from None
     spec = manifest.cluster.spec
-    routers = tuple(dict.fromkeys(m for g in spec.groups for m in g.members))
+    routers = tuple(dict.fromkeys(member for group in spec.groups for member in group.members))
     if len(routers) > ROUTERS_MAX:
         raise CommandError(f"spec.groups: a lab has at most {ROUTERS_MAX} routers, not {len(routers)}")
     held = [(group, address) for group in spec.groups for address in _addresses(group)]
-    names = tuple(dict.fromkeys([*spec.interfaces, *(a.interface for _, a in held if a.interface)]))
+    names = tuple(dict.fromkeys([*spec.interfaces, *(address.interface for _, address in held if address.interface)]))
     for name in names:
         if len(name) > NAME_BYTES or name == "lo":
             raise CommandError(
                 f"interface {name}: a lab needs a name of at most {NAME_BYTES} characters that is not lo"
             )
-    taken = {ipaddress.ip_address(a.ip) for _, a in held} | {
-        ipaddress.ip_address(m) for g in spec.groups for m in g.monitors
-    }
+
+    default_interface = names[0]
+    monitors = [monitor for group in spec.groups for monitor in group.monitors]
+    taken = {ipaddress.ip_address(address.ip) for _, address in held}
+    taken.update(map(ipaddress.ip_address, monitors))
+    needed = len(routers) + len(taken) + 3  # the client, the network address and the broadcast address
     lans = []
     routes = []
-    notes = [*_omissions(spec)]
     for number, name in enumerate(names):
-        on_interface = [a for _, a in held if (a.interface or names[0]) == name]
-        networks = [ipaddress.ip_interface(f"{a.ip}/{a.prefix}").network for a in on_interface]
-        wide = [n for n in dict.fromkeys(networks) if n.num_addresses > len(routers) + len(taken) + 3]
-        if not any(n.version == 4 for n in wide):
-            wide.append(ipaddress.ip_network(SPARE.format(number)))
-        wide.sort(key=lambda n: n.version)
-        lans.append(_lan(name, routers, wide, taken, [m for g in spec.groups for m in g.monitors]))
-        routes += [(a.ip, name) for a in on_interface if not any(ipaddress.ip_address(a.ip) in n for n in wide)]
+        on_interface = [address for _, address in held if (address.interface or default_interface) == name]
+        networks = [ipaddress.ip_interface(f"{address.ip}/{address.prefix}").network for address in on_interface]
+        usable = [network for network in dict.fromkeys(networks) if network.num_addresses > needed]
+        if not any(network.version == 4 for network in usable):
+            usable.append(ipaddress.ip_network(SPARE.format(number)))
+        usable.sort(key=lambda network: network.version)
+        lans.append(_lan(name, routers, usable, taken, monitors))
+        for address in on_interface:
+            if not any(ipaddress.ip_address(address.ip) in network for network in usable):
+                routes.append((address.ip, name))
+
+    notes = [*_omissions(spec)]
     if spec.unicast_addresses:
         notes.append("unicastAddresses is left out: the routers of a lab have other addresses, and use multicast")
-    reached = {str(i.ip) for lan in lans for i in lan.client}
-    for monitor in dict.fromkeys(m for g in spec.groups for m in g.monitors):
+    reached = {str(own.ip) for lan in lans for own in lan.client}
+    for monitor in dict.fromkeys(monitors):
         if str(ipaddress.ip_address(monitor)) not in reached:
             notes.append(f"monitor {monitor} is outside all subnets of the lab, so no router reaches it")
-    dead_ms = 3000 if fast else spec.dead_interval.ms
+
+    assigned = {own.ip for lan in lans for own in itertools.chain(lan.client, *lan.routers.values())}
+    dead_ms = FAST_DEAD_MS if fast else spec.dead_interval.ms
     return Layout(
         routers=routers,
         lans=tuple(lans),
@@ -130,9 +144,7 @@ def plan(text: str, *, fast: bool = False) -> Layout:
         dead_ms=dead_ms,
         manifest=_manifest(manifest, fast=fast),
         notes=tuple(notes),
-        gateway=_gateway(
-            spec, names[0], taken | {i.ip for lan in lans for i in lan.client + sum(lan.routers.values(), ())}
-        ),
+        gateway=_gateway(spec, default_interface, taken | assigned),
     )
 
 
@@ -143,8 +155,10 @@ def _gateway(spec: Spec, default_interface: str, taken: Collection[object]) -> t
         for address in (a for a in group.addresses if ":" not in a.ip):
             name = address.interface or default_interface
             network = ipaddress.IPv4Network((address.ip, address.prefix), strict=False)
-            routers = [ipaddress.IPv4Address(r.via) for r in group.routes if r.via and ":" not in r.via]
-            free = (ip for ip in itertools.chain(routers, network.hosts()) if ip in network and ip not in taken)
+            next_hops = [
+                ipaddress.IPv4Address(route.via) for route in group.routes if route.via and ":" not in route.via
+            ]
+            free = (ip for ip in itertools.chain(next_hops, network.hosts()) if ip in network and ip not in taken)
             if (host := next(free, None)) is not None:
                 sides.setdefault(name, Side(name, address.ip, ipaddress.IPv4Interface((host, address.prefix))))
         if len(sides) > 1:
@@ -175,18 +189,20 @@ def _lan(
     taken: Collection[object],
     monitors: list[str],
 ) -> Lan:
+    """Give each router and the client a free address in each network. The client also gets the monitors there."""
     by_router: dict[str, list[Interface]] = {router: [] for router in routers}
     client: list[Interface] = []
     for network in networks:
         free = (a for a in network.hosts() if a not in taken)
-        for owner in (*by_router.values(), client):
-            owner.append(ipaddress.ip_interface(f"{next(free)}/{network.prefixlen}"))
+        for addresses in (*by_router.values(), client):
+            addresses.append(ipaddress.ip_interface(f"{next(free)}/{network.prefixlen}"))
         inside = (m for m in dict.fromkeys(monitors) if ipaddress.ip_address(m) in network)
         client += [ipaddress.ip_interface(f"{m}/{network.prefixlen}") for m in inside]
     return Lan(name, {router: tuple(addresses) for router, addresses in by_router.items()}, tuple(client))
 
 
 def _manifest(manifest: manifest_file.Manifest, *, fast: bool) -> str:
+    """Return the YAML that the lab's daemons read: a Secret, and the VyosCluster without what a lab cannot run."""
     cluster = manifest.cluster
     spec: dict[str, Any] = cluster.spec.model_dump(
         mode="json",
@@ -198,8 +214,10 @@ def _manifest(manifest: manifest_file.Manifest, *, fast: bool) -> str:
     for group in spec["groups"]:
         group["services"] = [s for s in group["services"] if isinstance(services.parse(s), Address)]
         group["checks"] = [check for check in group.get("checks", ()) if "forwarding" not in check]
-    spec |= FAST if fast else {}
+    if fast:
+        spec |= FAST
     spec["preSharedSecret"] = {"secretKeyRef": {"name": OBJECT, "key": "secret"}}
+
     data = {"secret": base64.b64encode(manifest.secret).decode()}
     documents = [
         {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": OBJECT}, "data": data},

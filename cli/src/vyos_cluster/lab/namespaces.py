@@ -2,6 +2,9 @@
 
 The name of every namespace begins with the lab's name. Only processes in these namespaces are killed, so nothing else
 on the machine is affected. The names are also enough to find what a killed lab left behind.
+
+`lab up` holds a lock file while the lab runs. Commands such as `lab kill` are other processes. They learn the routers
+and LANs from the file lab.json, which `build` writes.
 """
 
 from __future__ import annotations
@@ -103,6 +106,7 @@ class Lab:
             "peers": {name: list(layout.peers(name)) if layout.unicast else [] for name in layout.routers},
         }
         (self.directory / "lab.json").write_text(json.dumps(wires))
+
         for namespace in (self.lan, *map(self.namespace, layout.routers)):
             wiring.add_namespace(namespace)
         for number, lan in enumerate(layout.lans):
@@ -112,6 +116,7 @@ class Lab:
             wiring.ip(self.lan, "route", "add", address, "dev", f"br{number}")
         if layout.gateway is not None:
             self._wire_gateway(layout, *layout.gateway)
+
         daemons = {router: self._launch(router) for router in layout.routers}
         for router, daemon in daemons.items():
             self._await(router, daemon)
@@ -131,7 +136,8 @@ class Lab:
             number = [lan.interface for lan in layout.lans].index(side.interface)
             wiring.add_namespace(namespace)
             wiring.connect(namespace, "eth0", str(side.host), switch=self.lan, bridge=f"br{number}", port=port)
-        wiring.ip(self.hosts[0], "route", "add", "default", "via", inside.shared)
+        inside_host, _ = self.hosts
+        wiring.ip(inside_host, "route", "add", "default", "via", inside.shared)
         for namespace in map(self.namespace, layout.routers):
             wiring.set_sysctl(namespace, "ipv4/ip_forward", 1)
             wiring.execute(namespace, "nft", FIREWALL.format(inside=inside, outside=outside))
@@ -179,7 +185,7 @@ class Lab:
 
     def kill(self, router: str, *, guardian: bool) -> None:
         """Kill the router's daemon (SIGKILL), and return when it has ended. `guardian` kills the guardian, too."""
-        self._router(router)
+        self._router(router)  # rejects an unknown name
         pids = self.pids(router)
         if not pids:
             raise CommandError(
@@ -214,6 +220,7 @@ class Lab:
         return wiring.pids(self.namespace(router))
 
     def _wires(self) -> dict[str, Any]:
+        """Return the content of lab.json. Raises CommandError if the lab is not up."""
         try:
             wires: dict[str, Any] = json.loads((self.directory / "lab.json").read_text())
         except (OSError, ValueError):
@@ -221,6 +228,7 @@ class Lab:
         return wires
 
     def _router(self, name: str) -> int:
+        """Return a router's number, after which its directory and its ports are named. Raises CommandError."""
         routers = self._wires()["routers"]
         if name not in routers:
             raise CommandError(f"the lab has no router {name}; there are: {', '.join(routers)}")
@@ -231,8 +239,8 @@ class Lab:
     def sweep(self) -> bool:
         """Remove the lab's processes, namespaces and files. Return whether any of them existed."""
         namespaces = self.namespaces()
-        for number, timeout_s in ((signal.SIGTERM, END_S), (signal.SIGKILL, END_S)):
-            end = time.monotonic() + timeout_s
+        for number in (signal.SIGTERM, signal.SIGKILL):
+            end = time.monotonic() + END_S
             for namespace in namespaces:
                 wiring.send_signal(wiring.pids(namespace), number)
             while any(map(wiring.pids, namespaces)) and time.monotonic() < end:
@@ -250,7 +258,8 @@ class Lab:
         except FileNotFoundError:
             return False
         with file:
-            asked, end = False, time.monotonic() + 4 * END_S
+            asked = False
+            end = time.monotonic() + 4 * END_S  # its `sweep` alone may wait for 2 * END_S
             while True:
                 try:
                     fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -54,7 +54,7 @@ class PingProbe:
                 if lost == LOST_MIN and replied_s is not None:
                     self._echo(f"{self._address} does not answer")
             elif "bytes from" in line:
-                at_s = float(line[1 : line.index("]")])
+                at_s = float(line[1 : line.index("]")])  # [1700000000.123456] 64 bytes from ...
                 if replied_s is None:
                     self._echo(f"{self._address} answers")
                 elif lost >= LOST_MIN:
@@ -81,8 +81,12 @@ class Owners:
         self._lab = lab
         self._routers = routers
         self._echo = echo
-        self._addresses = {group: [a for a, g in addresses.items() if g == group] for group in addresses.values()}
+        self._addresses: dict[str, list[str]] = {}
+        """The shared addresses, by group."""
+        for address, group in addresses.items():
+            self._addresses.setdefault(group, []).append(address)
         self._before: dict[str, tuple[str, ...]] = {}
+        """The owners that were last printed, by group. A split brain has several."""
         self._running = frozenset(routers)
 
     def poll(self) -> bool:
@@ -95,12 +99,17 @@ class Owners:
             if report is None:
                 continue
             running.add(router)
-            for group in (g for c in report["clusters"] for g in c["groups"] if g["state"] == State.OWNER):
-                owners[group["name"]].append(router)
-                reasons[group["name"]] = group["reason"] or ""
+            for cluster in report["clusters"]:
+                for group in cluster["groups"]:
+                    if group["state"] == State.OWNER:
+                        owners[group["name"]].append(router)
+                        reasons[group["name"]] = group["reason"] or ""
+
         for router in sorted(self._running ^ running):
             self._echo(f"the daemon of {router} {'is running' if router in running else 'has stopped'}")
-        self._running, before = frozenset(running), dict(self._before)
+        self._running = frozenset(running)
+
+        before = dict(self._before)
         for group, claimants in owners.items():
             now = tuple(claimants)
             if now and now != self._before.get(group):

@@ -2,6 +2,15 @@
 
 Some connections are busy, and show how long a failover stalls them. The others are idle. On half of the idle
 connections, the server sends first after the failover. This reveals a lost NAT mapping even if NAT keeps the port.
+
+The lab and the tests use `Connections`. It runs this file as a script in each namespace, and sends commands to both
+processes. A command and its reply are one line of JSON each. On a connection, a message is one byte, and the server
+echoes all that it receives:
+
+    opening           the client sends INSIDE or OUTSIDE; the echo shows that the connection is open
+    a busy one        the client sends a BEAT in each tick, if the previous one has come back
+    check of INSIDE   the client sends a QUESTION; the echo shows that the connection has survived
+    check of OUTSIDE  the server sends a PROMPT, and only then does the client send its QUESTION
 """
 
 from __future__ import annotations
@@ -22,10 +31,13 @@ from typing import Any
 
 PORT = 7000
 BUSY = 50
+"""How many connections are busy. They are the first ones that are opened."""
 TICK_S = 0.02
 """The time between two messages of a busy connection."""
 BURST = 200
 """How many connections are opened or probed in one tick, so that no queue of the kernel overflows."""
+OPENING_MAX = 10 * BURST
+"""How many connections may wait for their first echo at the same time."""
 TIMEOUT_S = 8.0
 """How long a connection may take to open or to reply. A lost SYN is repeated after 1, 3 and 7 s."""
 INSIDE = b"i"
@@ -114,6 +126,7 @@ class _Peer:
         self.address = (address, port)
         self.sockets: dict[int, socket.socket] = {}
         self.to_ask: collections.deque[socket.socket] = collections.deque()
+        """The connections on which the current check has yet to send `first_message`."""
         self.poller = select.epoll()
         self.poller.register(sys.stdin, select.EPOLLIN)
 
@@ -162,74 +175,111 @@ class _Server(_Peer):
         self._outside: list[socket.socket] = []
         self.poller.register(self._listener, select.EPOLLIN)
         for command in filter(None, self.ticks()):
-            self.to_ask += self._outside if command == ["ask"] else ()
+            if command == ["ask"]:
+                self.to_ask += self._outside
             print("null", flush=True)
 
     def handle(self, descriptor: int, events: int) -> None:
         if descriptor == self._listener.fileno():
-            self.watch(self._listener.accept()[0], select.EPOLLIN)
+            connection, _ = self._listener.accept()
+            self.watch(connection, select.EPOLLIN)
         elif data := self.receive(descriptor):
-            self._outside += [self.sockets[descriptor]] if OUTSIDE in data else []
+            if OUTSIDE in data:
+                self._outside.append(self.sockets[descriptor])
             _send(self.sockets[descriptor], data)
 
 
 class _Client(_Peer):
+    """Opens the connections, and records their replies. Each connection is identified by its file descriptor."""
+
     first_message = QUESTION
 
-    def run(self) -> None:
+    def __init__(self, address: str, port: int) -> None:
+        super().__init__(address, port)
+        self._planned_s: collections.deque[float] = collections.deque()
+        """When to open each of the remaining connections."""
         self._opened_s: dict[int, float] = {}
         self._kinds: dict[int, bytes] = {}
+        """The side that sends first in a check: INSIDE or OUTSIDE."""
         self._opening: set[int] = set()
         self._open: set[int] = set()
         self._replied: set[int] = set()
+        """The connections whose QUESTION has come back in the current check."""
         self._heard_s: dict[int, float] = {}
+        """When each busy connection got its last reply."""
         self._stalls_s: dict[int, float] = {}
+        """The longest gap between the replies of each busy connection since the last check."""
         self._checking_since_s = math.inf
         """When the current check began. Its thousands of messages delay the busy connections, so that is no stall."""
         self._idle: list[int] = []
         """The busy connections whose last message got a reply."""
-        plan: collections.deque[float] = collections.deque()
-        pending = ""
+
+    def run(self) -> None:
+        pending = ""  # "wait" or "ask", until the command is complete or has timed out
         limit_s = 0.0
         for command in self.ticks():
             now_s = time.monotonic()
-            if command is None:
-                for _ in range(BURST):
-                    if plan and plan[0] <= now_s and len(self._opening) < 10 * BURST:
-                        self._connect(plan.popleft())
-                while self._idle:
-                    _send(self.sockets[self._idle.pop()], BEAT)
-            elif command[0] == "open":
-                plan += (now_s + number / command[2] for number in range(command[1]))
-                print("null", flush=True)
-            elif command[0] == "prepare":
-                self._replied = set()
-                self._checking_since_s = now_s
-                print("null", flush=True)
-            else:
-                pending = command[0]
-                limit_s = now_s + TIMEOUT_S + len(self.sockets) * TICK_S / BURST
-                self.to_ask += (self.sockets[d] for d in self._open if pending == "ask" and self._kinds[d] == INSIDE)
-            limit_s = now_s + TIMEOUT_S if plan and len(self._opening) < 10 * BURST else limit_s
-            busy = (plan or self._opening) if pending == "wait" else not self._replied >= self._open
-            if pending and (now_s >= limit_s or not busy):
-                print(json.dumps(len(self._open) if pending == "wait" else self._result()), flush=True)
+            match command:
+                case None:
+                    self._tick(now_s)
+                case ["open", count, per_second]:
+                    self._planned_s += (now_s + number / per_second for number in range(count))
+                    print("null", flush=True)
+                case ["prepare"]:
+                    self._replied = set()
+                    self._checking_since_s = now_s
+                    print("null", flush=True)
+                case ["wait" | "ask" as name]:
+                    pending = name
+                    sending_s = len(self.sockets) * TICK_S / BURST
+                    limit_s = now_s + TIMEOUT_S + sending_s
+                    if name == "ask":
+                        self.to_ask += (self.sockets[fd] for fd in self._open if self._kinds[fd] == INSIDE)
+
+            if self._can_open_more():  # the timeout does not run while the opening makes progress
+                limit_s = now_s + TIMEOUT_S
+            if pending and (now_s >= limit_s or self._is_complete(pending)):
+                reply = len(self._open) if pending == "wait" else self._end_check()
+                print(json.dumps(reply), flush=True)
                 pending = ""
 
+    def _tick(self, now_s: float) -> None:
+        for _ in range(BURST):
+            if not self._can_open_more() or self._planned_s[0] > now_s:
+                break
+            self._connect(self._planned_s.popleft())
+        while self._idle:
+            _send(self.sockets[self._idle.pop()], BEAT)
+
+    def _can_open_more(self) -> bool:
+        return bool(self._planned_s) and len(self._opening) < OPENING_MAX
+
+    def _is_complete(self, command: str) -> bool:
+        if command == "wait":
+            return not self._planned_s and not self._opening
+        return self._open.issubset(self._replied)
+
     def handle(self, descriptor: int, events: int) -> None:
-        if events & select.EPOLLOUT:
+        if events & select.EPOLLOUT:  # the handshake has ended
             self.poller.modify(descriptor, select.EPOLLIN)
             _send(self.sockets[descriptor], self._kinds[descriptor])
             return
+
         data = self.receive(descriptor)
         now_s = time.monotonic()
         self._opening.discard(descriptor)
-        (self._open.add if data else self._open.discard)(descriptor)
+        if data:
+            self._open.add(descriptor)
+        else:
+            self._open.discard(descriptor)
+
         if PROMPT in data:
             _send(self.sockets[descriptor], QUESTION)
         if QUESTION in data:
             self._replied.add(descriptor)
-        if descriptor in self._stalls_s and data not in (b"", QUESTION):
+
+        is_busy = descriptor in self._stalls_s
+        if is_busy and data not in (b"", QUESTION):
             heard_s = self._heard_s.get(descriptor, now_s)
             self._heard_s[descriptor] = now_s
             if heard_s < self._checking_since_s:
@@ -243,15 +293,18 @@ class _Client(_Peer):
         descriptor = sock.fileno()
         self._opened_s[descriptor] = max(planned_s, time.monotonic())
         self._kinds[descriptor] = OUTSIDE if number >= BUSY and number % 2 else INSIDE
-        self._stalls_s |= {descriptor: 0.0} if number < BUSY else {}
+        if number < BUSY:
+            self._stalls_s[descriptor] = 0.0
         self._opening.add(descriptor)
         sock.connect_ex(self.address)
 
-    def _result(self) -> tuple[int, list[float], list[float]]:
+    def _end_check(self) -> tuple[int, list[float], list[float]]:
+        """Return the fields of `Survival`, and begin to measure the stalls anew."""
+        lost_s = [at_s for descriptor, at_s in self._opened_s.items() if descriptor not in self._replied]
         stalls_s = [stall_s for descriptor, stall_s in self._stalls_s.items() if descriptor in self._replied]
         self._stalls_s = dict.fromkeys(self._stalls_s, 0.0)
         self._checking_since_s = math.inf
-        return len(self.sockets), [at_s for d, at_s in self._opened_s.items() if d not in self._replied], stalls_s
+        return len(self.sockets), lost_s, stalls_s
 
 
 def _send(sock: socket.socket, data: bytes) -> None:
@@ -260,9 +313,12 @@ def _send(sock: socket.socket, data: bytes) -> None:
 
 
 def _main(role: str, address: str, port: str) -> None:
-    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    (_Server(address, int(port)) if role == "server" else _Client(address, int(port))).run()
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    if role == "server":
+        _Server(address, int(port)).run()
+    else:
+        _Client(address, int(port)).run()
 
 
 if __name__ == "__main__":

@@ -50,7 +50,8 @@ def connect(host: str, interface: str, *addresses: str, switch: str, bridge: str
 
 def _bring_up(namespace: str, interface: str, addresses: Iterable[str]) -> None:
     for address in addresses:
-        ip(namespace, "address", "add", *address.split(), "dev", interface, *(["nodad"] if ":" in address else []))
+        flags = ["nodad"] if ":" in address else []  # makes an IPv6 address usable at once
+        ip(namespace, "address", "add", *address.split(), "dev", interface, *flags)
     ip(namespace, "link", "set", "dev", interface, "up")
 
 
