@@ -18,8 +18,10 @@ from vyos_api.runtime import env_settings
 from vyos_cluster.__main__ import app
 
 PROGRAM = "vyos-cluster"
-NO_FILES, FILES = 4, 0
-"""cobra's ShellCompDirectiveNoFileComp and ShellCompDirectiveDefault. The latter completes file names."""
+NO_FILES = 4
+"""cobra's ShellCompDirectiveNoFileComp: the shell offers only the candidates."""
+FILES = 0
+"""cobra's ShellCompDirectiveDefault: without a candidate, the shell completes file names."""
 
 
 def offer(words: Sequence[str]) -> str:

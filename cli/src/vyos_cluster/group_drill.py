@@ -1,5 +1,14 @@
 """The drill of one group, built from the requests `force`, `status` and `history`.
 
+A drill rehearses a failover, because some faults of a standby show only when it owns the group. `vyos-cluster drill`
+runs one *trial* for each standby. With the owner r1 and the standby r2:
+
+1. Wait until r2 is ready and in sync, and record the problems that both have.
+2. Move the group to r2.
+3. Wait until r2 serves the group and passes its checks, or until a check fails.
+4. Move the group back to r1, also after a failure or Ctrl-C.
+5. Fail the trial if a problem from step 1 endangers a failover, unless the moves have disproved it.
+
 Over Kubernetes, each standby is asked to take the group, and reports its own checks. A socket reaches only one daemon.
 That daemon can hand the group only to the best other member, whose state it knows only from heartbeats.
 """
@@ -46,6 +55,7 @@ REPEAT_S = 1.0
 READY_S = 10.0
 """How long a standby may take to become ready, and to sync the conntrack entries after the previous move."""
 MOVE_S = 30.0
+"""The timeout for one move."""
 HOLD_S = 3.0
 """The minimum time that a standby keeps the group. A daemon needs 2 s to report a route that the kernel rejects."""
 STALE_S = 2.0
@@ -90,7 +100,9 @@ class GroupDrill:
         self._wait_s = wait_s
         self._interrupted = interrupted
         self._node = ask(daemon, StatusRequest(), StatusAnswer).node
+        """The member on which `daemon` runs."""
         self._daemons = {self._node: daemon}
+        """The daemons that are queried directly, by member. With --socket, no other is ever added."""
         self._initial = self._status(self._node)
         if self._initial.owner is None:
             raise CommandError(f"{cluster}/{group} has no owner; vyos-cluster explain shows why")
@@ -115,6 +127,7 @@ class GroupDrill:
         if member in self._initial.maintenance:
             return f"{member} is in maintenance"
         best = next(c.name for c in self._initial.candidates if c.name != self._node)
+        # A socket can move the group only between its own router and the best other member.
         if isinstance(self._daemon, Path) and {self._node, best} != {self._owner, member}:
             return f"{self._node} can exchange the group only with {best}; use Kubernetes, or another router's socket"
         return ""
@@ -127,7 +140,9 @@ class GroupDrill:
             before = self._lasting_problems(trial.member)
             began_s = time.monotonic()
             self._move_out(trial.member, epoch)
-            trial.move_ms, began_s = _since_ms(began_s), time.monotonic()
+            trial.move_ms = _since_ms(began_s)
+
+            began_s = time.monotonic()
             try:
                 self._await_checks(trial)
             finally:
@@ -137,7 +152,7 @@ class GroupDrill:
             trial.result = DrillOutcome.INTERRUPTED if self._interrupted() else DrillOutcome.FAILED
             trial.messages.append(str(error))
         finally:
-            if epoch is not None:
+            if epoch is not None:  # the standby was ready, so a move may have been requested
                 self._move_back(trial)
         if trial.result is not DrillOutcome.INTERRUPTED:
             self._judge(trial, before)
@@ -182,7 +197,11 @@ class GroupDrill:
         raise CommandError(f"{member} has not taken the group within {MOVE_S:g} s{problem}")
 
     def _await_checks(self, trial: Trial) -> None:
-        """Wait until the tested member passes its checks as the owner. Raises one of ERRORS."""
+        """Wait until the tested member passes its checks as the owner. Raises one of ERRORS.
+
+        A pass counts only after the group's `settle_ms`, because until then a check may still be about to fail. With
+        autoFailback, the group may return before HOLD_S is over. That is a success if the member has passed by then.
+        """
         member = trial.member
         passed = False
         settle_s = self._initial.settle_ms / 1000
@@ -193,29 +212,38 @@ class GroupDrill:
             candidate = candidate_of(group, member)
             direct = member in self._daemons
             owns = group.owner == member and candidate.state in OWNING
+
             results = {name: check.passes for name, check in group.checks.items()} if direct else _remote(group, member)
             # A previous owner counts the checks that it does not run as passed.
             trial.checks |= {name: passes for name, passes in results.items() if owns or passes is False}
             if candidate.checks is not None and candidate.checks < len(group.checks):
-                cut_off = any(trial.checks.get(name) is False for name in group.owner_forwarding)
-                raise CommandError(f"{member} {'does not forward the traffic' if cut_off else 'fails a check'}")
+                fails_forwarding = any(trial.checks.get(name) is False for name in group.owner_forwarding)
+                raise CommandError(
+                    f"{member} {'does not forward the traffic' if fails_forwarding else 'fails a check'}"
+                )
+
             if not owns:
                 if (reason := self._last_reason(member)) != Reason.FAILBACK:
                     raise CommandError(f"{member} has not kept the group ({reason})")
                 if not passed:
                     raise CommandError("the group failed back before the checks had results; raise failbackDelay")
                 return
-            passed |= all(results.values()) and elapsed_s >= settle_s and (not direct or _serves(group))
+
+            serves = not direct or _serves(group)  # only a member's own daemon lists its addresses and services
+            if serves and all(results.values()) and elapsed_s >= settle_s:
+                passed = True
             if passed and elapsed_s >= HOLD_S:
                 if hooks := [problem for problem in self._problems(member) if problem.kind == ProblemKind.HOOK]:
                     raise CommandError(hooks[0].message)
                 return
+
         awaited = "its addresses and host services" if all(trial.checks.values()) else "the results of its checks"
         if self._initial.uplinks is not None:
             awaited = f"an address on its uplink, or {awaited},"
         raise CommandError(f"{member} lacks {awaited} after {limit_s:g} s")
 
     def _move_back(self, trial: Trial) -> None:
+        """Return the group to its original owner. If that takes longer than MOVE_S, the trial fails."""
         began_s = time.monotonic()
         repeat_s = 0.0
         problem = f"{self._owner} is not ready"
@@ -225,13 +253,14 @@ class GroupDrill:
                 if group.owner == self._owner and group.state in (State.OWNER, State.STANDBY):
                     trial.return_ms = None if trial.move_ms is None else _since_ms(began_s)
                     return
+                if elapsed_s < repeat_s:
+                    continue
                 # After a failed test, do not wait for connection sync. The original owner still has its entries.
-                if elapsed_s >= repeat_s and self._request(
-                    self._owner, group, insist=trial.result is DrillOutcome.FAILED
-                ):
+                if self._request(self._owner, group, insist=trial.result is DrillOutcome.FAILED):
                     repeat_s = elapsed_s + REPEAT_S
             except ERRORS as error:  # the path to the API server may lead through this very group
                 problem = str(error)
+
         trial.result = DrillOutcome.FAILED
         trial.returned = False
         trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
@@ -243,11 +272,13 @@ class GroupDrill:
         except ERRORS as error:
             trial.messages.append(str(error))
             after = list(before)
+
         # A move also restarts the detection of other problems, so their absence means nothing.
         remaining = set(map(_identity, after))
         standing = [p for p in before if not _is_tested_by_move(p) or _identity(p) in remaining]
         if any(problem.endangers_failover for problem in standing):
             trial.result = DrillOutcome.FAILED
+
         if trial.move_ms is not None:  # a member that has just given the group back has no copy yet
             after = [problem for problem in after if problem.state != FailoverReason.NOT_IN_SYNC]
         problems = {_identity(problem): problem for problem in (*standing, *after)}
@@ -268,6 +299,7 @@ class GroupDrill:
         return self._daemons.get(member, self._daemon)
 
     def _status(self, member: str) -> GroupStatus:
+        """Return the group as the daemon of `_nearest` sees it. Raises one of ERRORS."""
         status = ask(self._nearest(member), StatusRequest(), StatusAnswer)
         groups = {(cluster.cluster, group.name): group for cluster in status.clusters for group in cluster.groups}
         if self._names not in groups:
@@ -289,6 +321,7 @@ class GroupDrill:
         return next((move.reason for cluster in history.clusters for move in cluster.moves), "its daemon has restarted")
 
     def _lasting_problems(self, member: str) -> list[Problem]:
+        """Return `_problems`, but first give those that the previous move has caused the time to clear."""
         if any(problem.endangers_failover for problem in self._problems(member)):
             time.sleep(STALE_S)
         return self._problems(member)
@@ -299,9 +332,12 @@ class GroupDrill:
         for daemon in dict.fromkeys(map(self._nearest, (member, self._owner))):
             status = ask(daemon, StatusRequest(), StatusAnswer)
             for cluster in status.clusters:
-                for group in (group for group in cluster.groups if (cluster.cluster, group.name) == self._names):
-                    observed += from_daemon.problems(status.node, cluster, group)
-        problems = (*of_member(member, self._names[1], observed), *of_member(self._owner, self._names[1], observed))
+                for group in cluster.groups:
+                    if (cluster.cluster, group.name) == self._names:
+                        observed += from_daemon.problems(status.node, cluster, group)
+
+        _, group_name = self._names
+        problems = (*of_member(member, group_name, observed), *of_member(self._owner, group_name, observed))
         # A failed forwarding check is stated twice. The statement with the effect comes last, so that it is kept.
         ordered = sorted(problems, key=lambda problem: problem.endangers_failover)
         return list({problem.message: problem for problem in ordered}.values())
@@ -321,17 +357,20 @@ def _identity(problem: Problem) -> tuple[str, str, str, str]:
 
 def _remote(group: GroupStatus, member: str) -> dict[str, bool | None]:
     """Return the check results of a remote owner. Its heartbeats carry only the number of checks that do not fail."""
-    failures = sum(passes is False for passes in group.owner_forwarding.values())
+    failures = list(group.owner_forwarding.values()).count(False)
+    # If the forwarding checks explain all failures, the others pass. Otherwise, it is unknown which of them fails.
     others_pass = candidate_of(group, member).checks == len(group.checks) - failures
-    return dict.fromkeys(group.checks, others_pass or None) | group.owner_forwarding
+    return dict.fromkeys(group.checks, True if others_pass else None) | group.owner_forwarding
 
 
 def _serves(group: GroupStatus) -> bool:
     """Return whether this member has all addresses of a group, and runs its host services."""
-    addresses = sum("/" in resource for resource in group.resources)
-    running = addresses == len(group.resources) or group.service_state == Serving.RUNNING
+    addresses = [resource for resource in group.resources if "/" in resource]
+    has_services = len(addresses) < len(group.resources)
+    running = not has_services or group.service_state == Serving.RUNNING
     started = set(group.undecided).isdisjoint(group.services)
-    return running and started and len(group.addresses) >= addresses and group.uplinks != ()
+    awaits_uplink = group.uplinks == ()  # it is None if the group has no uplinks
+    return running and started and len(group.addresses) >= len(addresses) and not awaits_uplink
 
 
 def _polls(limit_s: float) -> Iterator[float]:

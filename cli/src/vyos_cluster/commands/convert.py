@@ -67,6 +67,7 @@ def command(
         if value is not None and not re.fullmatch(DNS_LABEL, value):
             text = f"is not a valid {option}: 1 to 63 lower-case letters, digits and '-'"
             raise typer.BadParameter(f"--{option}: {value!r} {text}")
+
     routers = [source for file in files if (source := sources.parse(file))]
     title = "" if routers else reading.title(files[0])
     try:
@@ -81,6 +82,7 @@ def command(
         for line in error.lines(title):
             typer.echo(line, err=True)
         raise typer.Exit(1) from None
+
     for note in notes:
         typer.echo(note.line(title), err=True)
     typer.echo(written, nl=False)
@@ -93,10 +95,12 @@ def _convert(text: str, to: To, name: str | None, namespace: str | None) -> tupl
         return exporter.export(text, to is To.COMMANDS)
     if sources.is_keepalived(text):
         raise InvalidInput((Place(), f"this is a keepalived.conf; {importer.VRRP_USAGE}"))
+
     source = tokenizer.read(text)
     from_comment = importer.names_in(source) or importer.Names()
     secret = from_comment.secret if name is None else None
     names = importer.Names(name or from_comment.cluster, namespace or from_comment.namespace, secret, from_comment.key)
+
     note = Note.comments(importer.comments_in(source))
     sync = conntrack_sync.find(tokenizer.read(text, ("service",)).paths, "cluster")
     manifests, notes = importer.manifests(source, names, sync)

@@ -12,7 +12,7 @@ import msgspec
 import typer
 
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
-from vyos_cluster.connect.agent_pod import ask, of_owner
+from vyos_cluster.connect.agent_pod import AgentPod, ask, of_owner
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
@@ -22,8 +22,10 @@ from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
 from vyos_cluster.views.group_summary import check_title
 
-FAILED, INTERRUPTED = 3, 130
-"""Exit codes."""
+FAILED = 3
+"""Exit code: a standby has not passed, a group has none to test, or a group has not moved back."""
+INTERRUPTED = 130
+"""Exit code after a signal. Shells report the same for Ctrl-C."""
 
 
 @selects_target
@@ -50,20 +52,26 @@ def command(
         groups = _selected(where, target)
         drills = []
         for cluster, group in groups:
-            daemon = where if isinstance(where, Path) else of_owner(where, f"{cluster}/{group}")[0]
-            drills.append(GroupDrill(daemon, cluster, group, wait, lambda: bool(signals)))
-        for trial in (trial for drill in drills for trial in drill.run()):
-            trials.append(trial)
-            if output is Output.TEXT:
-                show(output, _text(trial), None)
+            daemon: Path | AgentPod
+            if isinstance(where, Path):
+                daemon = where
+            else:
+                daemon, _ = of_owner(where, f"{cluster}/{group}")
+            drills.append(GroupDrill(daemon, cluster, group, wait, interrupted=lambda: bool(signals)))
+        for drill in drills:
+            for trial in drill.run():
+                trials.append(trial)
+                if output is Output.TEXT:
+                    show(output, _text(trial), None)
     if output is not Output.TEXT:
         show(output, "", msgspec.to_builtins(trials))
+
     if signals:
         raise typer.Exit(INTERRUPTED)
     tested = [trial for trial in trials if trial.result is not DrillOutcome.SKIPPED]
-    if any(t.result is not DrillOutcome.PASSED for t in tested) or {(t.cluster, t.group) for t in tested} != set(
-        groups
-    ):
+    tested_groups = {(trial.cluster, trial.group) for trial in tested}
+    all_passed = all(trial.result is DrillOutcome.PASSED for trial in tested)
+    if not all_passed or tested_groups != set(groups):
         raise typer.Exit(FAILED)
 
 
@@ -101,6 +109,7 @@ def _text(trial: Trial) -> str:
     words = {True: "passed", False: "failed", None: "no result"}
     steps = {"move": trial.move_ms, "checks": trial.checks_ms, f"back to {trial.owner}": trial.return_ms}
     times = ", ".join(f"{step} {ms / 1000:.1f} s" for step, ms in steps.items() if ms is not None)
-    lines = [f"{trial.cluster}/{trial.group} on {trial.member}: {trial.result}{f' ({times})' if times else ''}"]
+    heading = f"{trial.cluster}/{trial.group} on {trial.member}: {trial.result}"
+    lines = [f"{heading} ({times})" if times else heading]
     lines += [f"  check {check_title(name)}: {words[passes]}" for name, passes in trial.checks.items()]
     return "\n".join([*lines, *(f"  {message}" for message in trial.messages), ""])

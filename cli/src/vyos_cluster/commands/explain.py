@@ -68,6 +68,7 @@ def _over_kubernetes(kubectl: Kubectl, target: str | None, node: str | None) -> 
 
     @functools.cache
     def status_of(member: str) -> StatusAnswer | str:
+        """Return the status of a member's daemon, or the error message if it cannot be queried."""
         try:
             return of_node(kubectl, member).ask(StatusRequest(), StatusAnswer)
         except (CommandError, ControlError) as error:

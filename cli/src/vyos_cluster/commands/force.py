@@ -149,9 +149,9 @@ def _force(
             raise control_client.ControlError(f"{NOT_CONFIGURED.strip()} on {report.node}")
         ask(daemon, ForceRequest(to, *selection, insist, override), ForceAnswer)
         typer.echo(CONFIRMATION[to])
-        reasons = (
-            _follow(to, daemon, selection, _groups(report, selection), wait_s, override=override) if wait_s else []
-        )
+        if not wait_s:
+            return
+        reasons = _follow(to, daemon, selection, _groups(report, selection), wait_s, override=override)
     for reason in reasons:
         typer.echo(f"vyos-cluster force: {reason}", err=True)
     if reasons:
@@ -161,11 +161,15 @@ def _force(
 def _follow(
     to: Force, where: Path | AgentPod, selection: Selection, before: Groups, wait_s: float, *, override: bool
 ) -> list[str]:
-    """Wait until each group has moved or cannot move, and print its owner. Returns the reasons for failed moves."""
+    """Wait until each group has moved or cannot move, and print its owner. Returns the reasons for failed moves.
+
+    `before` has the selected groups as the daemon reported them before the request.
+    """
     end_s = time.monotonic() + wait_s
     revision: int | None = None
     while True:
         left_ms = max(0, min(TIMEOUT_MS, int(1000 * (end_s - time.monotonic()))))
+        # The daemon delays its reply until the report changes, so this loop needs no pause.
         report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
         revision = report.revision
         current = _groups(report, selection)
@@ -174,17 +178,22 @@ def _follow(
         refusals = _refusals(to, status, override=override) if status else {}
         if all(key in refusals for key in pending) or time.monotonic() >= end_s:
             break
+
     for key, group in current.items():
-        typer.echo(f"{'/'.join(key)}: {_owner_change(before[key].owner if key in before else None, group.owner)}")
+        previous = before[key].owner if key in before else None
+        typer.echo(f"{'/'.join(key)}: {_owner_change(previous, group.owner)}")
+
     views = from_daemon.groups(status) if status else []
     if pending and isinstance(where, AgentPod):  # a daemon knows little about the problems of other members
         with contextlib.suppress(KubectlError):
-            views = [view.group() for view in from_resource.views(where.kubectl.clusters()[0], None)]
+            clusters, _ = where.kubectl.clusters()
+            views = [view.group() for view in from_resource.views(clusters, None)]
     causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
     late = f"no member was ready for the request, or the move takes longer than {wait_s:g} s"
     if override:
         late += f"; {OVERRIDE_LIMITS}"
     reasons = [f"{'/'.join(key)} has not moved: {refusals.get(key, late)}{causes.get(key, '')}" for key in pending]
+
     if override and status:
         overridden = {(c.cluster, group.name) for c in status.clusters for group in c.groups if group.overridden}
         # `force standby` does nothing to a group that another member owns.
@@ -200,20 +209,28 @@ def _owner_change(previous: str | None, owner: str | None) -> str:
     return f"{previous or 'nobody'} -> {owner or 'nobody'}"
 
 
+def _is_target(to: Force, node: str, member: str) -> bool:
+    """Return whether a request to the daemon on `node` may move a group to this member."""
+    return member == node if to is Force.ACTIVE else member != node
+
+
 def _causes(to: Force, node: str, group: GroupSummary) -> str:
     """Return the problems of the members that should take a group, each on a new line."""
-    targets = (m for m in group.members if (m.name == node) == (to is Force.ACTIVE))
+    targets = (member for member in group.members if _is_target(to, node, member.name))
     return "".join(f"\n  On {m.name}: {printable(problem_line(problem))}" for m in targets for problem in m.problems)
 
 
 def _refusals(to: Force, status: StatusAnswer, *, override: bool) -> dict[tuple[str, str], str]:
     """Return why no member can take a group as requested, for each such group."""
     refusals = {}
-    for cluster, group in ((c, g) for c in status.clusters for g in c.groups):
-        targets = [member for member in group.members if (member == status.node) == (to is Force.ACTIVE)]
-        reasons = {member: from_daemon.why_not_candidate(status.node, cluster, group, member) for member in targets}
-        overridable = any(_could_override(cluster, group, status.node, member) for member in targets)
-        if group.owner not in targets and all(reasons.values()) and not (override and overridable):
+    for cluster in status.clusters:
+        for group in cluster.groups:
+            targets = [member for member in group.members if _is_target(to, status.node, member)]
+            reasons = {member: from_daemon.why_not_candidate(status.node, cluster, group, member) for member in targets}
+            has_candidate = not all(reasons.values())
+            overridable = any(_could_override(cluster, group, status.node, member) for member in targets)
+            if group.owner in targets or has_candidate or (override and overridable):
+                continue
             clauses = [f"{member} cannot take it, because {' and '.join(why)}" for member, why in reasons.items()]
             if overridable:
                 clauses.append("to move it despite a port or a rank, add --override")
@@ -236,4 +253,9 @@ def _has_moved(to: Force, node: str, group: GroupReport) -> bool:
 
 
 def _groups(report: Report, selection: Selection) -> Groups:
-    return {(c.cluster, g.name): g for c in report.clusters for g in c.groups if selection.has(c.cluster, g.name)}
+    return {
+        (cluster.cluster, group.name): group
+        for cluster in report.clusters
+        for group in cluster.groups
+        if selection.has(cluster.cluster, group.name)
+    }

@@ -70,9 +70,9 @@ def command(
 def rows(history: HistoryAnswer) -> list[dict[str, Any]]:
     """Return each move as a dict for JSON and YAML."""
     return [
-        {"cluster": c.cluster, "group": m.group, "node": history.node, **msgspec.to_builtins(m)}
-        for c in history.clusters
-        for m in c.moves
+        {"cluster": cluster.cluster, "group": move.group, "node": history.node, **msgspec.to_builtins(move)}
+        for cluster in history.clusters
+        for move in cluster.moves
     ]
 
 
@@ -111,7 +111,9 @@ def _move(node: str, move: Move) -> str:
 
 def _reasons(move: Move) -> list[str]:
     """Return the reason of a move, and the outcome of its handover if the handover did not succeed."""
-    return [move.reason, *([move.outcome] if move.outcome not in (None, "HandedOver") else [])]
+    if move.outcome is None or move.outcome == "HandedOver":
+        return [move.reason]
+    return [move.reason, move.outcome]
 
 
 def _words(moves: Sequence[Move]) -> str:

@@ -35,9 +35,10 @@ def command(
     errors; 1 for an error or an unreadable file, or, with --strict, for advice; 2 for wrong usage.
     """
     findings = _findings(files, _gap_ms(gaps), allow or [])
-    lines = [*(f.line() for f in findings), _sum(findings)]
-    show(output, "".join(f"{line}\n" for line in lines), [f.row() for f in findings])
-    if any(f.level == manifest_lint.ERROR or strict for f in findings):
+    lines = [*(finding.line() for finding in findings), _summary(findings)]
+    show(output, "".join(f"{line}\n" for line in lines), [finding.row() for finding in findings])
+    has_error = any(finding.level == manifest_lint.ERROR for finding in findings)
+    if has_error or (strict and findings):
         raise typer.Exit(1)
 
 
@@ -52,7 +53,8 @@ def _findings(files: list[str], gap_ms: int | None, allow: list[AdviceRule]) -> 
             findings += [LintFinding(at, "", "", text) for at, text in error.within(name).errors]
     if texts:
         findings += manifest_lint.check(texts, gap_ms)
-    return sorted((f for f in findings if f.rule not in allow), key=lambda f: names.index(f.at.file))
+    reported = [finding for finding in findings if finding.rule not in allow]
+    return sorted(reported, key=lambda finding: names.index(finding.at.file))
 
 
 def _gap_ms(text: str | None) -> int | None:
@@ -64,7 +66,7 @@ def _gap_ms(text: str | None) -> int | None:
         raise typer.BadParameter("must be a duration such as 900ms or 1.2s", param_hint="--gaps") from None
 
 
-def _sum(findings: list[LintFinding]) -> str:
-    errors = sum(f.level == manifest_lint.ERROR for f in findings)
-    counted = f"{errors} error{'s' if errors != 1 else ''}"
+def _summary(findings: list[LintFinding]) -> str:
+    errors = [finding.level for finding in findings].count(manifest_lint.ERROR)
+    counted = "1 error" if errors == 1 else f"{errors} errors"
     return f"{counted}, {len(findings) - errors} advice"

@@ -14,9 +14,12 @@ from vyos_api.manifests import yaml_writer
 from vyos_cluster.connect.kubectl import AGENTS
 from vyos_cluster.connect.options import DEFAULT_CONFIG, DEFAULT_SOCKET
 
-RUN, STATE, CONFIG = str(DEFAULT_SOCKET.parent), "/var/lib/vyos-cluster", str(DEFAULT_CONFIG.parent)
-"""The chart's defaults, so that the daemon of a static pod continues with the state of an agent."""
+# The directories are the chart's defaults, so that the daemon of a static pod continues with the state of an agent.
+RUN = str(DEFAULT_SOCKET.parent)
+STATE = "/var/lib/vyos-cluster"
+CONFIG = str(DEFAULT_CONFIG.parent)
 KUBE_SYNC_GID = 65532
+"""The Unix group of the agent's kube-sync process, which needs access to the control socket."""
 CAPABILITIES = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SYS_NICE")
 UNIT = """\
 [Unit]
@@ -76,7 +79,9 @@ def static_pod(
     ] = True,
 ) -> None:
     """Print the pod for the kubelet's directory /etc/kubernetes/manifests. Exit codes: 0, or 2 for wrong usage."""
-    mounts = {"run": RUN, "state": STATE, "config": CONFIG, **({"dbus": "/run/dbus"} if host_services else {})}
+    mounts = {"run": RUN, "state": STATE, "config": CONFIG}
+    if host_services:
+        mounts["dbus"] = "/run/dbus"
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -91,7 +96,9 @@ def static_pod(
             "priority": 2_000_001_000,  # the value of the PriorityClass, which a kubelet cannot look up
             "securityContext": {"seccompProfile": {"type": "RuntimeDefault"}, "supplementalGroups": [KUBE_SYNC_GID]},
             "containers": [_container(image, mounts, more or [])],
-            "volumes": [{"name": n, "hostPath": {"path": p, "type": "DirectoryOrCreate"}} for n, p in mounts.items()],
+            "volumes": [
+                {"name": name, "hostPath": {"path": path, "type": "DirectoryOrCreate"}} for name, path in mounts.items()
+            ],
         },
     }
     typer.echo(yaml_writer.dump(pod), nl=False)
@@ -117,14 +124,17 @@ def _container(image: str, mounts: dict[str, str], more: list[str]) -> dict[str,
         "imagePullPolicy": "IfNotPresent",
         "command": ["vyos-cluster-heartbeat"],
         "args": [
-            *("--node=$(NODE_NAME)", f"--control={socket}", f"--control-gid={KUBE_SYNC_GID}", f"--state={STATE}"),
+            "--node=$(NODE_NAME)",
+            f"--control={socket}",
+            f"--control-gid={KUBE_SYNC_GID}",
+            f"--state={STATE}",
             f"--initial-config={CONFIG}/cluster.yaml",
             f"--hooks={CONFIG}/hooks" if has_systemd else "--host-services=",
             *more,
         ],
         "env": [{"name": "NODE_NAME", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
-        "livenessProbe": probe(20, 3),
-        "startupProbe": probe(2, 150),
+        "livenessProbe": probe(period_s=20, failures=3),
+        "startupProbe": probe(period_s=2, failures=150),
         "resources": {"requests": {"cpu": "50m", "memory": "32Mi"}, "limits": {"memory": "320Mi"}},
         "securityContext": {
             "runAsUser": 0,
@@ -134,7 +144,9 @@ def _container(image: str, mounts: dict[str, str], more: list[str]) -> dict[str,
             "capabilities": {"drop": ["ALL"], "add": list(CAPABILITIES)},
             **({"appArmorProfile": {"type": "Unconfined"}} if has_systemd else {}),
         },
-        "volumeMounts": [{"name": n, "mountPath": p, "readOnly": n not in ("run", "state")} for n, p in mounts.items()],
+        "volumeMounts": [
+            {"name": name, "mountPath": path, "readOnly": name not in ("run", "state")} for name, path in mounts.items()
+        ],
     }
 
 

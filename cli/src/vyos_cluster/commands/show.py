@@ -1,4 +1,8 @@
-"""`vyos-cluster show`: the current state, as reported by the local daemon or by the status in Kubernetes."""
+"""`vyos-cluster status` and `show status`: the state according to the local daemon, or to the status in Kubernetes.
+
+Both print the report of VyOS's `show cluster status`. `status` puts a verdict above it: who serves each group, whether
+a standby could take over, and what is wrong. `show status` begins with the report, and lists the problems below it.
+"""
 
 from __future__ import annotations
 
@@ -113,6 +117,7 @@ def _show(
         report = status_report.text(groups)
     text = above + report if with_verdict else report + below
     show(output, text or NOT_CONFIGURED, data)
+
     exit_if_unhealthy("status", errors if target is None else [], (group.owner for group in groups))
     with exit_on_error("status"):
         if require_ready and data["failoverReady"] is None:
@@ -125,39 +130,42 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     reply = ask(socket, StatusRequest(), StatusAnswer)
     selection = select_on_daemon(target, reply)
     groups = [group for group in from_daemon.groups(reply) if selection.has(group.cluster, group.name)]
-    problems = [
-        (c.cluster, complete(d, reply.node))
-        for c in reply.clusters
-        for d in _stated_problems(reply, c)
-        if selection.has(c.cluster, d.group or None) and d.kind not in SHOWN_IN_REPORT
-    ]
-    rejections = [r for r in reply.refused if selection.has(r.cluster)]
-    of_groups = (
-        problem
-        for cluster in reply.clusters
-        for group in cluster.groups
-        if selection.has(cluster.cluster, group.name)
-        for problem in from_daemon.problems(reply.node, cluster, group)
-    )
-    is_ready = bool(groups) and not rejections and not any(problem.endangers_failover for problem in of_groups)
+    problems: list[tuple[str, Problem]] = []
+    for cluster in reply.clusters:
+        for problem in _stated_problems(reply, cluster):
+            if selection.has(cluster.cluster, problem.group or None) and problem.kind not in SHOWN_IN_REPORT:
+                problems.append((cluster.cluster, complete(problem, reply.node)))
+    rejections = [rejection for rejection in reply.refused if selection.has(rejection.cluster)]
+
+    is_ready = bool(groups) and not rejections and not _failover_is_at_risk(reply, selection)
+    # A daemon older than 0.3 does not report the problems of standbys.
     is_known = all(group.standby_problems is not None for cluster in reply.clusters for group in cluster.groups)
     data = {
         "node": reply.node,
         "failoverReady": is_ready if is_known else None,
         "groups": status_report.rows(groups),
-        "deviations": [{"cluster": c, **_fields(d)} for c, d in problems],
+        "deviations": [{"cluster": name, **_fields(problem)} for name, problem in problems],
         "refused": msgspec.to_builtins(rejections),
     }
-    problem_lines = [from_daemon.line(c, d) for c, d in problems]
+
+    problem_lines = [from_daemon.line(name, problem) for name, problem in problems]
     selected = (cluster for cluster in reply.clusters if selection.has(cluster.cluster))
     remarks = list(filter(None, map(from_daemon.authentication_problem, selected)))
     problem_lines += remarks
     remarks += (problem.message for _, problem in problems if problem.kind == ProblemKind.AGENT and not problem.group)
     rejection_lines = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in rejections]
-    below = _block("Needs attention", problem_lines) + _block(
-        "Rejected configurations (the previous one stays in use)", rejection_lines
-    )
+    below = _block("Needs attention", problem_lines)
+    below += _block("Rejected configurations (the previous one stays in use)", rejection_lines)
     return _Result(groups, data, verdict.of_daemon(groups, rejection_lines, remarks), below)
+
+
+def _failover_is_at_risk(reply: StatusAnswer, selection: Selection) -> bool:
+    problems: list[Problem] = []
+    for cluster in reply.clusters:
+        for group in cluster.groups:
+            if selection.has(cluster.cluster, group.name):
+                problems += from_daemon.problems(reply.node, cluster, group)
+    return any(problem.endangers_failover for problem in problems)
 
 
 def _stated_problems(reply: StatusAnswer, cluster: ClusterStatus) -> list[Problem]:
@@ -173,27 +181,28 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
     if selection.group is not None and not groups:
         raise CommandError(f"{node} is not a member of group {selection.group}")
     rows = status_report.rows(groups)  # first, because it raises CommandError if NODE is not a member
+
     concerned = {group.cluster for group in groups}
-    problems = [
-        {"cluster": c.metadata.name, "node": n.name, **_fields(d)}
-        for c in clusters
-        if c.metadata.name in concerned
-        for n in c.status.nodes
-        if node in (None, n.name)
-        for d in of_entry(n)
-    ]
-    conditions = [
-        {
-            "cluster": c.metadata.name,
-            "type": condition.type,
-            "status": condition.status,
-            "reason": condition.reason,
-            "message": condition.message,
-        }
-        for c in clusters
-        if c.metadata.name in concerned
-        for condition in from_resource.abnormal_conditions(c)
-    ]
+    problems = []
+    conditions = []
+    for cluster in clusters:
+        name = cluster.metadata.name
+        if name not in concerned:
+            continue
+        for entry in cluster.status.nodes:
+            if node in (None, entry.name):
+                problems += [{"cluster": name, "node": entry.name, **_fields(problem)} for problem in of_entry(entry)]
+        conditions += [
+            {
+                "cluster": name,
+                "type": condition.type,
+                "status": condition.status,
+                "reason": condition.reason,
+                "message": condition.message,
+            }
+            for condition in from_resource.abnormal_conditions(cluster)
+        ]
+
     ready = {
         cluster.metadata.name
         for cluster in clusters
@@ -206,6 +215,7 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
         "deviations": problems,
         "conditions": conditions,
     }
+
     # The conditions include the problems of all nodes.
     lines = [f"{c['cluster']}: {c['type']} is {c['status']}: {c['reason']}: {c['message']}" for c in conditions]
     return _Result(groups, data, verdict.of_resources(groups, clusters), _block("Needs attention", lines))

@@ -30,8 +30,10 @@ LIMIT_S = 15.0
 WORKERS = 8
 LOG_LINES = 5_000
 OPERATIONS = ("report", "status", "history", "metrics")
+"""The requests to each daemon (docs/control-socket.md)."""
 PART_OF = "--selector=app.kubernetes.io/part-of=vyos-cluster"
 HIDDEN = frozenset({"managedFields", "kubectl.kubernetes.io/last-applied-configuration", names.SEALED_KEYS_KEY})
+"""The keys that are removed from Kubernetes objects, at any depth."""
 
 Part = tuple[str, Callable[[], str]]
 """The name of a file in the archive, and a function that returns its content."""
@@ -59,17 +61,20 @@ def command(
         else:
             parts = [(f"{op}.json", functools.partial(_of_socket, where, op)) for op in OPERATIONS]
             parts.append(("ruleset.txt", _local_ruleset))
+
     errors = []
     with tarfile.open(file, "x:gz") as archive, concurrent.futures.ThreadPoolExecutor(WORKERS) as threads:
         _add(archive, "version.txt", f"vyos-cluster {__version__}\n")
         pending = {threads.submit(read): name for name, read in parts}
         for number, future in enumerate(concurrent.futures.as_completed(pending), 1):
-            line = pending[future]
+            name = pending[future]
             try:
-                _add(archive, line, future.result())
+                _add(archive, name, future.result())
+                progress = name
             except (CommandError, control_client.ControlError) as error:
-                errors.append(line := f"{line} is missing: {error}")
-            typer.echo(f"[{number}/{len(parts)}] {line[:120]}", err=True)
+                progress = f"{name} is missing: {error}"
+                errors.append(progress)
+            typer.echo(f"[{number}/{len(parts)}] {progress[:120]}", err=True)
         _add(archive, "errors.txt", "".join(f"{error}\n" for error in sorted(errors)))
     typer.echo(f"{file}: {len(parts) - len(errors)} of {len(parts)} parts")
 
@@ -86,6 +91,7 @@ def _of_kubernetes(kubectl: Kubectl) -> Iterator[Part]:
     with contextlib.suppress(KubectlError):  # the same error is reported for vyosclusters.json
         groups = (group for cluster in kubectl.get(RESOURCE)["items"] for group in cluster["spec"]["groups"])
         members = {member for group in groups for member in (group["primary"], *group.get("secondaries", ()))}
+
     lists = {
         "vyosclusters": (RESOURCE,),
         "nodes": ("nodes",),
@@ -98,9 +104,13 @@ def _of_kubernetes(kubectl: Kubectl) -> Iterator[Part]:
     yield "pods.json", functools.partial(_without_secrets, pods)
     for name, words in lists.items():
         yield f"{name}.json", functools.partial(_listed, kubectl, words)
+
     for pod in pods["items"]:
-        if pod["metadata"]["namespace"] != kubectl.namespace or not members or pod["spec"].get("nodeName") in members:
+        # Skip the agents of nodes that are in no cluster, unless no member is known.
+        is_agent = pod["metadata"]["namespace"] == kubectl.namespace
+        if not is_agent or not members or pod["spec"].get("nodeName") in members:
             yield from _logs(kubectl, pod)
+
     for node in sorted(members):
         yield from ((f"nodes/{node}/{op}.json", functools.partial(_ask, kubectl, node, op)) for op in OPERATIONS)
         yield f"nodes/{node}/network.json", functools.partial(_network, kubectl, node)
@@ -128,7 +138,7 @@ def _network(kubectl: Kubectl, node: str) -> str:
 
 def _ruleset(kubectl: Kubectl, node: str) -> str:
     agent = agent_pod.of_node(kubectl, node)
-    directory = agent.socket.rpartition("/")[0]
+    directory, _, _ = agent.socket.rpartition("/")
     listing = json.loads(agent.run_module("vyos_agent.daemon.host.firewall_listing", directory))
     if "error" in listing:
         raise CommandError(listing["error"])
@@ -153,15 +163,19 @@ def _without_secrets(objects: dict[str, Any]) -> str:
     def cleaned(fields: dict[str, Any]) -> dict[str, Any]:
         if "value" in fields.get("preSharedSecret", ()):
             fields["preSharedSecret"] = {"value": "(hidden)"}
-        copies = {name for name, value in fields.items() if isinstance(value, str) and value.lstrip().startswith("{")}
-        copies = {name for name in copies if "preSharedSecret" in fields[name]}
+        with_json = {
+            name for name, value in fields.items() if isinstance(value, str) and value.lstrip().startswith("{")
+        }
+        copies = {name for name in with_json if "preSharedSecret" in fields[name]}
         return {name: value for name, value in fields.items() if name not in HIDDEN | copies}
 
+    # The JSON parser calls `cleaned` for each nested object.
     return json.dumps(json.loads(json.dumps(objects), object_hook=cleaned), indent=1)
 
 
 def _add(archive: tarfile.TarFile, name: str, text: str) -> None:
     data = text.encode()
     entry = tarfile.TarInfo(f"vyos-cluster/{name}")
-    entry.size, entry.mtime = len(data), int(time.time())
+    entry.size = len(data)
+    entry.mtime = int(time.time())
     archive.addfile(entry, io.BytesIO(data))

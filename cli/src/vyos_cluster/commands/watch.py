@@ -26,8 +26,10 @@ from vyos_cluster.connect.target import Target, select_in_resources, select_on_d
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.views import daemon_table, resource_table
 
-INTERVAL_S, API_INTERVAL_S = 0.2, 1.0
-"""The minimum intervals between queries to a daemon and to Kubernetes. A Kubernetes query lists all VyosClusters."""
+INTERVAL_S = 0.2
+"""The minimum interval between queries to a daemon."""
+API_INTERVAL_S = 1.0
+"""The minimum interval between queries to Kubernetes. Each of them lists all VyosClusters."""
 POLL_MS = 1000
 """How long the daemon may delay its reply while nothing changes. This is the interval between queries of an idle
 cluster."""
@@ -79,6 +81,7 @@ def _follow(console: Console, query: Callable[[], RenderableType], interval_s: f
             while True:
                 live.update(_query_or_wait(query), refresh=True)
                 time.sleep(interval_s)
+
     before = ""
     while True:
         with console.capture() as capture:
@@ -109,14 +112,16 @@ class _Router:
     def query(self) -> RenderableType:
         """Return the current state. Except for the first call, wait until the report changes or POLL_MS have passed."""
         after = self._revision
-        self._revision = None
+        self._revision = None  # if this query fails, the next one does not wait for a change
         status = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
         self._revision = status.revision
         if not status.clusters:  # the daemon may have just started
             return daemon_table.render(status)
+
         selection = select_on_daemon(self._target, status)
-        narrowed = (
-            replace(c, groups=tuple(g for g in c.groups if selection.has(c.cluster, g.name))) for c in status.clusters
-        )
-        clusters = tuple(c for c in narrowed if c.groups or self._target is None)
-        return daemon_table.render(replace(status, clusters=clusters))
+        clusters = []
+        for cluster in status.clusters:
+            groups = tuple(group for group in cluster.groups if selection.has(cluster.cluster, group.name))
+            if groups or self._target is None:
+                clusters.append(replace(cluster, groups=groups))
+        return daemon_table.render(replace(status, clusters=tuple(clusters)))

@@ -86,7 +86,10 @@ def select_daemon(
         report = ask(daemon, ReportRequest(), ReportAnswer).report  # a spec may be invalid, or not applied yet
         return daemon, select_on_daemon(target, report)
     except CommandError:
-        views = _views(where, target)[1] if isinstance(where, Kubectl) and target is not None else []
+        if isinstance(where, Path) or target is None:
+            raise
+        # The cause may be that `node` is not a member. The resources can tell, and name the members.
+        _, views = _views(where, target)
         members = dict.fromkeys(member for view in views for member in view.spec.members)
         if not members or node in members:
             raise
@@ -109,11 +112,14 @@ def of_node(kubectl: Kubectl, node: str) -> AgentPod:
     namespace = kubectl.namespace
     where = (f"--namespace={namespace}", f"--selector={names.AGENT_SELECTOR}", f"--field-selector=spec.nodeName={node}")
     pods = kubectl.get("pods", *where)["items"]
-    running = [p for p in pods if "deletionTimestamp" not in p["metadata"] and p["status"].get("phase") == "Running"]
-    for pod, container in ((p, c) for p in running for c in p["spec"]["containers"]):
-        sockets = [a.removeprefix(SOCKET) for a in container.get("args", ()) if a.startswith(SOCKET)]
-        if container["name"] == CONTAINER and sockets:
-            return AgentPod(kubectl, node, pod["metadata"]["name"], sockets[0])
+    running = [
+        pod for pod in pods if "deletionTimestamp" not in pod["metadata"] and pod["status"].get("phase") == "Running"
+    ]
+    for pod in running:
+        for container in pod["spec"]["containers"]:
+            sockets = [option.removeprefix(SOCKET) for option in container.get("args", ()) if option.startswith(SOCKET)]
+            if container["name"] == CONTAINER and sockets:
+                return AgentPod(kubectl, node, pod["metadata"]["name"], sockets[0])
     hint = "check its static pod" if running else "check the name, or select another namespace with -n"
     raise KubectlError(f"node {node} has no running daemon in namespace {namespace}: {hint}")
 
@@ -123,20 +129,25 @@ def of_owner(kubectl: Kubectl, target: str | None) -> tuple[AgentPod, Selection]
 
     After a handover, the status has no owner until the new one has reported. Wait for this report up to SETTLE_S.
     """
-    end = time.monotonic() + SETTLE_S
+    end_s = time.monotonic() + SETTLE_S
     selection, views = _views(kubectl, target)
-    while time.monotonic() < end and any(
-        view.owner is None and view.record and view.record.owner in view.living for view in views
-    ):
+    while time.monotonic() < end_s and any(map(_may_be_moving, views)):
         time.sleep(POLL_S)
         selection, views = _views(kubectl, target)
+
     owners = {f"{view.cluster.metadata.name}/{view.spec.name}": view.owner for view in views}
-    for name in (name for name, owner in owners.items() if owner is None):
-        raise KubectlError(f"{name} has no owner according to its status; give a router with --node")
+    for name, owner in owners.items():
+        if owner is None:
+            raise KubectlError(f"{name} has no owner according to its status; give a router with --node")
     if len(set(owners.values())) > 1:
         placement = ", ".join(f"{name} is on {owner}" for name, owner in owners.items())
         raise KubectlError(f"{placement}: name one group, or give a router with --node")
     return of_node(kubectl, str(views[0].owner)), selection
+
+
+def _may_be_moving(view: from_resource.ReportedGroup) -> bool:
+    """Return whether no member reports that it owns a group, although the last owner is alive."""
+    return view.owner is None and view.record is not None and view.record.owner in view.living
 
 
 def _views(kubectl: Kubectl, target: str | None) -> tuple[Selection, list[from_resource.ReportedGroup]]:
@@ -151,4 +162,5 @@ def _views(kubectl: Kubectl, target: str | None) -> tuple[Selection, list[from_r
         )
     if len({cluster for cluster, _ in selected}) > 1:
         raise KubectlError(f"there are several groups {target}: name one of {', '.join(map('/'.join, selected))}")
-    return Selection(selected[0][0], selection.group), [views[pair] for pair in selected]
+    cluster, _ = selected[0]
+    return Selection(cluster, selection.group), [views[pair] for pair in selected]

@@ -61,9 +61,13 @@ class Kubectl:
 
     def run_unchecked(self, *arguments: str, stdin: str | None = None) -> KubectlResult:
         """Run kubectl, and return its result even if it fails. Raises KubectlError if it cannot run or times out."""
-        where = [f"--context={self.context}"] if self.context is not None else []
-        where += [f"--kubeconfig={self.kubeconfig}"] if self.kubeconfig is not None else []
-        command = [PROGRAM, *where, *arguments]
+        command = [PROGRAM]
+        if self.context is not None:
+            command.append(f"--context={self.context}")
+        if self.kubeconfig is not None:
+            command.append(f"--kubeconfig={self.kubeconfig}")
+        command += arguments
+
         try:
             result = subprocess.run(
                 command,
@@ -123,14 +127,14 @@ class Kubectl:
                 text = f"VyosCluster {title} is invalid or from another release: {error}"
                 errors.append(printable(f"{text}; kubectl describe vyoscluster {title} shows its status"))
                 continue
-            if uninstalled := [
-                c.message for c in cluster.status.conditions if c.reason == AvailableReason.NOT_INSTALLED
-            ]:
+            uninstalled = [c.message for c in cluster.status.conditions if c.reason == AvailableReason.NOT_INSTALLED]
+            if uninstalled:
                 errors.append(printable(f"VyosCluster {cluster.metadata.name}: {uninstalled[0]}"))
             else:
                 clusters.append(cluster)
         if errors and not clusters:
             raise KubectlError("; ".join(errors))
+
         renewing = any(entry.renews_lease for cluster in clusters for entry in cluster.status.nodes)
         expired = self._expired_leases() if renewing else set()
         return [_with_unknown_members(cluster, expired) for cluster in clusters], errors
@@ -163,6 +167,7 @@ def _parse(item: dict[str, Any]) -> VyosCluster:
 
 
 def _with_unknown_members(cluster: VyosCluster, expired_leases: set[str]) -> VyosCluster:
+    """Add the members whose Lease has expired to `status.unknownMembers`, so that their stale reports are ignored."""
     status = cluster.status
     expired = {
         entry.name for entry in status.nodes if entry.renews_lease and names.agent_lease(entry.name) in expired_leases

@@ -34,7 +34,11 @@ _ON_STANDBY = ("active", "watch")
 
 
 def selects_target(command: Callable[..., None]) -> Callable[..., None]:
-    """Replace a command's parameter `where` with the options of `_where`, and pass it the result of `_where`."""
+    """Replace a command's parameter `where` with the options of `_where`, and pass it the result of `_where`.
+
+    typer derives a command's options from its signature. So this decorator shows typer a signature with --socket, --api
+    and the others, and the command receives one value: the path of a control socket, or a `Kubectl`.
+    """
     options = inspect.signature(_where, eval_str=True).parameters
 
     @functools.wraps(command)
@@ -42,10 +46,11 @@ def selects_target(command: Callable[..., None]) -> Callable[..., None]:
         ctx = given["ctx"]
         where = _where(**{name: given.pop(name) for name in options})
         if where is None:
-            with exit_on_error(ctx.command_path.removeprefix(f"{ctx.find_root().command_path} ")):
-                where = _lab_socket(ctx, named(given.get("node"), "--node"), given.get("target")) or _current_context(
-                    ctx
-                )
+            command_name = ctx.command_path.removeprefix(f"{ctx.find_root().command_path} ")
+            with exit_on_error(command_name):
+                where = _lab_socket(ctx, named(given.get("node"), "--node"), given.get("target"))
+                if where is None:
+                    where = _current_context(ctx)
             if isinstance(where, Path):
                 given.pop("node", None)  # it has selected the socket
         command(where=where, **given)
@@ -89,16 +94,19 @@ def _where(
 
     The result is None if no option selects either, and this machine is no router.
     """
-    given = [o for o, is_set in (("--api", api), ("--context", context), ("--kubeconfig", kubeconfig)) if is_set]
-    empty = [o for o, value in (("--context", context), ("--kubeconfig", kubeconfig)) if value in ("", Path())]
-    if empty:
-        raise typer.BadParameter(f"{empty[0]} is empty: give a value, or omit the option")
+    for option, value in (("--context", context), ("--kubeconfig", kubeconfig)):
+        if value in ("", Path()):
+            raise typer.BadParameter(f"{option} is empty: give a value, or omit the option")
+    kubernetes_options = {"--api": api, "--context": context, "--kubeconfig": kubeconfig}
+    given = [option for option, value in kubernetes_options.items() if value]
     source = ctx.get_parameter_source("socket")
-    by_hand = source is not None and source.name == "COMMANDLINE"
-    if given and by_hand:
+    socket_on_command_line = source is not None and source.name == "COMMANDLINE"
+    if given and socket_on_command_line:
         raise typer.BadParameter(f"--socket queries this router, {given[0]} queries Kubernetes: give one of them")
     named(namespace, "--namespace")
-    if given or (not by_hand and (ctx.find_root().info_name or "").startswith(PLUGIN)):
+
+    is_plugin = (ctx.find_root().info_name or "").startswith(PLUGIN)
+    if given or (is_plugin and not socket_on_command_line):
         return Kubectl(context, kubeconfig, namespace)
     if socket is None and not DEFAULT_SOCKET.parent.exists():  # other users may not see the socket itself
         return None

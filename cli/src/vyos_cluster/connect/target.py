@@ -46,20 +46,29 @@ def select(
     """Resolve the argument CLUSTER[/GROUP] against the `known` clusters and groups. Raises CommandError.
 
     `node` is the queried router, or None for Kubernetes. `errors` says why some clusters are missing from `known`.
+
+    A name without a slash may mean a cluster or a group. It is ambiguous only if the two readings select different
+    groups. For example, `edge` is fine if edge/edge is the only group, but not if there are edge/lan and core/edge.
     """
     if target is None:
         return ALL
     cluster, slash, group = target.partition("/")
     readings = [Selection(cluster, group or None)] if slash else [Selection(target), Selection(None, target)]
-    matches = {frozenset(pair for pair in known if reading.has(*pair)): reading for reading in reversed(readings)}
-    matches.pop(frozenset(), None)
+    matches: dict[frozenset[tuple[str, str]], Selection] = {}
+    for reading in readings:
+        if groups := frozenset(pair for pair in known if reading.has(*pair)):
+            matches.setdefault(groups, reading)
+
     if len(matches) > 1:
         raise CommandError(f"{target} is both a cluster and a group: write {target}/ or CLUSTER/{target}")
     if not matches:
         missing = f"there is no cluster or group {target}" if node is None else f"{node} is not a member of {target}"
         names = ", ".join(map("/".join, known))
-        raise CommandError("; ".join([missing, *([f"choose from {names}"] if names else []), *errors]))
-    return matches.popitem()[1]
+        if names:
+            missing += f"; choose from {names}"
+        raise CommandError("; ".join([missing, *errors]))
+    [selection] = matches.values()
+    return selection
 
 
 def select_on_daemon(target: str | None, reply: StatusAnswer | Report) -> Selection:

@@ -25,6 +25,8 @@ GAP_FACTOR = 2
 """Minimum ratio of the dead interval to the longest measured gap between heartbeats. Linux-HA advised 1.5 to 2."""
 TRANSIT_ADDRESSES = 8
 """A subnet of at most this size has room for routers only."""
+POINT_TO_POINT_ADDRESSES = 4
+"""A subnet of at most this size has room only for the shared address and its next hop."""
 STABLE_MS = 4_000
 """For how long addresses must stay unchanged before other daemons use them. ntpd waits for 3 s."""
 
@@ -106,7 +108,8 @@ def _family(spec: Spec) -> Iterator[Advice]:
     versions: dict[str | None, set[int]] = {}
     for address in (address for group in spec.groups for address in group.addresses):
         versions.setdefault(address.interface, set()).add(ipaddress.ip_address(address.ip).version)
-    if spec.unicast or spec.unicast_addresses or any(versions.get(name) != {other} for name in spec.interfaces):
+    only_other_version = all(versions.get(name) == {other} for name in spec.interfaces)
+    if spec.unicast or spec.unicast_addresses or not only_other_version:
         return
     names = ", ".join(spec.interfaces)
     text = (
@@ -122,20 +125,23 @@ def _dead_interval(spec: Spec, gap_ms: int | None) -> Iterator[Advice]:
     subject = f"deadInterval ({spec.dead_interval})"
     keepalive_ms = spec.keepalive_interval.ms
     dead_ms = spec.dead_interval.ms
-    lost = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
-    if spec.effective_fence == "Lifetime" and lost < 1:
+
+    tolerated_losses = lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
+    if spec.effective_fence == "Lifetime" and tolerated_losses < 1:
         what = "tolerates no lost frame: if one is lost before the owner's agent dies, two"
         least_ms = lease_timing.min_tolerant_dead_ms(keepalive_ms)
-        if lost < 0:
+        if tolerated_losses < 0:
             what = "is too short: after a kill or freeze of the owner's agent, two"
             least_ms = lease_timing.min_dead_ms(keepalive_ms)
         text = f"{what} routers may hold an address for a moment; {_longer(least_ms)}, or set fence: Nftables"
         yield Advice(at, AdviceRule.PROMISE, f"{subject} {text}")
+
     least_ms = (LOST_FRAMES + 1) * keepalive_ms
     if dead_ms < least_ms:
         what = f"is less than {LOST_FRAMES + 1} times keepaliveInterval ({spec.keepalive_interval})"
         text = f"{what}: {LOST_FRAMES} lost frames in a row make a healthy member appear dead; {_longer(least_ms)}"
         yield Advice(at, AdviceRule.FEW_KEEPALIVES, f"{subject} {text}")
+
     if gap_ms is not None and dead_ms < GAP_FACTOR * gap_ms:
         what = (
             f"is not longer than the longest gap measured ({gap_ms}ms): healthy members would have been declared dead"
@@ -171,29 +177,31 @@ def _longer(least_ms: int) -> str:
 
 def _group(at: str, group: Group) -> Iterator[Advice]:
     macvlans = group.macvlans(cluster="")
-    for interface in sorted(
-        {macvlan.interface for macvlan in macvlans if not macvlan.name.startswith(macvlan.interface)}
-    ):
+    truncated = {macvlan.interface for macvlan in macvlans if not macvlan.name.startswith(macvlan.interface)}
+    for interface in sorted(truncated):
         text = f"the macvlan's name loses the beginning of {interface}, so firewall rules for {interface}* miss it"
         yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; match the link group, or shorten the name")
+
     has_default_route = any(route.rendered().to.endswith("/0") for route in group.routes)
-    if (group.connection_sync or group.uplinks or has_default_route) and not any(
-        check.forwarding for check in group.checks
-    ):
+    forwards = group.connection_sync or group.uplinks or has_default_route
+    if forwards and not any(check.forwarding for check in group.checks):
         hint = (
             "add a check such as {name: internet, forwarding: {addresses: [ADDRESS]}}, with a host beyond the gateway"
         )
         yield Advice(
             at, AdviceRule.NO_FORWARDING_CHECK, f"an owner that drops the clients' traffic keeps the group; {hint}"
         )
+
     if len(group.monitors) == 1:
         text = f"{group.monitors[0]} is the only test of the uplinks; add a second monitor, ideally on another path"
         yield Advice(f"{at}.monitors", AdviceRule.SINGLE_MONITOR, text)
+
     for j, text in enumerate(group.services):
         unit = services.parse(text)
         if isinstance(unit, services.Unit) and host_units.is_needed(unit.name):
             text = f"a node needs {unit.name}, so the agents neither start nor stop it; {host_units.HINT}"
             yield Advice(f"{at}.services[{j}]", AdviceRule.NEEDED_UNIT, text)
+
     left = [m for m in group.members if m not in group.maintenance]
     if len(left) < 2:
         who = f"only {left[0]}" if left else "no member"
@@ -206,20 +214,24 @@ def _uplinks(at: str, group: Group) -> Iterator[Advice]:
     if group.uplinks and not group.units:
         text = "no host service gets an address from the provider; add the unit of a DHCP or PPP client to services"
         yield Advice(f"{at}.uplinks", AdviceRule.UPLINK_CLIENT, text)
+
     on_ethernet = [name for name in group.uplinks or () if not name.startswith("ppp")]
     macvlans = {macvlan.name for macvlan in group.macvlans(cluster="")}
+    knows_all_macvlans = all(address.interface for address in group.addresses)
     for j, service in enumerate(group.services if group.virtual_mac else ()):
-        instance = service.partition("@")[2].removesuffix(".service")
-        is_unknown = (
-            re.search(r"v\d+v4$", instance) and all(a.interface for a in group.addresses) and instance not in macvlans
-        )
+        # The instance of a unit such as dhclient@eth1v7v4 is the interface on which the client runs.
+        _, _, instance = service.removesuffix(".service").partition("@")
+        looks_like_macvlan = re.search(r"v\d+v4$", instance)
+        is_unknown = looks_like_macvlan and knows_all_macvlans and instance not in macvlans
         if instance in on_ethernet or is_unknown:
             text = f"{instance} is not a macvlan of the group; list the real interface in uplinks, and its macvlan here"
             yield Advice(f"{at}.services[{j}]", AdviceRule.UPLINK_CLIENT, text)
+
     for j, route in enumerate(written.rendered() for written in group.routes):
         if group.uplinks and (route.to, route.table, route.metric) == ("0.0.0.0/0", MAIN_TABLE, 0):
             text = "this hides the default route of the uplink's client; set a metric such as 500"
             yield Advice(f"{at}.routes[{j}]", AdviceRule.UPLINK_CLIENT, text)
+
     for j, name in enumerate(group.uplinks or ()):
         if group.connection_sync and not group.virtual_mac and name in on_ethernet:
             text = f"most DHCP servers give each router another address on {name}, which ends the connections"
@@ -229,8 +241,9 @@ def _uplinks(at: str, group: Group) -> Iterator[Advice]:
 def _owner_only(at: str, group: Group) -> Iterator[Advice]:
     """Advise against monitors and checks that pass only on the owner, because no standby could outrank the owner."""
     networks = [ipaddress.ip_network(f"{a.ip}/{a.prefix}", strict=False) for a in group.addresses]
+    point_to_point = [network for network in networks if network.num_addresses <= POINT_TO_POINT_ADDRESSES]
     for j, text in enumerate(group.monitors):
-        if any(subnet.num_addresses <= 4 and ipaddress.ip_address(text) in subnet for subnet in networks):
+        if any(ipaddress.ip_address(text) in network for network in point_to_point):
             why = f"the subnet of {text} has no room for the members' own addresses, so only the owner can test it"
             yield Advice(f"{at}.monitors[{j}]", AdviceRule.OWNER_ONLY, f"{why}; use a check of the kind forwarding")
     for j, check in enumerate(group.checks):
@@ -246,16 +259,18 @@ def _next_hops(spec: Spec) -> Iterator[Advice]:
     networks = [ipaddress.ip_network(text) for text in (*subnets(addresses), *direct)]
     for i, group in enumerate(spec.groups):
         next_hops = {(route.via, route.interface) for route in group.routes if route.via}
-        if len(next_hops) > (probed := limits.probed_next_hops(len(group.addresses), len(group.routes))):
+        probed = limits.probed_next_hops(len(group.addresses), len(group.routes))
+        if len(next_hops) > probed:
             text = f"the members probe only {probed} of these {len(next_hops)} next hops, default routes first"
             yield Advice(f"spec.groups[{i}].routes", AdviceRule.NEXT_HOP, f"{text}; list the important ones first")
+
         for j, route in enumerate(written.rendered() for written in group.routes):
             if route.via is None or route.on_link or is_link_local(route.via):
                 continue
             next_hop = ipaddress.ip_address(route.via)
             on_interface = subnets(a for a in addresses if a.interface == route.interface)
             if route.interface and all(ipaddress.ip_network(text).version != next_hop.version for text in on_interface):
-                continue
+                continue  # the manifest does not show this interface's subnet
             if not any(next_hop in network for network in networks):
                 hint = "set onLink" if route.interface else "name its interface"
                 text = f"{next_hop} is in no subnet of a shared address; correct it, or {hint} if the members reach it"
@@ -264,19 +279,20 @@ def _next_hops(spec: Spec) -> Iterator[Advice]:
 
 def _sync_networks(spec: Spec) -> Iterator[Advice]:
     """Advise on networks whose connections without NAT are synced for no group, or for the wrong group."""
-    taken: dict[str, str] = {}
+    taken: dict[str, str] = {}  # the first group that has each network
     for i, group in enumerate(spec.groups):
         if (sync := connection_sync(group)) is None:
             continue
         at = f"spec.groups[{i}].connectionSync"
-        # A group that normally has the same owner may copy all other connections.
-        alike = filter(None, (connection_sync(other) for other in spec.groups if other.members == group.members))
-        covered = {6 if ":" in text else 4 for other in alike for text in other.networks if text.endswith("/0")}
+
+        covered = _fully_synced_versions(spec, group)
         networks = [ipaddress.ip_network(text) for text in sync.networks]
         versions = {network.version for network in networks}
         if any(is_link_local(a.ip) for a in group.addresses) and 6 not in versions | covered:
             text = "no IPv6 connection is copied, because a link-local address shows no network; list all in networks"
             yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
+
+        # By default, the networks are the subnets of the shared addresses, which may be mere transit networks.
         too_few = TRANSIT_ADDRESSES if sync.networks == subnets(group.addresses) else 1
         for version in sorted(versions - covered):
             of_version = [network for network in networks if network.version == version]
@@ -286,6 +302,7 @@ def _sync_networks(spec: Spec) -> Iterator[Advice]:
                     "are copied only with NAT to a shared address; list the clients in networks"
                 )
                 yield Advice(at, AdviceRule.SYNC_NETWORKS, text)
+
         if shared := next((network for network in sync.networks if network in taken), None):
             text = (
                 f"connections of {shared} belong to group {taken[shared]}, unless they use NAT to an address of "
@@ -295,20 +312,29 @@ def _sync_networks(spec: Spec) -> Iterator[Advice]:
         taken = dict.fromkeys(sync.networks, group.name) | taken
 
 
+def _fully_synced_versions(spec: Spec, group: Group) -> set[int]:
+    """Return the IP versions whose /0 is synced by this group, or by one that normally has the same owner."""
+    networks: list[str] = []
+    for other in spec.groups:
+        if other.members == group.members and (sync := connection_sync(other)):
+            networks += sync.networks
+    return {6 if ":" in network else 4 for network in networks if network.endswith("/0")}
+
+
 def _split_gateways(spec: Spec) -> Iterator[Advice]:
     """Advise against a group with connection sync whose traffic may enter or leave by an address of another group."""
     for i, group in enumerate(spec.groups):
         if group.connection_sync is None:
             continue
-        one_sided = len({address.interface or subnets([address]) for address in group.addresses}) == 1
-        one_sided &= not group.uplinks
+        sides = {address.interface or subnets([address]) for address in group.addresses}
+        one_sided = len(sides) == 1 and not group.uplinks
         for j, other in enumerate(spec.groups):
             beyond = _on_other_networks(other, group)
             if other is group or not beyond or set(group.members).isdisjoint(other.members):
                 continue
             if other.connection_sync is None and (one_sided or other.routes or other.uplinks):
                 why = f"group {other.name} has no connectionSync, so no connection with NAT to {beyond[0]} survives"
-            elif other.connection_sync is not None and j < i:
+            elif other.connection_sync is not None and j < i:  # only the later group of a pair gets the advice
                 why = (
                     f"while group {other.name} has another owner, requests and replies between their networks pass "
                     "different routers, and a stateful firewall drops them"
@@ -324,5 +350,6 @@ def _on_other_networks(other: Group, group: Group) -> list[str]:
     """Return the addresses of `other` outside the interfaces and subnets of `group`, for the IP versions of both."""
     interfaces = {a.interface for a in group.addresses} - {None}
     networks = set(subnets(group.addresses))
-    routable = (a for a in other.addresses if any((":" in a.ip) == (":" in own.ip) for own in group.addresses))
+    versions = {ipaddress.ip_address(address.ip).version for address in group.addresses}
+    routable = (address for address in other.addresses if ipaddress.ip_address(address.ip).version in versions)
     return [a.ip for a in routable if a.interface not in interfaces and networks.isdisjoint(subnets([a]))]

@@ -92,12 +92,14 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
             elif _is_cluster(item.raw):
                 has_cluster = True
                 cluster = _parsed(item, findings)
-                clusters += [(item, cluster)] if cluster else []
+                if cluster:
+                    clusters.append((item, cluster))
             elif (item.raw["apiVersion"], item.raw["kind"]) == ("v1", "Secret"):
                 findings += _secret(item)
                 secrets.setdefault(item.name, []).append(item)
     if not has_cluster and not findings:
         findings.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
+
     for item, cluster in clusters:
         findings += [_finding(item, a.field, a.text, a.rule) for a in advice.of_spec(cluster.spec, gap_ms)]
         findings += [_finding(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
@@ -133,7 +135,7 @@ def _fix(field: str, text: str) -> str:
         what = v1alpha1.description(field).rstrip(".")
         return f"; add it: {what[:1].lower()}{what[1:]}" if what else ""
     if text == "is not a known field":
-        parent = field[: max(field.rfind("."), 0)]
+        parent, _, _ = field.rpartition(".")
         known = ", ".join(v1alpha1.field_names(parent))
         return f"; remove it ({parent} has {known})" if known and parent else "; remove it"
     return ""
@@ -148,10 +150,12 @@ def _secret(item: ManifestObject) -> Iterator[LintFinding]:
         )
     elif not re.fullmatch(names.DNS_SUBDOMAIN, metadata["name"]) or len(metadata["name"]) > limits.NODE_NAME:
         yield _finding(item, "metadata.name", "must be lower-case letters, digits, '-' and '.'")
+
     problems = set()
     for field in ("stringData", "data"):
         values = item.raw.get(field) or {}
-        for key in values if isinstance(values, dict) else [""]:
+        keys = values if isinstance(values, dict) else [""]  # if it is no mapping, any key raises that error
+        for key in keys:
             try:
                 manifest_file.content(item.raw, key)
             except manifest_file.ManifestError as error:
@@ -170,12 +174,14 @@ def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[Mani
         text = f"the Secret {ref.name} is not in these files; the cluster needs it, with the key {ref.key}, in the "
         yield _finding(item, SECRET_AT, f"{text}operator's namespace", AdviceRule.MISSING_SECRET)
         return
+
     errors = [_key_error(secret, ref.key) for secret in secrets[ref.name]]
     if all(errors):
         yield _finding(item, f"{SECRET_AT}.key", f"key {ref.key} of Secret {ref.name} {errors[0]}")
     for secret in secrets[ref.name]:
         with contextlib.suppress(manifest_file.ManifestError):  # `_secret` reports this error
-            if (content := manifest_file.content(secret.raw, ref.key)) and (weak := secret_strength.warning(content)):
+            content = manifest_file.content(secret.raw, ref.key)
+            if content and (weak := secret_strength.warning(content)):
                 yield _finding(item, SECRET_AT, weak, AdviceRule.WEAK_SECRET)
         metadata = secret.raw["metadata"]
         if not metadata.get("namespace"):
@@ -206,11 +212,16 @@ def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
         if first is not item:
             text = f"is also used at {_where(first)}; the one that is applied later replaces the other"
             yield _finding(item, "metadata.name", text, AdviceRule.SAME_NAME)
-        for other in (other for other, _ in clusters[:number] if other.name != item.name):
+
+        for other, _ in clusters[:number]:
+            if other.name == item.name:
+                continue
+            # A collision usually occurs on several nodes. Report it once for each field, and list the nodes.
             by_field: dict[str, dict[str, collisions.Collision]] = {}
             for node in sorted(configs[item].keys() & configs[other].keys()):
                 for collision in collisions.between(configs[item][node], configs[other][node]):
-                    by_field.setdefault(_spec_field(cluster.spec, collision), {}).setdefault(node, collision)
+                    by_node = by_field.setdefault(_spec_field(cluster.spec, collision), {})
+                    by_node.setdefault(node, collision)
             for field, by_node in by_field.items():
                 collision = next(iter(by_node.values()))
                 text = f"{collision.text} on {', '.join(by_node)} is also used by {other.title} ({_where(other)})"

@@ -27,7 +27,9 @@ class Rank(enum.IntEnum):
     """What happens if a note is ignored. Notes are printed in this order: first what looks as if it worked."""
 
     TWO_OWNERS = enum.auto()
+    """Two routers may own a group at the same time."""
     OTHER_OWNER = enum.auto()
+    """A group may be on another router than before the conversion."""
     REQUIRED = enum.auto()
     """A group has no owner, or runs without its services or scripts."""
     DETAIL = enum.auto()

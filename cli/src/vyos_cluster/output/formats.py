@@ -54,7 +54,8 @@ def abridged(items: Sequence[str]) -> str:
     """Join items with spaces for a cell of a table. Of a long list, only the first ones are shown."""
     if len(items) <= CELL_ITEMS_MAX:
         return " ".join(items)
-    return f"{' '.join(items[: CELL_ITEMS_MAX - 1])} and {len(items) - CELL_ITEMS_MAX + 1} more"
+    shown = CELL_ITEMS_MAX - 1
+    return f"{' '.join(items[:shown])} and {len(items) - shown} more"
 
 
 def table(title: str, *columns: str) -> Table:

@@ -35,11 +35,14 @@ class ManifestObject:
 
     def place(self, field: str = "") -> Place:
         """Return the position of a field."""
-        return Place(*self.document.place(".".join(filter(None, (self.below, field)))), file=self.file)
+        path = ".".join(filter(None, (self.below, field)))
+        line, column = self.document.place(path)
+        return Place(line, column, file=self.file)
 
     def locate(self, problem: str) -> tuple[Place, str]:
         """Return a message that begins with the path of a field, together with the position of that field."""
-        return self.place(problem.partition(": ")[0]), problem
+        field, _, _ = problem.partition(": ")
+        return self.place(field), problem
 
     def cluster(self) -> VyosCluster:
         """Parse the object as a VyosCluster. Raises InvalidInput."""
@@ -70,6 +73,7 @@ def objects(text: str, file: str = "") -> list[ManifestObject]:
 
 
 def _object(title: str, raw: Any, document: yaml_documents.Document, file: str, below: str = "") -> ManifestObject:
+    """Return an object with a title such as "Secret edge-psk". `title` is used if it has no usable kind and name."""
     item = ManifestObject(title, raw if isinstance(raw, dict) else {}, document, file, below)
     named = f"{item.raw.get('kind')} {item.name}"
     is_named = item.name and isinstance(item.raw.get("kind"), str) and named.isprintable()

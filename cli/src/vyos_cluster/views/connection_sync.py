@@ -10,7 +10,11 @@ def line(group: GroupSummary) -> str | None:
     counts = group.connections
     if counts is None:
         return None
-    parts = [] if counts.entries is None else [f"{counts.entries:,} on {group.owner}"]
-    parts += [f"{name} is {'' if in_sync else 'not '}in sync" for name, in_sync in group.standbys_in_sync.items()]
-    parts += [] if counts.lag_ms is None else [f"lag {counts.lag_ms} ms"]
+    parts = []
+    if counts.entries is not None:
+        parts.append(f"{counts.entries:,} on {group.owner}")
+    for name, in_sync in group.standbys_in_sync.items():
+        parts.append(f"{name} is in sync" if in_sync else f"{name} is not in sync")
+    if counts.lag_ms is not None:
+        parts.append(f"lag {counts.lag_ms} ms")
     return "; ".join(parts) or "no standby has a copy"

@@ -25,15 +25,19 @@ def render(status: StatusAnswer) -> RenderableType:
     links = table("Links", "cluster", "link", "state")
     monitors = table("Monitors", "group", "monitor", "state")
     checks = table("Health checks", "group", "check", "state")
+
     for cluster in status.clusters:
+        # With many interfaces, as on a VLAN trunk, those that are up share one row.
         is_trunk = len(cluster.interfaces) > limits.INTERFACES
         if is_trunk:
-            count = Text(f"{sum(cluster.interfaces.values())} of {len(cluster.interfaces)}")
+            up_links = [link for link, up in cluster.interfaces.items() if up]
+            count = Text(f"{len(up_links)} of {len(cluster.interfaces)}")
             links.add_row(Text(cluster.cluster), count, Text("Up", "green"))
         for link, up in cluster.interfaces.items():
             if up and is_trunk:
                 continue
             links.add_row(Text(cluster.cluster), Text(link), Text("Up", "green") if up else Text("Down", "red"))
+
         for group in cluster.groups:
             name = Text(f"{cluster.cluster}/{group.name}")
             owner = Text(group.owner, "green") if group.owner else Text("nobody", "red")
@@ -45,9 +49,11 @@ def render(status: StatusAnswer) -> RenderableType:
                 monitors.add_row(name, Text(monitor), Text(*REACHED[reached]))
             for check, result in group.checks.items():
                 checks.add_row(name, Text(check_title(check)), Text(*PASSED[result.passes]))
+
         for peer in cluster.peers:
             state = Text(peer.state, "green" if peer.state == Liveness.ALIVE else "red")
             peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
+
     problems = [
         Text(printable(from_daemon.line(cluster.cluster, complete(problem, status.node))), "red")
         for cluster in status.clusters

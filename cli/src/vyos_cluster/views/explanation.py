@@ -21,6 +21,7 @@ from vyos_cluster.views.group_summary import of_member, problem_line
 PAUSED = "The cluster is paused (spec.paused): its members keep their previous configuration, and still fail over."
 SPREAD = "spec.placement is Spread: the preference is calculated, and does not follow primary and secondaries."
 _WITHOUT_FAULT = ("", RankingCriterion.IN_SYNC, RankingCriterion.PREFERENCE)
+"""The values of `worse_in` with which a member is as healthy as the best candidate."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -36,7 +37,10 @@ class Explanation:
     def text(self) -> str:
         """Return the sentences and the table."""
         cells = [self._cells(member) for member in self.group.candidates]
-        table = columns([list(cells[0]), *(list(by_title.values()) for by_title in cells)])
+        titles = list(cells[0])
+        rows = [list(by_title.values()) for by_title in cells]
+        table = columns([titles, *rows])
+
         problems = [f"On {m.name}: {line}" for m in self.group.candidates for line in self._problems(m)]
         above = list(self._why())
         below = [*self._order(), *problems]
@@ -128,7 +132,10 @@ class Explanation:
         if group.connections is not None:
             cells["in sync"] = {True: "yes", False: "no", None: "?"}[member.in_sync]
         cells["preference"] = str(member.rank + 1)
-        cells["ready"] = "yes" if member.ready else "-" if member.name == group.owner else "no"
+        if member.ready:
+            cells["ready"] = "yes"
+        else:
+            cells["ready"] = "-" if member.name == group.owner else "no"
         cells["heard over"] = "(this router)" if member.name == self.node else " ".join(self._links(member))
         return cells
 
@@ -160,6 +167,7 @@ class Explanation:
                 yield f"{node} does not claim it: {'; '.join(group.waits)}."
         else:
             yield f"{name}: {group.owner} owns it (epoch {group.epoch})."
+
         because = f"{group.reason}: {reason_text(group.reason)}" if group.reason else "it has just started."
         if group.owner == node:
             yield f"{node} took it: {because}"
@@ -167,6 +175,7 @@ class Explanation:
             yield f"{node}, which was queried, is {group.state}: {because}"
         if group.service_state is not None:
             yield f"Its host services on {node}: {group.service_state}."
+
         if (move := group.handover) is not None:
             how = "is given the group" if move.given else "is asked to take the group"
             yield f"A handover is in progress: {move.target} {how} ({move.reason})."
@@ -174,6 +183,7 @@ class Explanation:
             yield f"It stays on {group.owner} by force --override, until another command or a new fault there."
         elif group.owner is not None:
             yield from self._stays(from_daemon.candidate_of(group, group.owner))
+
         yield from (f"{line}." for line in member_votes.lines(member_votes.of_daemon(node, self.cluster)))
         if self.cluster.fast_takeover is not None:
             arming = Arming.named(self.cluster.fast_takeover.state)
@@ -190,6 +200,7 @@ class Explanation:
         for member in candidates:
             if failback_ms is not None and member.rank < owner.rank and member.in_sync is False:
                 yield f"{member.name} is preferred, but the failback waits until it is in sync."
+
         if not candidates or candidates[0].name == owner.name:
             return
         best = candidates[0]
@@ -206,6 +217,7 @@ class Explanation:
             yield f"{best.name} is not ready for a move now."
 
     def _order(self) -> Iterator[str]:
+        """Explain why each other member ranks below the best candidate, or is not a candidate."""
         for member in itertools.islice(self._candidates, 1, None):
             criterion = next((criterion for criterion in RankingCriterion if criterion == member.worse_in), None)
             because = f": {criterion.text}" if criterion else ""

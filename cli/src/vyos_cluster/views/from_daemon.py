@@ -1,4 +1,8 @@
-"""Conversion of a daemon's status reply to views of its groups."""
+"""Conversion of a daemon's status reply to the summaries of its groups, which the commands print.
+
+In this module, `node` is the member whose daemon has replied. It knows the other members only from their heartbeats.
+A problem is *complete* after `vyos_api.problems.complete` has filled in the fields that a daemon may omit.
+"""
 
 from __future__ import annotations
 
@@ -81,7 +85,9 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         objects=group.objects,
         uplinks=group.uplinks if group.owner == node else None,
         rejected_objects=tuple(
-            d.name for d in cluster.problems if (d.kind, d.group) == (ProblemKind.ROUTING, group.name)
+            problem.name
+            for problem in cluster.problems
+            if problem.kind == ProblemKind.ROUTING and problem.group == group.name
         ),
         connections=group.connections,
     )

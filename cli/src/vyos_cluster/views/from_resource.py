@@ -1,6 +1,8 @@
 """Conversion of a VyosCluster's status to views of its groups.
 
-An agent writes its entry when something changes, so a dead agent leaves a stale entry (`member_liveness`).
+An agent writes its entry when something changes, so a dead agent leaves a stale entry (`member_liveness`). For example,
+after the owner r1 has lost power, its entry still says Owner. r2 takes over, and its entry says Owner, too, but also
+that its peer r1 is dead. So this module first decides which members are alive, and then uses only their claims.
 """
 
 from __future__ import annotations
@@ -74,13 +76,18 @@ class ReportedGroup:
         if member in unknown:
             missed = any(_missed(self.entries[reporter], member) in AWAY for reporter in self.alive)
             return Presence.GONE if missed else Presence.UNKNOWN
-        if member == self.node or (self.node is None and member in self.alive):
-            return Presence.HEARD
+
         if self.node is not None:
-            reported = Presence.HEARD if member in self.entries else Presence.UNHEARD
-            return AWAY.get(_missed(self.entries.get(self.node), member), reported)
+            if member == self.node:
+                return Presence.HEARD
+            default = Presence.HEARD if member in self.entries else Presence.UNHEARD
+            return AWAY.get(_missed(self.entries.get(self.node), member), default)
+
+        if member in self.alive:
+            return Presence.HEARD
         absences = {AWAY.get(_missed(entry, member)) for entry in self.entries.values()}
-        return Presence.GONE if member in self.entries or Presence.GONE in absences else Presence.UNHEARD
+        was_running = member in self.entries or Presence.GONE in absences
+        return Presence.GONE if was_running else Presence.UNHEARD
 
     @property
     def living(self) -> tuple[str, ...]:
@@ -92,26 +99,35 @@ class ReportedGroup:
         """The owner of the group. status.groups alone is not enough, because the owner that it names may be dead."""
         if self.node is not None:
             return self.owner_for(self.node)
-        first = [self.record.owner] if self.record else []
-        claims = (m for m in (*first, *self.living) if m in self.living and self.state(m) in OWNING | IN_TRANSITION)
-        owner = next(claims, None)
-        if owner is None and self.record is not None and self.record.owner not in self.spec.members:
-            return self.record.owner if any(self.owner_for(m) == self.record.owner for m in self.living) else None
-        return owner
+
+        recorded = self.record.owner if self.record else None
+        claimants = [member for member in self.living if self.state(member) in OWNING | IN_TRANSITION]
+        if claimants:
+            return recorded if recorded in claimants else claimants[0]
+
+        # A router that is no longer a member counts as the owner while a member reports it as such.
+        if recorded not in self.spec.members and any(self.owner_for(member) == recorded for member in self.living):
+            return recorded
+        return None
 
     @property
     def votes(self) -> dict[str, Votes]:
         """The votes of `node`, or else of each living member."""
-        quorums = {m: self.entries[m].quorum for m in self.living if self.node in (None, m)}
-        return {m: Votes(q.votes, q.needed, q.witness) for m, q in quorums.items() if q is not None}
+        votes = {}
+        for member in self.living:
+            quorum = self.entries[member].quorum
+            if quorum is not None and self.node in (None, member):
+                votes[member] = Votes(quorum.votes, quorum.needed, quorum.witness)
+        return votes
 
     def group(self) -> GroupSummary:
         """Return the group as the commands show it."""
         owner = self.owner
         record = self.record
         members = tuple(map(self._member, self.spec.members))
-        reporter = self.node or owner or ""
-        blocking = (p.message for m in members for p in m.problems if p.effect == FailoverEffect.BLOCKS_TAKEOVER)
+        reporter = self.node or owner or ""  # the member whose monitors and checks are shown
+        problems = (problem for member in members for problem in member.problems)
+        blocking = (problem.message for problem in problems if problem.effect == FailoverEffect.BLOCKS_TAKEOVER)
         return GroupSummary(
             cluster=self.cluster.metadata.name,
             name=self.spec.name,
@@ -132,9 +148,12 @@ class ReportedGroup:
 
     @property
     def _objects(self) -> tuple[str, ...]:
+        """The group's virtual MAC addresses, routes and rules, as texts."""
         spec = self.cluster.spec
         objects = (
-            kernel_object for at, kernel_object in spec.kernel_objects() if spec.groups[at[0]].name == self.spec.name
+            kernel_object
+            for (group_index, _, _), kernel_object in spec.kernel_objects()
+            if spec.groups[group_index].name == self.spec.name
         )
         return object_texts(self.spec.rendered_addresses(self.cluster.metadata.name), objects)
 
@@ -182,10 +201,12 @@ class ReportedGroup:
             names.append(OBJECTS_CHECK)
         if rejected := self._causes(member, ProblemKind.ROUTING):
             failed[OBJECTS_CHECK] = "; ".join(f"{name}: {error}" for name, error in rejected.items())
-        return {
-            name: CheckStatus(name not in failed if self._is_decided(member, name) else None, failed.get(name, ""))
-            for name in names
-        }
+
+        results = {}
+        for name in names:
+            passes = name not in failed if self._is_decided(member, name) else None
+            results[name] = CheckStatus(passes, failed.get(name, ""))
+        return results
 
 
 def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedGroup]:
@@ -197,7 +218,11 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
     groups = []
     for cluster in clusters:
         unknown = cluster.status.unknown_members or ()
-        entries = {n.name: n for n in cluster.status.nodes if n.groups is not None and n.name not in unknown}
+        entries = {
+            entry.name: entry
+            for entry in cluster.status.nodes
+            if entry.groups is not None and entry.name not in unknown
+        }
         alive = living(entries, deaths(entries, ()), cluster.spec.dead_interval.ms)
         problems = tuple(problem for name in sorted(alive) for problem in of_entry(entries[name]))
         groups += [
@@ -218,5 +243,10 @@ def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
 
 
 def _missed(entry: NodeStatus | None, member: str) -> str | None:
-    stated = (entry and entry.problems) or ()
-    return next((d.state for d in stated if d.kind == ProblemKind.PEER and d.name == member), None)
+    """Return the state, such as Dead, that an entry reports for a peer; None if it reports no problem with it."""
+    if entry is None:
+        return None
+    for problem in entry.problems or ():
+        if problem.kind == ProblemKind.PEER and problem.name == member:
+            return problem.state
+    return None

@@ -16,8 +16,10 @@ def of_daemon(node: str, cluster: ClusterStatus) -> dict[str, Votes]:
 
 def lines(votes: Mapping[str, Votes]) -> list[str]:
     """Return a line of text about the votes of each member."""
-    return [
-        f"Votes of {name}: {count.present} ({count.needed} needed)"
-        + (f", witness {printable(count.witness)}" if count.witness and count.witness != WitnessState.UNUSED else "")
-        for name, count in votes.items()
-    ]
+    texts = []
+    for name, count in votes.items():
+        text = f"Votes of {name}: {count.present} ({count.needed} needed)"
+        if count.witness and count.witness != WitnessState.UNUSED:
+            text += f", witness {printable(count.witness)}"
+        texts.append(text)
+    return texts

@@ -31,6 +31,7 @@ def render(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selectio
     groups = table("Groups", "group", "owner", "epoch", "why", "since", "resources")
     members = table("Members", "cluster", "member", "is", "here", "peers", "links", "monitors")
     notes: list[Text] = []
+    problems: list[Text] = []
     clusters = [c for c in clusters if any(selection.has(c.metadata.name, g.name) for g in c.spec.groups)]
     for cluster in clusters:
         views = [
@@ -47,16 +48,10 @@ def render(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selectio
             members.add_row(*_member(views, name))
         reported = {name: votes for view in views for name, votes in view.votes.items()}
         notes += [Text(f"{cluster.metadata.name}: {line}") for line in member_votes.lines(reported)]
-    problems = [
-        Text(
-            printable(
-                f"{c.metadata.name}: {condition.type} is {condition.status}: {condition.reason}: {condition.message}"
-            ),
-            "red",
-        )
-        for c in clusters
-        for condition in from_resource.abnormal_conditions(c)
-    ]
+        for condition in from_resource.abnormal_conditions(cluster):
+            text = f"{condition.type} is {condition.status}: {condition.reason}: {condition.message}"
+            problems.append(Text(printable(f"{cluster.metadata.name}: {text}"), "red"))
+
     # A terminal that is too short shows only the top
     return Group(*(Text(error, "red") for error in errors), *problems, groups, members, *notes)
 
@@ -64,16 +59,18 @@ def render(clusters: Sequence[VyosCluster], errors: Sequence[str] = (), selectio
 def _group(view: ReportedGroup) -> tuple[Text, ...]:
     record = view.record
     owner = view.owner
-    reported = record is not None and record.owner == owner
-    cells = [
-        str(record.epoch) if record else "",
-        (record.reason or "") if record and reported else "",
-        (record.since or "") if record and reported else "",
-        abridged(view.group().resources),
-    ]
+    epoch = str(record.epoch) if record else ""
+    reason = ""
+    since = ""
+    if record is not None and record.owner == owner:  # otherwise, the record describes a previous owner
+        reason = record.reason or ""
+        since = record.since or ""
+    cells = [epoch, reason, since, abridged(view.group().resources)]
+
     name = Text(f"{view.cluster.metadata.name}/{view.spec.name}")
     nobody = "unknown" if view.group().owner_is_unknown else "nobody"
-    return name, Text(printable(owner), "green") if owner else Text(nobody, "red"), *map(_plain, cells)
+    owner_cell = Text(printable(owner), "green") if owner else Text(nobody, "red")
+    return name, owner_cell, *map(_plain, cells)
 
 
 def _member(views: Sequence[ReportedGroup], name: str) -> tuple[Text, ...]:
@@ -83,7 +80,7 @@ def _member(views: Sequence[ReportedGroup], name: str) -> tuple[Text, ...]:
     states = " ".join(
         f"{view.spec.name}:{view.state(name)}" for view in groups if presence is Presence.HEARD and view.state(name)
     )
-    counts = [(entry and getattr(entry, field)) or "" for field in ("peers", "interfaces", "monitors")]
+    counts = [entry.peers or "", entry.interfaces or "", entry.monitors or ""] if entry else ["", "", ""]
     return (
         Text(groups[0].cluster.metadata.name),
         Text(name),

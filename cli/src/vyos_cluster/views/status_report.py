@@ -52,16 +52,20 @@ def _block(group: GroupSummary, *, named: bool) -> str:
     for member in group.members:
         role = group.role(member.name).title()
         lines += [f"  {role} {_named(group, member.name)}: {_member(group, phase, member)}", ""]
+
     lines += [f"  Monitor {address}: {_monitor(phase, reached)}" for address, reached in group.monitors.items()]
     lines += [f"  Check {check_title(name)}: {_check(group, phase, name)}" for name in group.checks]
-    lines += [f"  Uplink: {', '.join(group.uplinks) or 'no address'}"] if group.uplinks is not None else []
-    lines += [f"  Connections: {line}"] if (line := connection_sync.line(group)) else []
+    if group.uplinks is not None:
+        lines.append(f"  Uplink: {', '.join(group.uplinks) or 'no address'}")
+    if connections := connection_sync.line(group):
+        lines.append(f"  Connections: {connections}")
     lines += [f"  {line}" for line in member_votes.lines(group.votes)]
     lines += [
         f"  Fast takeover of {member}: {Arming.named(state)}"
         for member, state in group.fast_takeover.items()
         if state not in _NEEDS_NO_ACTION
     ]
+
     lines += ["", f"  Resources [{' '.join(group.resources)}]:", f"    {_resources(group, phase)}"]
     lines += [
         f"    {'wants' if group.lacks(kernel_object) else 'with'} {kernel_object}" for kernel_object in group.objects
@@ -169,7 +173,9 @@ def _check(group: GroupSummary, phase: Phase, name: str) -> str:
         return WAITING
     if check.passes is None:
         return "No standby reports a failure" if name in group.tested_by_standbys else UNKNOWN
-    return "Passes" if check.passes else f"Fails ({check.problem})" if check.problem else "Fails"
+    if check.passes:
+        return "Passes"
+    return f"Fails ({check.problem})" if check.problem else "Fails"
 
 
 def _resources(group: GroupSummary, phase: Phase) -> str:

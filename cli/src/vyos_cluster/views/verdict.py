@@ -41,6 +41,7 @@ def of_resources(groups: Sequence[GroupSummary], clusters: Iterable[VyosCluster]
         if not selected:
             continue
         unmet = {condition.type: condition for condition in cluster.status.conditions if condition.status != "True"}
+        # FailoverReady covers the whole cluster. It is quoted only if no selected group has a more precise reason.
         is_explained = any(map(_why_no_failover, selected))
         for group in selected:
             failover = _why_no_failover(group) or _takeover(group)
@@ -53,6 +54,7 @@ def of_resources(groups: Sequence[GroupSummary], clusters: Iterable[VyosCluster]
 
 
 def _line(group: GroupSummary, failover: str, remark: str) -> str:
+    """Return a group's verdict. `failover` and `remark` are clauses that follow the one about its owner."""
     owners = [member.name for member in group.members if member.state in OWNING and member.state != State.GIVING]
     if len(owners) > 1:
         clauses = [f"split brain: {' and '.join(owners)} each own the group", remark]
@@ -88,7 +90,8 @@ def _why_no_failover(group: GroupSummary) -> str:
     standbys = [member for member in group.members if member.name != group.owner]
     present = [member for member in standbys if not _why_away(member)]
     if not present:
-        return f"no standby could take over: {', '.join(f'{member.name} {_why_away(member)}' for member in standbys)}"
+        absences = ", ".join(f"{member.name} {_why_away(member)}" for member in standbys)
+        return f"no standby could take over: {absences}"
     in_service = (member for member in group.members if member.name == group.owner or member in present)
     dangers = [problem for problem in _problems(in_service) if problem.endangers_failover]
     if dangers:
@@ -132,6 +135,7 @@ def _problems(members: Iterable[MemberSummary]) -> list[Problem]:
 
 
 def _messages(groups: Sequence[GroupSummary]) -> Iterator[str]:
+    """Yield the messages of the members' problems, beginning with those that affect clients now."""
     faults = [fault for group in groups for fault in _faults(group)]
     reported = _problems(member for group in groups for member in group.members)
     for problem in sorted(reported, key=lambda problem: problem not in faults):
@@ -155,5 +159,6 @@ def _messages_with_conditions(groups: Sequence[GroupSummary], cluster: VyosClust
 def _text(verdicts: Sequence[str], messages: Iterable[str]) -> str:
     lines = [*verdicts, ""] if verdicts else []
     if distinct := list(dict.fromkeys(message.removesuffix(".") for message in messages)):
-        lines += [f"  Problem: {distinct[0]}", *(f"    also: {message}" for message in distinct[1:]), ""]
+        first, *others = distinct
+        lines += [f"  Problem: {first}", *(f"    also: {message}" for message in others), ""]
     return "".join(f"{line}\n" for line in lines)
