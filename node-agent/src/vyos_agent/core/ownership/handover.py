@@ -1,13 +1,31 @@
 """A planned move of a group: make before break, in steps that every frame repeats (docs/protocol.md, section 12).
 
-    owner                              target
-    ASK  ->                            READY or REFUSE; until it is ready, PREPARING
-    stops services, shortens lifetimes to 1 s
-    GO   ->                            claims the next epoch, adds the addresses, reports them, announces them
-    removes the addresses 20 ms after that report
+If the owner just released the group, clients would have no router until another member had added the addresses. So
+the owner keeps them until its *target* has them, too, and for a moment both reply:
 
-`PlannedMove` is the owner's side. The target keeps no state before its claim: it answers the owner's newest frame. The
-states of the group are in `states`.
+                  owner                                    target
+    asked_ms      sends ASK                            ->
+                                                       <-  READY or REFUSE; until it is ready, PREPARING
+    given_ms      stops services, sets lifetimes of 1 s
+    go_ms         sends GO                             ->
+    claimed_ms                                         <-  claims the next epoch, and begins to add the addresses
+    taken_ms                                           <-  READY again: holds the addresses, and announces them
+    20 ms later   removes the addresses
+
+These signals are fields of the heartbeat frames, and any step can fail:
+
+* A frame is lost. The next one repeats the signal.
+* A reply belongs to an earlier move. So it counts only if its frame acknowledges the request (`ack_floor`).
+* The target refuses or falls silent before GO. The owner cancels the move, and has never stopped holding the addresses.
+* The owner is killed after GO. The short lifetimes limit the time for which both members hold the addresses.
+* GO is delayed, and arrives after the owner has taken the group back. So GO expires after the *handover timeout* V
+  (`go_is_fresh`), and the owner waits for a frame that proves that it has expired unused (`PlannedMove.not_taken`).
+
+A move is *hard* if the owner must give the group up, for example because it shuts down. Any standby will then do. In
+a *soft* move, such as a failback, the owner keeps the group unless a target is ready.
+
+`move_policy` decides when to move, and `guards` takes the steps. `PlannedMove` is the owner's side, and records the
+times above. The target keeps no state before its claim: it replies to the owner's newest frame.
 """
 
 from __future__ import annotations
@@ -41,7 +59,8 @@ GO_DELAY_MS = 20
 """How long the owner waits before it sends GO, so that the kernel has shortened the addresses' lifetimes."""
 
 ADDRESSES_PER_STEP = 64
-"""Each so many addresses of a group add one period to the times in which a busy kernel must add them ([HAND-22])."""
+"""A large group takes longer to add. Its timeouts double at this many addresses, triple at twice as many, and so on
+([HAND-22])."""
 
 ALWAYS_RELEASED = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.CHECK_FAILED})
 """Reasons for which an owner releases the group even if no member can take it. A check that only demotes the owner
@@ -59,11 +78,13 @@ CAUSES = {
     Reason.CHECK_FAILED: Cause.CHECK_FAILED,
     Reason.PORT_FAILED: Cause.PORT_FAILED,
 }
+"""How a frame states the owner's reason for a move."""
 _REASONS = {cause: reason for reason, cause in CAUSES.items()} | {
     Cause.LEAVING: Reason.PEER_LEFT,
     Cause.REMOVED: Reason.PEER_RELEASED,
     Cause.OVERRIDE: Reason.HANDOVER_REQUESTED,
 }
+"""The reason that the target reports for each cause."""
 _HARD_REASONS = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.SERVICE_FAILED})
 """Reasons for which an owner hands over to any standby, even one that is unhealthy or not ready."""
 
@@ -122,7 +143,8 @@ class PlannedMove:
     given_ms: int | None = None
     """When the target replied READY. Since then this member stops its services and shortens the lifetimes."""
     go_ms: int | None = None
-    proof: int | None = None
+    """When this member began to send GO. From then on, the target may own the group."""
+    timeout_floor: int | None = None
     """This node's sequence number when GO timed out. A target that acknowledges a later frame can no longer claim."""
     claimed_ms: int | None = None
     """When the target's claim was heard. It owns the group, and its kernel adds the addresses."""
@@ -170,7 +192,9 @@ class PlannedMove:
         After the timeout, a failback is cancelled and other moves proceed. A user's request does not wait, because the
         daemon has already waited for the entries.
         """
-        if self.reason is not Reason.HANDOVER_REQUESTED and self.await_preparation(target, now) is Handover.PREPARING:
+        if self.reason is Reason.HANDOVER_REQUESTED:
+            return Handover.READY
+        if self.await_preparation(target, now) is Handover.PREPARING:
             return Handover.PREPARING
         return Handover.REFUSE if self.reason is Reason.FAILBACK else Handover.READY
 
@@ -180,34 +204,44 @@ class PlannedMove:
         self.ack_floor = snap.node.sent.newest
 
     def track_claim(self, epoch: int, snap: GroupSnapshot) -> bool:
-        """Whether the target claims the group with a higher epoch than this owner's.
+        """Record the target's progress. Returns whether it claims the group with a higher epoch than this owner's.
 
         The target replies READY again when its kernel holds the addresses. Until then, this member keeps them, because
         otherwise no member would hold them. Without that reply, the wait ends after `adding_ms`.
         """
-        claims = any(c.owner == self.target and c.epoch > epoch for c in snap.view.claims)
-        if claims and self.claimed_ms is None:
+        if not any(claim.owner == self.target and claim.epoch > epoch for claim in snap.view.claims):
+            return False
+        if self.claimed_ms is None:
             self.claimed_ms = snap.now
-        target = snap.view.direct(self.target)
-        entry = target.entry if target is not None else None
-        # A target that no longer hears this member, or that has begun its own move, reports only `ready`.
-        here = entry is not None and entry.state in OWNING and (entry.ready or entry.handover is Handover.READY)
-        over = self.claimed_ms is not None and snap.now >= self.claimed_ms + self.adding_ms
-        if self.taken_ms is None and claims and (here or over):
+        is_overdue = snap.now >= self.claimed_ms + self.adding_ms
+        if self.taken_ms is None and (self._target_holds_addresses(snap) or is_overdue):
             self.taken_ms = snap.now
-        return claims
+        return True
+
+    def _target_holds_addresses(self, snap: GroupSnapshot) -> bool:
+        target = snap.view.direct(self.target)
+        if target is None or target.entry.state not in OWNING:
+            return False
+        # A target that no longer hears this member, or that has begun its own move, reports only `ready`.
+        return target.entry.ready or target.entry.handover is Handover.READY
 
     def not_taken(self, target: Standing | None, snap: GroupSnapshot) -> bool:
         """Whether the handover failed after GO: the target is gone, declines, has released the group, or timed out.
 
-        The timeout counts only if the target is still heard, because otherwise its claim may have been lost.
+        Call it only while no claim of the target is heard. The timeout alone proves nothing, because the frames with
+        the claim may have been lost. The target must acknowledge a frame from after the timeout, and still not claim.
         """
         assert self.go_ms is not None
-        if target is None or self.claimed_ms is not None or self.reply(target, snap.node.me) is Handover.REFUSE:
+        has_released = self.claimed_ms is not None
+        if target is None or has_released or self.reply(target, snap.node.me) is Handover.REFUSE:
             return True
-        if self.proof is None and snap.now >= self.go_ms + self.timeout_ms:
-            self.proof = snap.node.sent.newest
-        return self.proof is not None and target.entry.state not in OWNING and target.peer.acked > self.proof
+        if self.timeout_floor is None and snap.now >= self.go_ms + self.timeout_ms:
+            self.timeout_floor = snap.node.sent.newest
+        return (
+            self.timeout_floor is not None
+            and target.entry.state not in OWNING
+            and target.peer.acked > self.timeout_floor
+        )
 
     def due_ms(self) -> tuple[int, ...]:
         """When the next step is due if no event comes before."""
@@ -227,9 +261,17 @@ def begin(group: Group, snap: GroupSnapshot, reason: Reason, target: MemberId) -
     wait_ms = timeout_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
     reply_ms = min(wait_ms, LEAVING_REPLY_MS) if reason is Reason.LEAVING else wait_ms
     hard = reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
-    adding_ms = 2 * wait_ms * slowdown(group)
-    overlap_ms = OVERLAP_MS * slowdown(group)
-    return PlannedMove(target, reason, hard, wait_ms, reply_ms, adding_ms, overlap_ms, snap.now, snap.node.sent.newest)
+    return PlannedMove(
+        target=target,
+        reason=reason,
+        hard=hard,
+        timeout_ms=wait_ms,
+        reply_ms=reply_ms,
+        adding_ms=2 * wait_ms * slowdown(group),  # twice the target's own limit, so that the target gives up first
+        overlap_ms=OVERLAP_MS * slowdown(group),
+        asked_ms=snap.now,
+        ack_floor=snap.node.sent.newest,
+    )
 
 
 # -- the owner's choice of a target
@@ -245,12 +287,19 @@ def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> li
     ]
     if not hard:
         return _preferred([s.candidate for s in offering if is_ready(s, snap)], snap)
-    # A member with a newer configuration than this node knows better whether it belongs to the group.
-    ready = [s.candidate for s in offering if _could_take(s) and s.peer.generation >= snap.node.config.generation]
-    standby = [s for s in offering if s.entry.state is State.STANDBY and s.candidate not in ready]
-    willing = [s.candidate for s in standby if s.entry.candidate]
-    unwilling = [s.candidate for s in standby if not s.entry.candidate]
-    return [c for tier in (ready, willing, unwilling) for c in _preferred(tier, snap)]
+
+    ready = []
+    willing = []
+    unwilling = []
+    for s in offering:
+        # A member with a newer configuration than this node knows better whether it belongs to the group.
+        if _could_take(s) and s.peer.generation >= snap.node.config.generation:
+            ready.append(s.candidate)
+        elif s.entry.state is State.STANDBY and s.entry.candidate:
+            willing.append(s.candidate)
+        elif s.entry.state is State.STANDBY:
+            unwilling.append(s.candidate)
+    return _preferred(ready, snap) + _preferred(willing, snap) + _preferred(unwilling, snap)
 
 
 def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
@@ -324,7 +373,7 @@ def _ranked(candidates: list[ranking.Candidate]) -> list[ranking.Candidate]:
     return sorted(candidates, key=lambda c: (ranking.position(candidates, c), c.rank, c.member))
 
 
-# -- the target's answer
+# -- the target's reply
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -336,6 +385,7 @@ class AcceptedHandover:
 
     giver: MemberId
     until_ms: int
+    """When the handover counts as over, even if the giver still claims the group."""
     add_by_ms: int
     """When the kernel must hold the addresses. After that this member releases the group, and the giver keeps it."""
     hard_wait_until_ms: int
@@ -345,7 +395,12 @@ class AcceptedHandover:
 def accept(group: Group, snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:
     """Return the deadlines of a handover that this member accepts now."""
     wait_ms = timeout_ms(snap.node.config.keepalive_ms, giver.peer.keepalive_ms) * slowdown(group)
-    return AcceptedHandover(giver.peer.id, snap.now + 2 * wait_ms, snap.now + wait_ms, snap.now + TIMEOUT_MIN_MS)
+    return AcceptedHandover(
+        giver=giver.peer.id,
+        until_ms=snap.now + 2 * wait_ms,
+        add_by_ms=snap.now + wait_ms,
+        hard_wait_until_ms=snap.now + TIMEOUT_MIN_MS,
+    )
 
 
 def asker(snap: GroupSnapshot) -> Standing | None:

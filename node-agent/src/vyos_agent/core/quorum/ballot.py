@@ -1,4 +1,9 @@
-"""This member's vote in one group. A member supports one claim at a time."""
+"""This member's vote in one group. A member supports one claim at a time.
+
+A claimant holds addresses on the strength of a vote, so the voter cannot simply switch to a stronger claim. The vote
+*binds* it until the claimant has released the group, has passed it on with GO in a handover, or has been silent for
+its dead interval ([QUORUM-3]). `quorum_rule` has an example.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +26,7 @@ class Ballot:
         """The claim that this member supports, and states in its frames; None if it supports none."""
         self._group = group
         self._peer: Peer | None = None
+        """The claimant that got the last vote."""
 
     def binds(self, now: int) -> bool:
         """Whether the last vote still forbids this member to vote for another claim, or to claim ([QUORUM-3]).
@@ -52,21 +58,18 @@ class Ballot:
 
         `successor` is the target of this member's handover. If it is set, only the target's claim can be supported.
         """
-        claims = {
-            member: Claim(member, standing.entry.epoch, standing.entry.rank)
-            for member, standing in snap.view.standings.items()
-            if standing.entry.state in OWNING and member in snap.node.names and successor in (None, member)
-            if snap.now < self._end_ms(standing.peer)  # skip the outdated entry of a peer that only others hear
-        }
+        claims = self._heard_claims(snap, successor)
         bound = self._peer if self.binds(snap.now) else None
+        chosen: Claim | None
         if bound is not None:
-            given = bound.groups.get(self._group)
-            gives = given is not None and given.handover is Handover.GO and given.target in claims
-            chosen = claims.get(given.target if gives and given is not None else bound.id, self.claim)
+            target = self._given_to()
+            chosen = claims[target] if target in claims else claims.get(bound.id, self.claim)
         else:
-            holding = [c for c in claims.values() if snap.view.standings[c.owner].entry.ready]
+            # A claimant that holds the addresses has a quorum already, and must not lose it to one that does not.
+            holding = [claim for claim in claims.values() if snap.view.standings[claim.owner].entry.ready]
             chosen = strongest(holding or claims.values())
         self.claim = chosen
+
         standing = snap.view.standings.get(chosen.owner) if chosen is not None else None
         if standing is not None:
             self._peer = standing.peer
@@ -75,7 +78,23 @@ class Ballot:
 
     def keep(self, snap: GroupSnapshot) -> None:
         """Support this member's own claim, as soon as no earlier vote binds it."""
-        given = self._peer.groups.get(self._group) if self._peer is not None else None
-        taken = given is not None and given.handover is Handover.GO and given.target == snap.node.me
-        if taken or not self.binds(snap.now):
-            self.claim = self._peer = None
+        if self._given_to() == snap.node.me or not self.binds(snap.now):
+            self.claim = None
+            self._peer = None
+
+    def _heard_claims(self, snap: GroupSnapshot, successor: MemberId | None) -> dict[MemberId, Claim]:
+        """Return the claims for which this member could vote, by claimant."""
+        claims = {}
+        for member, standing in snap.view.standings.items():
+            if standing.entry.state not in OWNING or member not in snap.node.names:
+                continue
+            if successor is not None and member != successor:
+                continue
+            if snap.now < self._end_ms(standing.peer):  # skip the outdated entry of a peer that only others hear
+                claims[member] = Claim(member, standing.entry.epoch, standing.entry.rank)
+        return claims
+
+    def _given_to(self) -> MemberId | None:
+        """Return the member to which the supported claimant sends GO, if any. The vote may follow the group there."""
+        entry = self._peer.groups.get(self._group) if self._peer is not None else None
+        return entry.target if entry is not None and entry.handover is Handover.GO else None

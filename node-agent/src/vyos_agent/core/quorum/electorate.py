@@ -24,10 +24,17 @@ class Electorate:
         return votes_needed(len(self.members), witness=self.witness)
 
     def until_ms(self, votes_ms: Mapping[MemberId, int], witness_ms: int) -> int:
-        """Return when the quorum ends, given the expiry times of the votes; 0 if there is no quorum."""
+        """Return when the quorum ends, given the expiry times of the votes; 0 if there is no quorum.
+
+        For example, three votes expire at 900, 700 and 400, and two are needed. The quorum ends at 700.
+        """
         ends = [votes_ms.get(member, 0) for member in self.members]
-        ends += [witness_ms] if self.witness else []
-        return sorted(ends, reverse=True)[self.needed - 1] if len(ends) >= self.needed else 0
+        if self.witness:
+            ends.append(witness_ms)
+        if len(ends) < self.needed:
+            return 0
+        ends.sort(reverse=True)
+        return ends[self.needed - 1]
 
 
 def electorate(config: Config) -> Electorate | None:

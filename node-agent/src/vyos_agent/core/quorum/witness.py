@@ -1,11 +1,15 @@
 """Request the vote of the Kubernetes API, and track when a granted vote expires.
 
+This vote, the *grant*, breaks the tie when a partition splits the members in half. It is a Lease that one member holds
+at a time. `QuorumRule` decides when it is needed.
+
 The reply comes through kube-sync. A grant starts when the request was sent, so that no clocks are compared.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import math
 
 from vyos_agent.core.effects import AskWitness
 from vyos_agent.core.events import WitnessAnswered
@@ -15,6 +19,8 @@ from vyos_api.states_and_reasons import WitnessAnswer, WitnessState
 
 GRANT_MIN_MS = 10_000
 """The shortest time for which the vote is granted. Each renewal is a write to the API server."""
+RENEWALS_PER_GRANT = 3
+"""How often a grant is requested again within its duration ([QUORUM-10])."""
 RETRY_MS = 1_000
 """How long to wait before the next request if the vote was not granted."""
 _STATES = {
@@ -26,7 +32,7 @@ _STATES = {
 
 def grant_ms(dead_ms: int) -> int:
     """Return W, the time for which the vote is granted, in whole seconds ([QUORUM-9])."""
-    return max(GRANT_MIN_MS, -(-dead_ms // 1_000) * 1_000)
+    return max(GRANT_MIN_MS, math.ceil(dead_ms / 1_000) * 1_000)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -54,13 +60,12 @@ class WitnessVote:
         """Return the next request, if it is due. Called while the vote is needed."""
         if now < self._next_ms:
             return None
-        self._count += 1
-        w_ms = grant_ms(config.dead_ms)
-        self._question = WitnessRequest(f"{self._incarnation:016x}-{self._count}", now, w_ms)
-        self._next_ms = now + w_ms // 3
+        duration_ms = grant_ms(config.dead_ms)
+        self._question = WitnessRequest(self._next_id(), now, duration_ms)
+        self._next_ms = now + duration_ms // RENEWALS_PER_GRANT
         if now >= self.until_ms:
             self.state = WitnessState.ASKED
-        return AskWitness(self._question.request, w_ms, config.generation)
+        return AskWitness(self._question.request, duration_ms, config.generation)
 
     def answered(self, event: WitnessAnswered, now: int) -> None:
         """Record the witness's reply. Replies to older requests are ignored, as they may have expired ([QUORUM-11])."""
@@ -69,6 +74,7 @@ class WitnessVote:
             return
         self._question = None
         if event.answer is WitnessAnswer.GRANTED:
+            # Another member's clock may run faster, so this one stops counting 1 % early.
             self.until_ms = question.asked_ms + question.grant_ms - question.grant_ms // VOTE_DRIFT
         else:
             self._next_ms = now + RETRY_MS
@@ -80,8 +86,12 @@ class WitnessVote:
         if not self.until_ms and self._question is None:
             return None
         self.void()
+        return AskWitness(self._next_id(), 0, generation)  # a duration of 0 gives the vote back
+
+    def _next_id(self) -> str:
+        """Return an id for a request that no earlier one had, even before a restart."""
         self._count += 1
-        return AskWitness(f"{self._incarnation:016x}-{self._count}", 0, generation)
+        return f"{self._incarnation:016x}-{self._count}"
 
     def rest(self) -> None:
         """Mark the witness as unused, because its vote would make no difference now. A grant expires by itself."""
