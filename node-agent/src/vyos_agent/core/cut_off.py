@@ -1,13 +1,30 @@
 """A member that hears neither a peer nor a neighbor must not take the clients from one that does.
 
-It cannot know whether its port is deaf, or it is the sole survivor on an idle LAN. So it claims as usual, and the
-other members overrule it ([PORT-7] to [PORT-9]).
+Such a member is *cut off*. It cannot know whether its port is deaf, or it is the sole survivor on an idle LAN. So it
+claims as usual, and says in its frames that it is cut off. The other members must limit the harm ([PORT-7] to
+[PORT-9]). How they do that depends on whether those frames reach them.
 
-If no heartbeat gets through, only ARP on the other ports can show it that the group has an owner. Any host there can
-forge that, so it counts only for the port on which it arrives. For example, the standby's LAN port falls silent. The
-owner misses it, and announces the public address on the uplink every 3 s. The standby claims the group, but *cedes*
-the uplink, and its gateway address reaches nobody. Had a host on the uplink forged these announcements after the
-owner's death, the LAN would still have its gateway.
+If the port still sends, the member's announcements draw the clients to a port that receives nothing. A member to which
+the neighbors reply *overrules* it: it ignores the claim, and *answers* each announcement with its own, which draws the
+clients back. If the cut-off member was the owner, a standby *replaces* it.
+
+If no heartbeat gets through, the member would still take the addresses on its other ports. Only ARP on those ports can
+show it that the group has an owner. For example, the LAN port of the standby r2 falls silent:
+
+    2.25 keepalives   Each member misses the other, so both are *alone*. They ask their neighbors on the LAN.
+    soon after        r2 gets no replies, so it is cut off. r1 gets some, and announces the public address on the
+                      uplink at least every 3 s: a *beacon*.
+    dead interval     r2 claims the group, but *cedes* the uplink: it adds no address there. Its gateway address
+                      reaches nobody, so r1 goes on serving the clients.
+
+Any host can forge a beacon, so it counts only for the port on which it arrives. Had a host on the uplink forged them
+after r1's death, the LAN would still have its gateway. Beacons on two ports *hold back* the whole group: r2 then does
+not claim it at all.
+
+A beacon is an ordinary announcement. An owner that may itself be the deaf one must therefore not repeat its
+announcements on those ports (`muted`). They could hold back a better peer, and keep the group where it serves nobody.
+
+`Node` calls `update` after `Ports` has reviewed the ports. The election reads the result in `view`.
 """
 
 from __future__ import annotations
@@ -33,12 +50,67 @@ HOLD_BACK_PORTS = 2
 """Announcements on so many ports hold the whole group back. An owner could not repeat them on each of 100 VLANs."""
 REPLACE_MS = 2_000
 """For how long an owner must be cut off before a standby takes over. Four more rounds rule out lost replies."""
-ANSWER_DELAY_MS, ANSWER_GAP_MS = 5, 150
-"""An answer must follow both ARP packets of an announcement, but come before the next one, by default after 200 ms."""
+ANSWER_DELAY_MS = 5
+"""How long an answer waits, so that it follows both ARP packets of an announcement."""
+ANSWER_GAP_MS = 150
+"""The shortest time between two answers. Each must come before the next announcement, by default after 200 ms."""
 PROMPT_ANSWERS = 8
 """So many answers cover a claim and its first repeats. Further ones wait for the budget: their cause may be forged."""
 SAME_LAN_MS = 60_000
 """How long an announcement shows that a missing peer is on this LAN. The default of `announcements.refresh`."""
+
+
+class _Answers:
+    """The announcements that draw the clients back from an overruled peer ([PORT-8]).
+
+    Without them, a standby that sends but does not receive would keep the clients until their ARP entries are renewed.
+    """
+
+    def __init__(self) -> None:
+        self.sent = 0
+        """The number of answers since a peer was first overruled."""
+        self._addresses: set[Address] = set()
+        self._at_ms = FOREVER_AGO
+
+    @property
+    def due_ms(self) -> int:
+        return self._at_ms if self._addresses else NEVER_MS
+
+    def schedule(self, address: Address, now: int) -> None:
+        if not self._addresses:
+            self._at_ms = max(now + ANSWER_DELAY_MS, self._at_ms + ANSWER_GAP_MS)
+        self._addresses.add(address)
+
+    def take(self, served: Collection[Address], now: int) -> Announce | AnnounceAgain | None:
+        """Return the answer that is due for any of the addresses that this member serves."""
+        if now < self.due_ms:
+            return None
+        addresses = tuple(address for address in served if address in self._addresses)
+        self._addresses.clear()
+        if not addresses:
+            return None
+        self.sent += 1
+        return Announce(addresses) if self.sent <= PROMPT_ANSWERS else AnnounceAgain(addresses)
+
+
+class _BeaconTimer:
+    """When beacons are due: at once, then after 0.5 s, 1 s and 2 s, and then every 3 s."""
+
+    def __init__(self) -> None:
+        self.due_ms = NEVER_MS
+        self._gap_ms = ROUND_MS
+
+    def keep_running(self, now: int) -> None:
+        if self.due_ms == NEVER_MS:
+            self.due_ms = now
+
+    def stop(self) -> None:
+        self.due_ms = NEVER_MS
+        self._gap_ms = ROUND_MS
+
+    def schedule_next(self, now: int) -> None:
+        self.due_ms = now + self._gap_ms
+        self._gap_ms = min(2 * self._gap_ms, SLOW_ROUND_MS)
 
 
 class CutOff:
@@ -49,18 +121,30 @@ class CutOff:
         self.view = CutOffView()
         self._ports = ports
         self._health = health
-        self._is_connected = self._is_pending = self._may_be_deaf = False
-        self._cut_off_until_ms = self._same_lan_until_ms = 0
-        self._overruled_since_ms: dict[MemberId, int] = {}
+
+        # What this member knows about its own heartbeat LANs.
+        self._may_be_deaf = False
+        """Whether it hears no peer, so that the fault may be its own."""
+        self._is_connected = False
+        """Whether a neighbor replies on one of them."""
+        self._is_pending = False
+        """Whether it is too early to tell if one of them is deaf."""
+        self._cut_off_until_ms = 0
+        """NEVER_MS while the fault lasts. After a repair, the member stays cut off until frames settle the claims."""
+
+        # While this member is cut off.
         self._announced_ms: dict[tuple[str, str | None], int] = {}
         """When a peer last announced an address while this member was alone, by group and interface."""
         self._ceded_ms: dict[str, int] = {}
         """When this member last ceded a port, by group. Adding its addresses again counts as a takeover."""
-        self._answers: set[Address] = set()
-        self._answer_ms = FOREVER_AGO
-        self._answered = 0
-        self._beacon_ms = NEVER_MS
-        self._beacon_gap_ms = ROUND_MS
+
+        # While a peer is cut off, or may be.
+        self._overruled_since_ms: dict[MemberId, int] = {}
+        self._answers = _Answers()
+        self._beacon_timer = _BeaconTimer()
+        self._same_lan_until_ms = 0
+        """Until when no beacons are sent, because a peer that does not say that it is cut off has announced an address
+        on a heartbeat LAN. Its port there is not silent."""
 
     @property
     def listens(self) -> bool:
@@ -76,48 +160,50 @@ class CutOff:
         self._is_connected = any(survey and survey.is_connected for survey in surveys)
         self._is_pending = any(survey is None or survey.is_pending for survey in surveys)
         self._may_be_deaf = bool(lans) and ports.alone
-        if ports.alone:
-            is_deaf = bool(lans) and all(survey and survey.is_deaf for survey in surveys)
-            if is_deaf or self._is_mute(config, now):
-                self._cut_off_until_ms = NEVER_MS
-            elif self.view.ceded:  # after a repair, a neighbor may be heard before the owner's next frame
-                next_frame_ms = now + int(LATE_KEEPALIVES * config.keepalive_ms)
-                self._cut_off_until_ms = min(self._cut_off_until_ms, next_frame_ms)
-            else:
-                self._cut_off_until_ms = 0
-        else:
-            # The first frames after the repair settle the claims, so they must still have the flag.
-            self._cut_off_until_ms = min(self._cut_off_until_ms, now + config.keepalive_ms)
+        is_deaf = self._may_be_deaf and all(survey and survey.is_deaf for survey in surveys)
+        self._cut_off_until_ms = self._cut_off_end_ms(config, now, is_deaf=is_deaf)
         self.is_cut_off = now < self._cut_off_until_ms
+
         if not ports.alone:
             self._forget_announcements(machines)
         held_back, ceded = self._left_to_peers(machines if self.is_cut_off else (), now)
+
         overruled = self._cut_off_peers(config, now) if self._is_connected and not self.is_cut_off else []
         self._overruled_since_ms = {peer.id: self._overruled_since_ms.get(peer.id, now) for peer in overruled}
         if not overruled:
-            self._answered = 0
+            self._answers.sent = 0
         self.view = CutOffView(
             overruled=frozenset(self._overruled_since_ms),
             replaced=frozenset(peer for peer, at_ms in self._overruled_since_ms.items() if now >= at_ms + REPLACE_MS),
             held_back=held_back,
             ceded=ceded,
         )
-        is_unheard = bool(ports.missing) or any(map(_is_alone, ports.heard))
-        if not (lans and is_unheard) or now < self._same_lan_until_ms:
-            self._beacon_ms = NEVER_MS
-            self._beacon_gap_ms = ROUND_MS
-        elif self._beacon_ms == NEVER_MS:
-            self._beacon_ms = now
+
+        is_unheard = bool(ports.missing) or any(map(_is_alone, ports.heard))  # a peer may not hear this member
+        if lans and is_unheard and now >= self._same_lan_until_ms:
+            self._beacon_timer.keep_running(now)
+        else:
+            self._beacon_timer.stop()
         return (self.is_cut_off, self.view) != before
+
+    def _cut_off_end_ms(self, config: Config, now: int, *, is_deaf: bool) -> int:
+        """Return until when this member is cut off ([PORT-7]). `is_deaf` means that no heartbeat LAN receives."""
+        if not self._ports.alone:
+            # The first frames after the repair settle the claims, so they must still have the flag.
+            return min(self._cut_off_until_ms, now + config.keepalive_ms)
+        if is_deaf or self._cannot_send(config, now):
+            return NEVER_MS
+        if self.view.ceded:  # after a repair, a neighbor may be heard before the owner's next frame
+            next_frame_ms = now + int(LATE_KEEPALIVES * config.keepalive_ms)
+            return min(self._cut_off_until_ms, next_frame_ms)
+        return 0
 
     def record(self, event: AddressUsed, config: Config, now: int) -> None:
         """Process a request or an announcement from a shared address. Only those of other members count."""
         address = event.address
         senders = self.senders(event.address, event.mac)
         if senders & self.view.overruled:
-            if not self._answers:
-                self._answer_ms = max(now + ANSWER_DELAY_MS, self._answer_ms + ANSWER_GAP_MS)
-            self._answers.add(address)
+            self._answers.schedule(address, now)
         elif senders and event.is_announcement:  # other requests may come from the kernel of a dead daemon
             if address.interface not in config.interfaces:
                 self._announced_ms[config.group_of(address), address.interface] = now
@@ -134,8 +220,11 @@ class CutOff:
         """Return the addresses whose repeats and refreshes would hold back a peer that may be better ([PORT-9])."""
         if not self._may_be_deaf:
             return set()
-        unsure = (machine for machine in machines if not self._may_hold_back_peers(machine))
-        return {address for m in unsure for address in m.announced if address.interface not in config.interfaces}
+        muted: set[Address] = set()
+        for machine in machines:
+            if not self._may_hold_back_peers(machine):
+                muted.update(address for address in machine.announced if address.interface not in config.interfaces)
+        return muted
 
     def serves_lan(self, served: Iterable[Address]) -> bool:
         """Whether one of these addresses is on a heartbeat LAN, and the neighbors reply while a peer is missing."""
@@ -148,29 +237,26 @@ class CutOff:
     def announcements(
         self, machines: Iterable[GroupMachine], served: Collection[Address], config: Config, now: int
     ) -> Iterator[Announce | AnnounceAgain]:
-        """Yield the answers to a cut-off member, and the announcements that show it that a group has an owner."""
-        if self._answers and now >= self._answer_ms:
-            if answers := tuple(address for address in served if address in self._answers):
-                self._answered += 1
-                yield Announce(answers) if self._answered <= PROMPT_ANSWERS else AnnounceAgain(answers)
-            self._answers.clear()
+        """Yield the answers to a cut-off member, and the beacons that show it that a group has an owner."""
+        if (answer := self._answers.take(served, now)) is not None:
+            yield answer
+
         beacons: list[Address] = []
-        imminent: list[Address] = []
+        imminent: list[Address] = []  # about to be announced anyway
         for machine in filter(self._may_hold_back_peers, machines):
             usable = [address for address in machine.announced if address in served]
             elsewhere = [a for a in usable if a.interface not in config.interfaces and self._health.up(a.interface)]
             beacons += first_on_each_port(elsewhere)[:HOLD_BACK_PORTS]
             if machine.announcements.is_imminent(now):
                 imminent += usable
-        if beacons and now >= self._beacon_ms:
-            self._beacon_ms = now + self._beacon_gap_ms
-            self._beacon_gap_ms = min(2 * self._beacon_gap_ms, SLOW_ROUND_MS)
+        if beacons and now >= self._beacon_timer.due_ms:
+            self._beacon_timer.schedule_next(now)
             if needed := tuple(address for address in beacons if address not in imminent):
                 yield AnnounceAgain(needed)
 
     def due_ms(self) -> list[int]:
         """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""
-        return [self._beacon_ms, self._answer_ms if self._answers else NEVER_MS]
+        return [self._beacon_timer.due_ms, self._answers.due_ms]
 
     def _forget_announcements(self, machines: Iterable[GroupMachine]) -> None:
         """Let the frames decide again. An owner goes on ceding until they have, or it would draw the traffic."""
@@ -180,7 +266,7 @@ class CutOff:
         }
         self._ceded_ms.clear()
 
-    def _is_mute(self, config: Config, now: int) -> bool:
+    def _cannot_send(self, config: Config, now: int) -> bool:
         """Whether a restarted peer's frames arrive, but neither it nor a neighbor replies to this member."""
         if not self._may_be_deaf or self._is_connected or self._is_pending:
             return False
@@ -191,7 +277,7 @@ class CutOff:
         """Return the groups that are held back as a whole, and the addresses that are ceded."""
         held_back: set[str] = set()
         ceded: set[Address] = set()
-        # An owner of 0.3 announces on one port only, and relies on that for all others.
+        # An owner with version 0.3 announces on one port only, and relies on that for all others.
         is_beside_0_3 = any(peer.was_alive and not peer.knows_trust_order for peer in self._ports.missing)
         for machine in machines:
             addresses = [address for address in machine.group.addresses if self._is_announced(machine, address, now)]
@@ -220,12 +306,17 @@ class CutOff:
         return is_takeover and machine.since_ms > at_ms
 
     def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
-        """Whether this owner reaches the LAN. If no member does, the one that has just taken over stays."""
+        """Whether this owner may send beacons, because it reaches a neighbor, or a peer that is not alone.
+
+        On an idle LAN, no member does. Then the one that has just taken over stays.
+        """
+        if self._is_connected or not all(map(_is_alone, self._ports.heard)):
+            return True
         took_over = self._took_over_since(machine, self._ports.alone_since_ms)
         if machine.reason is Reason.FAST_TAKEOVER and self._is_pending:
             took_over = False  # it precedes the survey, which may yet show that the previous owner serves the clients
         has_carrier = any(map(self._health.up, self._ports.heartbeat_lans))
-        return self._is_connected or (took_over and has_carrier) or not all(map(_is_alone, self._ports.heard))
+        return took_over and has_carrier
 
     def _cut_off_peers(self, config: Config, now: int) -> list[Peer]:
         """Return the peers that say that they are cut off. One that has been deaf since its start is never verified."""
@@ -234,4 +325,5 @@ class CutOff:
 
 
 def _is_alone(peer: Peer) -> bool:
+    """Whether a peer says that it hears no member."""
     return peer.cut_off or any(port.doubt == Doubt.ALONE for port in peer.options.ports)

@@ -1,11 +1,28 @@
 """Whether this member forwards the traffic of one group, as its standbys observe it (docs/protocol.md, section 30).
 
+A router can send heartbeats and still forward nothing, for example without its NAT rule. So the standbys run the
+*forwarding checks* through the owner, as clients would, and state the results in their frames.
+
 Only an owner can be tested, and a failure does not show whether the owner or the provider is at fault. So each member
-remembers the results of its last ownership, and reports them in its `Health`. The ordinary ranking does the rest: a
+remembers the results of its last ownership, and states them in its `Health`. The ordinary ranking does the rest: a
 failing owner hands over to a member that has not been tried, and if there is none, to the member that last passed.
+For example, the provider fails while r1 is the owner:
+
+    r1 fails the checks        r2 has fewer `failures`, and gets the group.
+    r2 fails them, too         The failures are equal, but r2 is `not_last` to have passed. The group returns to r1.
+    every 10 minutes           r2's failures stop counting, so it is tried again.
+    r1 has passed for 30 s     The outage is over. Both had failed, so it was the provider, and r2 forgets its failure.
+
+Had r2 passed, the fault would be r1's. r1 would stay `suspect` after the outage, because `autoFailback` would
+otherwise move the group back and forth. A standby cannot prove that it works again, so it forgets a failure when there
+is a sign of a repair: an edit, a change of its settings, or the end of a fault that explains the failure (`_Cause`).
+
+Before each decision, `Groups` calls `record_cause` and then `update`.
 """
 
 from __future__ import annotations
+
+import dataclasses
 
 from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupView
@@ -21,6 +38,46 @@ RECOVERY_MS = 30_000
 """An outage ends once an owner has passed its checks for this long, so a flapping provider causes no more moves."""
 CAUSE_MS = 15_000
 """A fault of this member that is found this soon after a failed check is taken for its cause ([GATEWAY-5])."""
+
+
+@dataclasses.dataclass(slots=True)
+class _LastPass:
+    """The member that was last seen to pass. If all members fail, the group waits there for the provider."""
+
+    member: MemberId | None = None
+    is_current: bool = False
+    """Whether that pass is also the latest thing known about that member's forwarding. On a lossy LAN the checks have
+    no result, and an old pass would keep the group on a member that no longer forwards."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Outage:
+    """Which members have failed in the present outage, and when that ends for this standby ([GATEWAY-4])."""
+
+    was_tried: bool = False
+    """Whether this member has failed, and must not be tried again yet."""
+    also_failed: set[MemberId] = dataclasses.field(default_factory=set)
+    """The other owners that have failed. If one of them recovers, the provider was probably at fault."""
+    owner: MemberId | None = None
+    retry_ms: int = NEVER_MS
+    """When `owner` will have had the group for RETRY_MS."""
+    recovered_ms: int = NEVER_MS
+    """When `owner` will have passed for RECOVERY_MS; NEVER_MS while it does not pass."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Cause:
+    """A fault of this member, such as a broken port, that explains its failed checks.
+
+    A standby can see this fault end. Without that, it would stay blamed after the repair.
+    """
+
+    is_present: bool = False
+    found_by_ms: int = 0
+    """A fault that is found later is unrelated to the failed checks, so its end must not bring the group back."""
+    excused_until_ms: int = 0
+    """Until when failures are ignored after the fault has ended. A check needs several runs to pass again, and would
+    meanwhile blame a healthy member."""
 
 
 class Forwarding:
@@ -39,34 +96,26 @@ class Forwarding:
         """The results of this standby's forwarding checks through the owner."""
         self.gateway_health = GatewayHealth()
         self._circumstances: object = None
-        self._tried = False
-        """Whether this member has failed in the present outage, and must not be tried again yet."""
-        self._passed_last: MemberId | None = None
-        """The member that was last seen to pass."""
-        self._is_pass_current = False
-        """Whether that pass is also the latest thing known about that member's forwarding."""
-        self._has_cause = False
-        self._cause_by_ms = 0
-        self._excused_until_ms = 0
-        """Until when a failing verdict may be out of date, because a fault of this member has just ended."""
+        """The configuration and the number of repairs to which `failed` applies."""
         self._at_fault = False
-        """Whether another member has passed the forwarding checks that this member failed."""
-        self._also_failed: set[MemberId] = set()
-        """The other owners that have failed in the present outage."""
-        self._owner: MemberId | None = None
-        self._retry_ms = self._recovered_ms = NEVER_MS
+        """Whether another member has passed the checks that this member failed. Without this, the provider's next
+        outage would make a broken standby forget its failure."""
+        self._last_pass = _LastPass()
+        self._outage = _Outage()
+        self._cause = _Cause()
 
     def update(
         self, group: Group, state: State, claim: Claim, list_hash: int, view: GroupView, now: int, latest: GatewayHealth
     ) -> None:
-        """Bring all attributes up to date. `claim` and `list_hash` are this member's own."""
+        """Update all attributes. `claim` and `list_hash`, which identifies the checks, are this member's."""
         names = [check.name for check in group.forwarding_checks]
         circumstances = group.addresses, group.objects, group.forwarding_checks, latest.repairs
         if circumstances != self._circumstances:
             self._circumstances = circumstances
             self._forget()
+
         self.gateway_health = latest
-        is_excused = now < self._excused_until_ms
+        is_excused = now < self._cause.excused_until_ms
         self.verdict = _verdict(latest, names, is_excused=is_excused) if state is State.STANDBY else None
         if state in (State.OWNER, State.ASKING):
             self._as_owner(names, claim, list_hash, view, now)
@@ -74,12 +123,13 @@ class Forwarding:
             self._as_standby(view, now)
             self.results = {name: name not in self.failed for name in names}
             self.passes = False
-        failures = sum(result is False for result in self.results.values())
-        counted = failures if state in OWNING or self._tried else 0
-        has_passed_last = self._passed_last == claim.owner
+
+        failures = list(self.results.values()).count(False)
+        counted = failures if state in OWNING or self._outage.was_tried else 0
+        has_passed_last = self._last_pass.member == claim.owner
         damage = Damage.NONE
         # A passed check shows that a difference in the settings does not cut all clients off.
-        if latest.unfit and not (has_passed_last and self._is_pass_current):
+        if latest.unfit and not (has_passed_last and self._last_pass.is_current):
             damage = Damage.UNFIT
         elif self._is_outdone(view):
             damage = Damage.OUTDONE
@@ -92,94 +142,126 @@ class Forwarding:
         )
 
     def record_cause(self, group: Group, now: int, *, is_present: bool) -> None:
-        """Forget the failed checks when the fault that explains them has ended ([GATEWAY-5])."""
+        """Forget the failed checks when the fault that explains them has ended ([GATEWAY-5]).
+
+        `is_present` is whether this member has a broken or lossy port, or lacks NAT, IP forwarding or a next hop.
+        """
         if is_present:
-            self._has_cause |= not self.failed or now < self._cause_by_ms
-        elif self._has_cause:
-            self._has_cause = False
+            if not self.failed or now < self._cause.found_by_ms:
+                self._cause.is_present = True
+        elif self._cause.is_present:
+            self._cause.is_present = False
             self._forget()
             rises_ms = (check.rise * check.interval_ms + check.timeout_ms for check in group.forwarding_checks)
-            self._excused_until_ms = now + max(rises_ms, default=0)
+            self._cause.excused_until_ms = now + max(rises_ms, default=0)
 
     def due_ms(self) -> tuple[int, ...]:
         """When to call `update` again if no event comes before."""
-        if self.failed or self._also_failed:
-            return self._excused_until_ms, self._retry_ms, self._recovered_ms
-        return (self._excused_until_ms,)
+        if self.failed or self._outage.also_failed:
+            return self._cause.excused_until_ms, self._outage.retry_ms, self._outage.recovered_ms
+        return (self._cause.excused_until_ms,)
 
     def _is_outdone(self, view: GroupView) -> bool:
-        """Whether this member has got the group because of another's ports, and then served the clients worse."""
-        other = view.standings.get(self._passed_last) if self.failed and self._passed_last is not None else None
+        """Whether this member has got the group because of another's ports, and then served the clients worse.
+
+        Damaged ports rank before failed checks. Without more damage of its own, a member that forwards nothing would
+        therefore keep the group from one that only loses some packets.
+        """
+        other = (
+            view.standings.get(self._last_pass.member) if self.failed and self._last_pass.member is not None else None
+        )
         if other is None or not other.entry.health.has_only_port_damage:
             return False
-        return self._at_fault or self._is_pass_current
+        return self._at_fault or self._last_pass.is_current
 
     def _as_owner(self, names: list[str], claim: Claim, list_hash: int, view: GroupView, now: int) -> None:
-        passed = failed = 0
+        """Collect the standbys' results for this claim. One pass outweighs all failures ([GATEWAY-2])."""
+        # Bit i stands for the check `names[i]`.
+        passed = 0
+        failed = 0
         for standing in view.standings.values():
             verdict = standing.entry.verdict if standing.entry.list_hash == list_hash else None
             if verdict is not None and (verdict.owner, verdict.epoch) == (claim.owner, claim.epoch):
                 passed = passed | verdict.passed
                 failed = failed | verdict.failed
-        if now < self._excused_until_ms:
+        if now < self._cause.excused_until_ms:
             failed = 0
-        self.results = {
-            name: bool(passed >> bit & 1) if (passed | failed) >> bit & 1 else None for bit, name in enumerate(names)
-        }
+
+        self.results = {}
+        for index, name in enumerate(names):
+            if passed & (1 << index):
+                self.results[name] = True
+            elif failed & (1 << index):
+                self.results[name] = False
+            else:
+                self.results[name] = None
+        # An earlier failure stands until the check has a new result.
         self.failed = frozenset(
             name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
         )
+
         has_passed = self.passes
         self.passes = bool(names) and all(self.results.values())
-        if self._passed_last == claim.owner and (has_passed or self.failed):
-            self._is_pass_current = False
-        self._tried = bool(self.failed)
-        self._owner = claim.owner
-        self._recovered_ms = NEVER_MS
+        if self._last_pass.member == claim.owner and (has_passed or self.failed):
+            self._last_pass.is_current = False
+        self._outage.was_tried = bool(self.failed)
+        self._outage.owner = claim.owner
+        self._outage.recovered_ms = NEVER_MS
         if self.failed:
-            self._cause_by_ms = now + CAUSE_MS
+            self._cause.found_by_ms = now + CAUSE_MS
         if self.passes:
-            self._passed_last = claim.owner
-            self._is_pass_current = True
+            self._last_pass.member = claim.owner
+            self._last_pass.is_current = True
             self._at_fault = False
-            self._also_failed.clear()
+            self._outage.also_failed.clear()
 
     def _as_standby(self, view: GroupView, now: int) -> None:
+        """Watch how the owner does, to learn whether this member's own failure was the provider's."""
         claim = strongest(view.claims)
         if claim is None or claim.owner not in view.standings:
             return
         owner = view.standings[claim.owner].entry
-        if claim.owner != self._owner:
-            self._owner = claim.owner
-            self._retry_ms = now + RETRY_MS
-            self._recovered_ms = NEVER_MS
-        if owner.health.failures or (self.gateway_health.passed_late and self.gateway_health.owner == claim.owner):
-            self._also_failed.add(claim.owner)
+        if claim.owner != self._outage.owner:
+            self._outage.owner = claim.owner
+            self._outage.retry_ms = now + RETRY_MS
+            self._outage.recovered_ms = NEVER_MS
+
+        # A short outage may end before the new owner's check has failed often enough to count.
+        failed_at_first = self.gateway_health.passed_late and self.gateway_health.owner == claim.owner
+        if owner.health.failures or failed_at_first:
+            self._outage.also_failed.add(claim.owner)
         if owner.forwards:
-            self._passed_last = claim.owner
-            self._is_pass_current = True
-        elif owner.health.failures and claim.owner == self._passed_last:
-            self._is_pass_current = False
-        self._recovered_ms = min(self._recovered_ms, now + RECOVERY_MS) if owner.forwards else NEVER_MS
-        if now >= min(self._retry_ms, self._recovered_ms):
-            self._tried = False
-        if now >= self._recovered_ms:
-            if claim.owner in self._also_failed and not self._at_fault:  # the provider had failed ([GATEWAY-5])
+            self._last_pass.member = claim.owner
+            self._last_pass.is_current = True
+        elif owner.health.failures and claim.owner == self._last_pass.member:
+            self._last_pass.is_current = False
+
+        if owner.forwards:
+            self._outage.recovered_ms = min(self._outage.recovered_ms, now + RECOVERY_MS)
+        else:
+            self._outage.recovered_ms = NEVER_MS
+        if now >= min(self._outage.retry_ms, self._outage.recovered_ms):
+            self._outage.was_tried = False
+        if now >= self._outage.recovered_ms:
+            if claim.owner in self._outage.also_failed and not self._at_fault:  # the provider had failed ([GATEWAY-5])
                 self._forget()
             self._at_fault = bool(self.failed)
-            self._also_failed.clear()
+            self._outage.also_failed.clear()
 
     def _forget(self) -> None:
         self.failed = frozenset()
-        self._tried = False
+        self._outage.was_tried = False
         self._at_fault = False
 
 
 def _verdict(gateway_health: GatewayHealth, names: list[str], *, is_excused: bool) -> Verdict | None:
-    passed, failed = (
-        sum(1 << bit for bit, name in enumerate(names) if gateway_health.results.get(name) is result)
-        for result in (True, False)
-    )
-    if is_excused:  # the same repair may have healed the owner
-        failed = 0
+    """Return this standby's results for its frames, with bit i for `names[i]`; None if it has no result."""
+    passed = 0
+    failed = 0
+    for index, name in enumerate(names):
+        result = gateway_health.results.get(name)
+        if result is True:
+            passed |= 1 << index
+        elif result is False and not is_excused:  # the same repair may have healed the owner
+            failed |= 1 << index
     return Verdict(gateway_health.owner, gateway_health.epoch, passed, failed) if passed | failed else None

@@ -81,7 +81,7 @@ class PortHistory:
         if not sample.missed:
             return
         latest = list(self._samples)[-HISTORY:]
-        is_ongoing = sum(earlier.missed for earlier in latest) >= ONGOING_MISSES
+        is_ongoing = [earlier.missed for earlier in latest].count(True) >= ONGOING_MISSES
         is_compared = any(earlier.peer_loss is not None for earlier in latest)
         if is_ongoing and is_compared and (self.is_unstable(now) or self._is_worse()):
             self._distrust(now)
@@ -90,12 +90,15 @@ class PortHistory:
         """Whether this port keeps losing replies, while that of another member does not."""
         misses = [sample.missed for sample in self._samples]
         outages = [len(list(rounds)) for missed, rounds in itertools.groupby(misses) if missed]
-        if len(outages) < OUTAGES or sum(length - 1 for length in outages) < REPEATED_MISSES:
+        repeated_misses = sum(length - 1 for length in outages)
+        if len(outages) < OUTAGES or repeated_misses < REPEATED_MISSES:
             return False
         peer_losses = [sample.peer_loss for sample in self._samples if sample.peer_loss is not None]
-        return sum(outages) / len(misses) >= WORSE_BY * sum(peer_losses) / len(peer_losses)
+        own_loss = sum(outages) / len(misses)
+        return own_loss >= WORSE_BY * sum(peer_losses) / len(peer_losses)
 
     def _distrust(self, now: int) -> None:
+        """Mark the port as unstable, or keep it so for longer."""
         if not self.is_unstable(now):
             if now < self._unstable_until_ms + RELAPSE_MS:
                 self._hold_ms = min(2 * self._hold_ms, HOLD_MAX_MS)

@@ -1,4 +1,9 @@
-"""Find the heartbeat links that lose the frames of a living peer ([PORT-1])."""
+"""Find the heartbeat links that lose the frames of a living peer ([PORT-1]).
+
+A peer sends each frame on all links with the same sequence number, so a gap on one link is a loss there. A few losses
+raise a *doubt*, on which `Ports` begins to find out whose port is broken. Many losses, or a silence for a whole dead
+interval, are also a *problem* that the status reports.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +17,7 @@ from vyos_api.states_and_reasons import LinkProblem
 
 SOME_LOST = 3
 SOME_OF = 16
+"""A link is in doubt if it has lost SOME_LOST of a peer's last SOME_OF frames."""
 MANY_LOST = 10
 """Of `LOSS_WINDOW` frames. At a loss of 10 %, chance reaches this less than a thousandth of the time."""
 LINGER_MS = 5_000
@@ -37,18 +43,23 @@ class _DoubtedLink:
         return LinkProblem.LOSSY if self.is_lossy else None
 
     def update(self, missed: int, now: int, keepalive_ms: int, *, silent: bool) -> None:
-        """Apply the bits of `Peer.missed_on`. A link stays lossy for as long as it is in doubt or recovers."""
+        """Apply `missed`, which has a bit set for each lost frame, the lowest for the newest.
+
+        A link stays lossy for as long as it is in doubt or recovers.
+        """
+        some_lost = (missed % (1 << SOME_OF)).bit_count() >= SOME_LOST
         many_lost = missed.bit_count() >= MANY_LOST
         if silent:
             self.recovery_until_ms = now + SOME_OF * keepalive_ms
-        if silent or (missed % (1 << SOME_OF)).bit_count() >= SOME_LOST:
+        if silent or some_lost:
             self.doubt_until_ms = now + LINGER_MS
         if now >= self.doubt_until_ms:
             self.doubt = Doubt.NONE
         else:
             self.doubt = Doubt.MANY if silent or many_lost else Doubt.SOME
         self.is_silent = silent
-        self.is_lossy |= many_lost or (missed > 0 and now < self.recovery_until_ms)
+        if many_lost or (missed > 0 and now < self.recovery_until_ms):
+            self.is_lossy = True
 
 
 class LinkLosses:
@@ -80,7 +91,7 @@ class LinkLosses:
                 link = before.get((name, peer.id)) or _DoubtedLink()
                 # With unicast, a LAN may drop all multicast on purpose.
                 expected = number in peer.links or UNICAST not in config.interfaces
-                # While the heartbeats move, the peer may use other links, so only a known silence counts.
+                # After an edit of the links, the peer may use other links, so only a known silence counts.
                 is_edited = bool(config.former) or peer.changes_path
                 overdue = not is_edited and now >= max(peer.since_ms, self._up_ms[name]) + peer.dead_ms
                 silent = number not in peer.heard_on and ((expected and overdue) or link.is_silent)

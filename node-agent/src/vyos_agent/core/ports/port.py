@@ -1,4 +1,12 @@
-"""One interface with shared addresses: when it is in doubt, and when its requests are due ([PORT-2], [PORT-5])."""
+"""One interface with shared addresses: when it is in doubt, and when its requests are due ([PORT-2], [PORT-5]).
+
+A port is *in doubt* while the members miss each other on it. With heartbeats, `LinkLosses` notices that. Without them,
+a standby asks for one of the owner's shared addresses by ARP or neighbor discovery, and counts the missing replies.
+While any member has a doubt, a `PortSurvey` asks other hosts on the link to find out whose port is broken.
+
+The requests that are sent together are a *round*. Switches limit the rate of ARP packets, so rounds are fast only
+while their results change. `Ports` calls `take_round` at `due_ms`, and `record` with the result.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +22,18 @@ from vyos_agent.core.ports.link_losses import LINGER_MS
 from vyos_agent.core.ports.survey import PortSurvey
 from vyos_api.agent.node_config import Address, Group, Route
 
-ROUND_MS, SLOW_ROUND_MS, FAST_ROUNDS = 500, 3_000, 20
-"""The interval of the requests, and the one that applies once that many rounds have brought no news."""
-REST_MS, UPLINK_REST_MS = 20_000, 2_000
-"""How often a standby asks for the owner on a LAN without heartbeats, and on an uplink. With the tests of the next hop,
-an uplink stays just below one ARP packet a second."""
+ROUND_MS = 500
+"""The time between two fast rounds."""
+FAST_ROUNDS = 20
+"""After this many rounds without a change, the rounds slow down."""
+SLOW_ROUND_MS = 3_000
+"""The time between two rounds of a survey after that."""
+REST_MS = 20_000
+"""How often a standby without a doubt asks for the owner on a LAN without heartbeats."""
+UPLINK_REST_MS = 2_000
+"""The same on an uplink. With the tests of the next hop, an uplink stays just below one ARP packet a second."""
 SOME_MISSED = 2
+"""How many of the owner's latest replies must be missing for a doubt ([PORT-1])."""
 CALMING_REPLIES = 3
 """So many replies in a row end the fast requests after a miss. At 50 % loss each way, the chance is 1 in 64."""
 FIRST_REPLY_MS = 12_000
@@ -43,29 +57,38 @@ class Port:
         self._doubted_until_ms = 0
         self._asked_ms = now - REST_MS
         self._awaits_result = False
-        self._dull_rounds = 0
+        self._unchanged_rounds = 0
+        """The rounds since the owner's replies or the survey's `situation` last changed."""
         self._situation: object = None
-        self._owner: Address | None = None
+        self._owner_address: Address | None = None
         self.next_hops: tuple[bytes, ...] = ()
+        """The packed next hops of the default routes on this interface. A port that has any is an uplink."""
         self._stated_id = 0
+        """The one of `ids` by which this member's frames name the port."""
         self.configure(config)
 
     def configure(self, config: Config) -> None:
         """Apply a configuration in which this interface has shared addresses."""
         self.has_heartbeats = self.name in config.interfaces
-        self.isolated &= not self.has_heartbeats
+        if self.has_heartbeats:
+            self.isolated = False
+
         next_hops = tuple(next_hop for group in config.groups for next_hop in _next_hops(group, self.name))
         if next_hops != self.next_hops:
             self.next_hops = next_hops
             self.survey = None
+
         addresses = [address for group in config.groups for address in group.addresses]
         ids = [wire_id(address.scoped) for address in addresses if address.interface == self.name]
         self.ids = sorted(ids)
         """The identities of this port in frames, because its name may differ between the members."""
         if self._stated_id not in ids:  # a member that misses an edit would not know the identity of a new address
             self._stated_id = ids[0]
-        users = [group for group in config.groups if any(address.interface == self.name for address in group.addresses)]
-        self._monitors = tuple(ipaddress.ip_address(monitor).packed for group in users for monitor in group.monitors)
+
+        groups = [
+            group for group in config.groups if any(address.interface == self.name for address in group.addresses)
+        ]
+        self._monitors = tuple(ipaddress.ip_address(monitor).packed for group in groups for monitor in group.monitors)
 
     @property
     def _only_next_hops(self) -> bool:
@@ -85,7 +108,7 @@ class Port:
         if self._awaits_result or not (self.survey or self.contact.address):
             return NEVER_MS
         has_missed = self.contact.has_missed(CALMING_REPLIES)
-        if self.is_urgent and self._dull_rounds < FAST_ROUNDS and (self.survey or has_missed):
+        if self.is_urgent and self._unchanged_rounds < FAST_ROUNDS and (self.survey or has_missed):
             return self._asked_ms + ROUND_MS
         if self.survey and (self.next_hops or not self.isolated):
             return self._asked_ms + SLOW_ROUND_MS
@@ -119,9 +142,10 @@ class Port:
 
     def ask_for(self, address: Address | None, now: int) -> None:
         """Set the shared address that another member holds on this interface."""
-        if address != self._owner:
-            self._owner, self.contact = address, Replies(ipaddress.ip_address(address.ip).packed if address else b"")
-            self._dull_rounds = 0
+        if address != self._owner_address:
+            self._owner_address = address
+            self.contact = Replies(ipaddress.ip_address(address.ip).packed if address else b"")
+            self._unchanged_rounds = 0
             self.history.forget_samples()
             if self.is_untested(now) and self.survey is None:
                 self._asked_ms = now - SLOW_ROUND_MS
@@ -135,13 +159,15 @@ class Port:
         self, doubt: Doubt, of_peers: Mapping[MemberId, PortReport], now: int, *, me: MemberId, owns: bool
     ) -> None:
         """Begin, continue or end the survey."""
-        self.isolated &= all(port.isolated for port in of_peers.values())
+        if not all(port.isolated for port in of_peers.values()):
+            self.isolated = False
         if doubt or any(port.doubt for port in of_peers.values()):
             self._doubted_until_ms = now + LINGER_MS
         # A damage must outlast a move or a peer's restart, after which the doubt needs time to return.
         if now >= self._doubted_until_ms or not self.is_urgent:
             self.survey = None
             return
+
         mine = PortReport(self._stated_id, doubt, isolated=self.isolated)
         if self.survey is None:
             self.history.forget_samples()
@@ -149,7 +175,7 @@ class Port:
         self.survey.follow(mine, of_peers, now, me=me, owns=owns)
         if self.survey.situation != self._situation:
             self._situation = self.survey.situation
-            self._dull_rounds = 0
+            self._unchanged_rounds = 0
 
     def take_round(self, now: int) -> AskNeighbors:
         """Return the requests to send now. The next round waits for `record`."""
@@ -164,14 +190,16 @@ class Port:
     def record(self, result: NeighborsReplied, now: int) -> None:
         """Apply the result of a round."""
         self._awaits_result = False
-        self._dull_rounds += 1
+        self._unchanged_rounds += 1
         if (replied := result.replied.get(self.contact.address)) is not None:
-            if replied != bool(self.contact.replied & 1):
-                self._dull_rounds = 0
+            replied_before = bool(self.contact.replied & 1)  # the lowest bit is the newest request
+            if replied != replied_before:
+                self._unchanged_rounds = 0
             self.contact = self.contact.after(replied)
             if replied:
                 self.isolated = False
                 self._untested_until_ms = 0
+
         if self.survey is not None:
             had_hosts = bool(self.survey.hosts)
             if (sample := self.survey.sample(result, self.contact.address)) is not None:

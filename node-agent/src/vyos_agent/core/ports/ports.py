@@ -1,4 +1,11 @@
-"""All ports of one node. The result is `LocalHealth.ports`."""
+"""All ports of one node: its interfaces with shared addresses.
+
+A port can fail although its carrier is up. `Node` calls `update`, which *reviews* the ports: it finds those on which
+the members miss each other. Such a port is *in doubt*, and gets a *survey*, in which all members ask the same neighbors
+and compare the replies. `requests` yields these requests, and `record` takes their results.
+
+The election reads the outcome in `LocalHealth.ports`. The peers get `reports`, and the status shows `problems`.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +31,8 @@ MISSED_KEEPALIVES = 2.25
 REVIEW_MS = 200
 """The shortest time between two reviews of all peers on all links. It bounds the work in a large cluster."""
 PORTS_PER_REVIEW = 16
-"""Each so many ports add one such time, unless something is in doubt. That bounds the work on a trunk."""
+"""While no link has a problem, that time doubles at this many ports, triples at twice as many, and so on. That bounds
+the work on a trunk."""
 
 
 class AddressHolders(Protocol):
@@ -54,7 +62,9 @@ class Ports:
         """Heartbeat interfaces first, and then uplinks."""
         self._reviewed_ms: int | None = None
         self._alone_ms = NEVER_MS
+        """When the last peer will be missing if no more frames arrive."""
         self._digest = 0
+        """The digest of this member's configuration. A peer with another one may have other addresses."""
         self._monitor_results: object = None
 
     @property
@@ -116,6 +126,7 @@ class Ports:
             return False
         self._reviewed_ms = now
         before = self.problems, self._health.ports
+
         partners = [self._peers.table[member] for member in self._partners]
         # A peer that has left and started again with a deaf port cannot be verified, but says that it is cut off.
         self._find_missing([peer for peer in partners if peer.cut_off or not peer.leaving], config, now)
@@ -123,13 +134,16 @@ class Ports:
         self._losses.review(config, self._health, living, now)
         self.problems = self._losses.problems
         self._track_monitors(living)
-        # While the heartbeats move, not each frame takes each link. That lasts for as long as a member misses the edit.
+
+        # After an edit of the heartbeat links, not every frame takes every link, until all members have the edit.
         counts_frames = not (config.former or any(peer.changes_path for peer in living))
         urgent = 0
         # An isolated LAN is always in doubt, and must not take the place of a port that has just failed.
         for port in sorted(self._ports.values(), key=lambda port: port.isolated and not port.next_hops):
             self._review(port, groups, now, has_room=urgent < URGENT_MAX, counts_frames=counts_frames)
-            urgent += port.survey is not None or bool(port.contact.missed)
+            if port.survey is not None or port.contact.missed:
+                urgent += 1
+
         self._health.ports = {name: _health(port, now) for name, port in self._ports.items()}
         return (self.problems, self._health.ports) != before
 
@@ -161,6 +175,10 @@ class Ports:
         self._alone_ms = max((at_ms for at_ms in missing_ms.values() if at_ms > now), default=NEVER_MS)
 
     def _review(self, port: Port, groups: AddressHolders, now: int, *, has_room: bool, counts_frames: bool) -> None:
+        """Update one port's doubt, problems and survey.
+
+        `has_room` is false if URGENT_MAX other ports are busy. `counts_frames` is whether a missing frame is a loss.
+        """
         is_up = self._health.up(port.name)
         port.is_urgent = has_room and is_up
         if port.has_heartbeats and counts_frames:
@@ -169,9 +187,11 @@ class Ports:
             # The kernel of a dead owner would still reply, and draw a virtual MAC address to its port.
             held = (groups.held_by_peers.get((port.name, peer.id)) for peer in self.heard if is_up)
             port.ask_for(next(filter(None, held), None), now)
+
         doubt = port.doubt
         if port.has_heartbeats:
             doubt = Doubt.ALONE if self.alone else max(doubt, self._losses.doubt(port.name))
+
         of_peers: dict[MemberId, PortReport] = {}
         for peer in self.heard:
             for report in peer.options.ports:
@@ -183,6 +203,7 @@ class Ports:
                 self.problems[port.name, peer.id] = LinkProblem.UNREACHABLE
             elif is_deaf and peer.id in of_peers and port.has_heartbeats:
                 self.problems[port.name, peer.id] = LinkProblem.ONE_WAY
+
         if any(peer.alive for peer in self.missing):
             port.keep_damage(now)
         port.follow(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
