@@ -33,12 +33,16 @@ class FailureBackoff:
         """Record a failure, and start a longer backoff. `addresses` is true if holding the addresses failed."""
         if now - self.until_ms >= BACKOFF_MAX_MS:
             self._failures = 0
-        self.until_ms = now + min(BACKOFF_MAX_MS, BACKOFF_MS << self._failures)
+        self.until_ms = now + min(BACKOFF_MAX_MS, BACKOFF_MS * 2**self._failures)
         if addresses:
-            self.retry_ms = now + min(BACKOFF_MS, (RETRY_MS << self._failures) - RETRY_MS)
+            self.retry_ms = now + min(BACKOFF_MS, RETRY_MS * (2**self._failures - 1))
         self.reclaim_ms = now + BACKOFF_MS
+        # More doublings than this would exceed the maximum in any case.
         self._failures = min(self._failures + 1, BACKOFF_MAX_MS.bit_length())
 
     def reset(self) -> None:
         """Forget all failures, after a user's command or a repair."""
-        self.until_ms = self.retry_ms = self.reclaim_ms = self._failures = 0
+        self.until_ms = 0
+        self.retry_ms = 0
+        self.reclaim_ms = 0
+        self._failures = 0

@@ -30,9 +30,10 @@ class ConnectionCopy:
             self.in_sync = enabled
             self._lost_ms = None
         elif self.in_sync:
-            lost_ms = self._lost_ms = now if self._lost_ms is None else self._lost_ms
+            if self._lost_ms is None:
+                self._lost_ms = now
             owners = (view.standings.get(claim.owner) for claim in view.claims)
-            if any(owner is None or owner.peer.last_ms > lost_ms for owner in owners):
+            if any(owner is None or owner.peer.last_ms > self._lost_ms for owner in owners):
                 self.in_sync = False
                 self._lost_ms = None
 

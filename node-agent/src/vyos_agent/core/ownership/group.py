@@ -1,6 +1,11 @@
 """The state machine of one group on this node: its data, and every transition.
 
 `states` defines the states, and `guards` decides when a transition is due. Only `_enter` changes the state.
+
+The machine does no I/O. After each decision, the node reads what follows from the state, above all three sets of
+addresses: those to keep in the kernel (`wanted`), those of them whose lifetimes may be extended (`renewed`), and those
+to which clients may be drawn (`announced`). For example, an owner that has stalled keeps its addresses, but neither
+renews nor announces them until it knows that no peer has taken over.
 """
 
 from __future__ import annotations
@@ -195,10 +200,11 @@ class GroupMachine:
     @property
     def is_about_to_add(self) -> bool:
         """Whether this member has claimed the group for the first time, and is about to add its addresses."""
-        first = self.first_use
-        return self.state in OWNING and (
-            first.awaited or (first.is_about_to_add and (self.preparing or bool(self.wanted)))
-        )
+        if self.state not in OWNING:
+            return False
+        if self.first_use.awaited:
+            return True
+        return self.first_use.is_about_to_add and (self.preparing or bool(self.wanted))
 
     def record_kernel_result(self, answered: frozenset[Address]) -> None:
         """Record which addresses the kernel has added or rejected."""
@@ -279,10 +285,14 @@ class GroupMachine:
 
     def can_hold(self, snap: GroupSnapshot) -> bool:
         """Whether this node could hold the group."""
-        barred = self.move_policy.leave_reason is not None or self.me in self.group.maintenance
-        absent = bool(self.group.units) and self.services.reported is Serving.ABSENT
-        unhealthy = snap.healthy is False or (snap.healthy is None and self.state is State.STANDBY)
-        return self.rank >= 0 and self.has_a_link(snap.down) and not (barred or absent or unhealthy or snap.occupied)
+        if self.rank < 0 or self.move_policy.leave_reason is not None or self.me in self.group.maintenance:
+            return False
+        if self.group.units and self.services.reported is Serving.ABSENT:
+            return False
+        # A required check without a result stops a standby from taking the group, but no owner from keeping it.
+        if snap.healthy is False or (snap.healthy is None and self.state is State.STANDBY):
+            return False
+        return self.has_a_link(snap.down) and not snap.occupied
 
     def candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
@@ -294,9 +304,9 @@ class GroupMachine:
 
         A member with undecided checks or monitors seems healthier than it may be, and would have to return the group.
         """
-        stopped = self.services.stopped(self.group.units)
-        rested = self.state is State.STANDBY and snap.node.awake and snap.judged and stopped
-        return rested and snap.node.quorum_possible and self.candidate(snap)
+        if self.state is not State.STANDBY or not snap.node.awake or not snap.judged:
+            return False
+        return self.services.stopped(self.group.units) and snap.node.quorum_possible and self.candidate(snap)
 
     def holds_all(self, snap: GroupSnapshot) -> bool:
         """Whether this owner's kernel holds all of its addresses."""
@@ -424,8 +434,8 @@ class GroupMachine:
                 self._enter(states.Suspended(ownership, sent_go=False), reason, now)
             case states.Giving(ownership, move):
                 self._enter(states.Suspended(ownership, sent_go=move.go_ms is not None), reason, now)
-        if isinstance(self.current, states.Suspended):
-            self.current.withdrawn |= withdraw
+        if withdraw and isinstance(self.current, states.Suspended):
+            self.current.withdrawn = True
 
     def resume(self, suspended: states.Suspended, snap: GroupSnapshot) -> None:
         """Own the group again after a suspension. If GO was sent, skip the epoch that the target may have claimed."""
@@ -563,22 +573,32 @@ class GroupMachine:
         rival = strongest(snap.view.claims)
         if rival is None:
             return
-        standing = snap.view.standings.get(rival.owner)
-        numbered = standing is not None and standing.peer.generation == snap.node.config.generation
-        self._owner_has_other_generation = standing is not None and standing.entry.state in OWNING and not numbered
-        bits = standing.entry.withheld if standing is not None and numbered and standing.entry.state in OWNING else None
-        withheld = frozenset(address.scoped for i, address in enumerate(self.group.addresses) if (bits or 0) >> i & 1)
-        if standing is not None and bits is not None and standing.entry.ready:
-            self.held_by_peer = tuple(address for address in self.group.addresses if address.scoped not in withheld)
+
+        owner = snap.view.standings.get(rival.owner)
+        withheld: frozenset[str] = frozenset()
+        is_stated = False
+        if owner is not None and owner.entry.state in OWNING:
+            if owner.peer.generation == snap.node.config.generation:
+                is_stated = True
+                bits = owner.entry.withheld  # bit i stands for the group's address i
+                addresses = self.group.addresses
+                withheld = frozenset(address.scoped for i, address in enumerate(addresses) if bits & (1 << i))
+                if owner.entry.ready:
+                    self.held_by_peer = tuple(address for address in addresses if address.scoped not in withheld)
+            else:
+                self._owner_has_other_generation = True
+
         if self.state in OWNING:
             if self.state is State.OWNER:
                 self.first_use.held({address.scoped for address in self.held_by_peer})
-        elif bits is not None or self.owner_tracker.last is None:
+        elif is_stated or self.owner_tracker.last is None:
             self.first_use.learn(withheld)
 
     def learn_added(self, snap: GroupSnapshot) -> None:
         """Stop delaying new addresses once an owner with the same configuration holds them ([SKEW-2])."""
-        claim = strongest(snap.view.claims) if self.pending_config.addresses and self.state not in OWNING else None
+        if not self.pending_config.addresses or self.state in OWNING:
+            return
+        claim = strongest(snap.view.claims)
         owner = snap.view.direct(claim.owner) if claim is not None else None
         if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
             return
@@ -671,9 +691,13 @@ class GroupMachine:
         self.pending_config.learn(known, group.addresses, now if running else None)
         back = {address.scoped for address in group.addresses}
         self.relocated = {
-            address: r for address, r in self.relocated.items() if address.scoped not in back or r.group == group.name
+            address: moved
+            for address, moved in self.relocated.items()
+            if address.scoped not in back or moved.group == group.name
         }
-        self.group, returns = group, self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
+
+        was_removed = self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
+        self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:
             self.stop(now, Reason.REMOVED, at_once=False)
@@ -681,7 +705,7 @@ class GroupMachine:
                 self._enter(states.NotMember(), Reason.REMOVED, now)
             return
         self.move_policy.leave_reason = None
-        if returns or self.state is State.NONE:
+        if was_removed or self.state is State.NONE:
             self.pending_config.since_ms = now
         if self.state is State.NONE:
             self._enter(states.Listening(), Reason.LISTENED, now)
@@ -696,10 +720,10 @@ class GroupMachine:
         """
         before = self.relocated
         back = {address: relocated for address, relocated in before.items() if address.scoped in own}
-        self.relocated = back | {
-            address: before[address] if address in before and before[address].group == new.group else new
-            for address, new in moved.items()
-        }
+        self.relocated = back
+        for address, new in moved.items():
+            keeps_timer = address in before and before[address].group == new.group
+            self.relocated[address] = before[address] if keeps_timer else new
 
     def release_relocated(self, address: Address) -> None:
         """Give up a moved address because its new owner has it, the wait timed out, or the kernel rejected it."""

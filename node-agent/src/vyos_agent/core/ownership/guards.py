@@ -1,7 +1,11 @@
 """When a group changes its state: the guards of the state table (docs/protocol.md, section 8).
 
 Each function evaluates one snapshot and makes at most one change of state, by a method of `group.GroupMachine`. The
-guard of the new state then evaluates the same snapshot, until nothing changes.
+guard of the new state then evaluates the same snapshot, until nothing changes. `decide` is the entry point.
+
+Claims, votes and the signals of a `handover` (ASK, READY, GO) are fields of the heartbeat frames. Nothing is sent from
+here: the next frame states what the machine has become. A peer *acknowledges* the newest frame that it has received, so
+`peer.acked > floor` proves that the peer has spoken since this member sent the frame with the sequence number `floor`.
 """
 
 from __future__ import annotations
@@ -21,70 +25,75 @@ STEPS_MAX = 6
 """The limit of state changes for one snapshot. More would mean an endless loop."""
 
 
-def decide(m: GroupMachine, snap: GroupSnapshot) -> None:
+def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """Make every change of state that this snapshot requires."""
     node = snap.node
-    m.pending_config.end_waits(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
-    m.learn_added(snap)
-    m.track_links(snap)
-    if isinstance(m.current, states.Owning):
-        _end_waits(m.current.ownership, snap)
-    steps = 0
-    while steps < STEPS_MAX and _has_moved(m, snap):
-        steps += 1
-    if m.is_about_to_add and m.wanted:  # no kernel report follows if another group has already added the addresses
-        m.record_kernel_result(node.held)
-    m.learn_epoch(snap.view.epoch)
-    m.learn_holders(snap)
-    m.owner_tracker.update(snap, m.claim(snap) if m.state in OWNING else None)
-    _vote(m, snap)
-    m.signal = _signal(m, snap)
-    accepts = m.state is State.STANDBY and m.signal.kind in (Handover.PREPARING, Handover.READY)
-    m.set_offer(snap, handover.asker(snap) if accepts else None)
-    _serve(m, snap)
+    machine.pending_config.end_waits(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
+    machine.learn_added(snap)
+    machine.track_links(snap)
+    if isinstance(machine.current, states.Owning):
+        _end_waits(machine.current.ownership, snap)
+
+    for _ in range(STEPS_MAX):
+        if not _run_guard(machine, snap):
+            break
+
+    if (
+        machine.is_about_to_add and machine.wanted
+    ):  # no kernel report follows if another group has already added the addresses
+        machine.record_kernel_result(node.held)
+    machine.learn_epoch(snap.view.epoch)
+    machine.learn_holders(snap)
+    machine.owner_tracker.update(snap, machine.claim(snap) if machine.state in OWNING else None)
+
+    _vote(machine, snap)
+    machine.signal = _signal(machine, snap)
+    accepts = machine.state is State.STANDBY and machine.signal.kind in (Handover.PREPARING, Handover.READY)
+    machine.set_offer(snap, handover.asker(snap) if accepts else None)
+    _serve(machine, snap)
 
 
-def _has_moved(m: GroupMachine, snap: GroupSnapshot) -> bool:
+def _run_guard(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
-    before = m.state
-    m.review_override(snap)
-    m.update_ceded(snap)
-    match m.current:
+    before = machine.state
+    machine.review_override(snap)
+    machine.update_ceded(snap)
+    match machine.current:
         case states.Listening():
-            _listening(m, m.current, snap)
+            _listening(machine, machine.current, snap)
         case states.Standby():
-            _standby(m, m.current, snap)
+            _standby(machine, machine.current, snap)
         case states.Owner():
-            _owner(m, m.current, snap)
+            _owner(machine, machine.current, snap)
         case states.Asking():
-            _asking(m, m.current, snap)
+            _asking(machine, machine.current, snap)
         case states.Giving():
-            _giving(m, m.current, snap)
+            _giving(machine, machine.current, snap)
         case states.Suspended():
-            _suspended(m, m.current, snap)
+            _suspended(machine, machine.current, snap)
         case states.Yielding():
-            _yielding(m, snap)
-    return m.state is not before
+            _yielding(machine, snap)
+    return machine.state is not before
 
 
 # -- one guard for each state
 
 
-def _listening(m: GroupMachine, listening: states.Listening, snap: GroupSnapshot) -> None:
+def _listening(machine: GroupMachine, listening: states.Listening, snap: GroupSnapshot) -> None:
     if listening.adoption is not None:
-        _adopt_or_leave(m, listening, listening.adoption, snap)
+        _adopt_or_leave(machine, listening, listening.adoption, snap)
         return
-    has_listened = snap.node.listened or m.group.name in snap.node.reclaimable
-    ready = has_listened and m.pending_config.since_ms is None
-    swept = _holds_none(m, snap, excluding=snap.node.relocated)
+    has_listened = snap.node.listened or machine.group.name in snap.node.reclaimable
+    ready = has_listened and machine.pending_config.since_ms is None
+    holds_none = _holds_none(machine, snap, excluding=snap.node.relocated)
     # The state Standby tells the peers that this member holds no address. Hearing an owner ends the wait for the other
     # members, because the only purpose of that wait is to discover an existing owner.
-    if swept and (ready or (snap.view.claims and snap.node.awake)):
-        m.listened(snap.now)
+    if holds_none and (ready or (snap.view.claims and snap.node.awake)):
+        machine.listened(snap.now)
 
 
 def _adopt_or_leave(
-    m: GroupMachine, listening: states.Listening, adoption: lease.Adoption, snap: GroupSnapshot
+    machine: GroupMachine, listening: states.Listening, adoption: lease.Adoption, snap: GroupSnapshot
 ) -> None:
     """Adopt the addresses of a previous incarnation, or let them be removed ([ADOPT-1] to [ADOPT-3]).
 
@@ -93,166 +102,205 @@ def _adopt_or_leave(
     node = snap.node
     rival = ranking.strongest(snap.view.claims)
     # This member's epoch may be the one that it has just learned from that rival.
-    beaten = rival is not None and rival.epoch >= m.epoch and not rival.withholds_all
-    if beaten or not m.can_hold(snap) or snap.now >= adoption.end_ms:
+    beaten = rival is not None and rival.epoch >= machine.epoch and not rival.withholds_all
+    if beaten or not machine.can_hold(snap) or snap.now >= adoption.end_ms:
         listening.adoption = None
     elif node.awake and node.acknowledged and (node.heard or snap.now >= adoption.due_ms):
-        m.adopt(adoption, snap)
+        machine.adopt(adoption, snap)
     elif snap.now >= adoption.due_ms:
         listening.adoption = None
 
 
-def _standby(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> None:
+def _standby(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> None:
     giver = handover.asker(snap)
-    if giver is None or giver.peer.id != m.declined:
-        m.declined = None
-    if giver is not None and _may_take(m, giver, snap):
-        m.take(snap, giver)
+    if giver is None or giver.peer.id != machine.declined:
+        machine.declined = None
+    if giver is not None and _may_take(machine, giver, snap):
+        machine.take(snap, giver)
         return
-    # A member that has just failed would fail again, so it takes over early only from an owner that died or left.
-    damped = snap.now < m.backoff.reclaim_ms and m.owner_tracker.was_mine(snap)
-    damped |= snap.now < m.backoff.retry_ms and m.owner_tracker.reason(snap) is Reason.PEER_RELEASED
-    # A member that is releasing the group, or whose role is unknown, may hold the addresses without a claim.
-    vacant = all(claim.owner in snap.node.cut_off.replaced for claim in snap.view.claims)
-    open_to_claims = vacant and snap.view.blocked_until_ms is None and m.pending_config.since_ms is None
-    # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
-    open_to_claims &= m.owner_tracker.last is not None or snap.may_claim_first(m.group)
-    open_to_claims &= snap.node.may_claim and (m.wants_override or not _may_miss_the_owner(m, snap))
-    open_to_claims &= m.group.name not in snap.node.barred
-    m.lacks_quorum = False
-    if not (open_to_claims and snap.node.awake and m.can_hold(snap)) or damped:
+
+    machine.lacks_quorum = False
+    if not _is_vacant(machine, snap) or not _may_claim(machine, snap) or _has_just_failed(machine, snap):
         standby.vacant_since_ms = None
         standby.owner_probe = None
         return
+
     if standby.vacant_since_ms is None:
         standby.vacant_since_ms = snap.now
-    if _owner_may_still_serve(m, standby, snap) and not m.wants_override:
+    if _owner_may_still_serve(machine, standby, snap) and not machine.wants_override:
         return
-    place = m.owner_tracker.place(snap, since=m.candidate_since)
+    place = machine.owner_tracker.place(snap, since=machine.candidate_since)
     # All candidates notice the vacancy at once. Each waits until a better candidate's claim could have arrived.
     if snap.now - standby.vacant_since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
         return
     # A claim that cannot get a quorum would only raise the epoch, and take votes from a claim that can.
-    if m.id not in snap.node.without_voters and not m.ballot.binds(snap.now):
-        m.take_over(snap)
+    if machine.id not in snap.node.without_voters and not machine.ballot.binds(snap.now):
+        machine.take_over(snap)
     else:
-        m.lacks_quorum = True
+        machine.lacks_quorum = True
 
 
-def _may_miss_the_owner(m: GroupMachine, snap: GroupSnapshot) -> bool:
+def _is_vacant(machine: GroupMachine, snap: GroupSnapshot) -> bool:
+    """Whether the group needs an owner. The claim of a peer that has been cut off for long enough does not count."""
+    if any(claim.owner not in snap.node.cut_off.replaced for claim in snap.view.claims):
+        return False
+    # A member that is releasing the group, or whose role is unknown, may hold the addresses without a claim.
+    return snap.view.blocked_until_ms is None and machine.pending_config.since_ms is None
+
+
+def _may_claim(machine: GroupMachine, snap: GroupSnapshot) -> bool:
+    """Whether this member could hold the group, and would hear an owner if there were one."""
+    node = snap.node
+    if not node.awake or not node.may_claim or machine.group.name in node.barred:
+        return False
+    # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
+    has_known_owner = machine.owner_tracker.last is not None
+    if not has_known_owner and not snap.may_claim_first(machine.group):
+        return False
+    if _may_miss_the_owner(machine, snap) and not machine.wants_override:
+        return False
+    return machine.can_hold(snap)
+
+
+def _has_just_failed(machine: GroupMachine, snap: GroupSnapshot) -> bool:
+    """Whether this member would probably fail again. It still replaces an owner that died or left ([ELECT-10])."""
+    if snap.now < machine.backoff.reclaim_ms and machine.owner_tracker.was_mine(snap):
+        return True
+    return snap.now < machine.backoff.retry_ms and machine.owner_tracker.reason(snap) is Reason.PEER_RELEASED
+
+
+def _may_miss_the_owner(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether a broken port of this member may be why it hears no owner ([LINK-8], [PORT-9])."""
     node = snap.node
     lacks_heartbeat_lan = not snap.down.isdisjoint(node.config.interfaces)
-    return m.group.name in node.cut_off.held_back or (lacks_heartbeat_lan and bool(node.dead & member_ids(m.group)))
+    return machine.group.name in node.cut_off.held_back or (
+        lacks_heartbeat_lan and bool(node.dead & member_ids(machine.group))
+    )
 
 
-def _owner_may_still_serve(m: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> bool:
+def _owner_may_still_serve(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> bool:
     """Whether this member lacks an uplink, and has not seen that the unheard owner is gone from the LAN ([LINK-9])."""
     # With a quorum rule, a claim needs the votes without which the previous owner releases the group.
-    is_unheard = m.owner_tracker.reason(snap) is Reason.PEER_DEAD and not snap.node.quorum_needed
+    is_unheard = machine.owner_tracker.reason(snap) is Reason.PEER_DEAD and not snap.node.quorum_needed
     if standby.owner_probe is None and snap.may_lack_uplink and is_unheard:
         standby.owner_probe = OwnerProbe(snap.now)
     if standby.owner_probe is None:
         return False
-    standby.owner_probe.follow(m.group, snap)
+    standby.owner_probe.follow(machine.group, snap)
     return standby.owner_probe.holds_back
 
 
-def _owner(m: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
-    if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
+def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
+    if _release_if_no_quorum(machine, snap):
+        return
+    if _release_if_beaten(machine, snap):
+        return
+    if _release_if_link_lost(machine, snap):
         return
     # The previous owner's wait is limited. Release now, so that it can resume while it still has the addresses.
-    if m.accepted is not None and snap.now >= m.accepted.add_by_ms and not m.holds_all(snap):
-        if m.authority.open:
-            m.failed(snap.now)
+    if machine.accepted is not None and snap.now >= machine.accepted.add_by_ms and not machine.holds_all(snap):
+        if machine.authority.open:
+            machine.failed(snap.now)
         else:
-            m.release(Reason.NO_QUORUM, snap.now)
+            machine.release(Reason.NO_QUORUM, snap.now)
         return
+
     proposal = None
-    if not _is_unsettled(m, snap):
-        proposal = m.move_policy.choose(m.group, m.me, snap, is_overridden=m.is_overridden)
-    if proposal is not None and proposal.target is not None:
-        m.ask(owner, snap, proposal.reason, proposal.target, override=proposal.override)
-        return
-    if proposal is not None and proposal.reason in handover.ALWAYS_RELEASED:
-        m.release(proposal.reason, snap.now)
-        return
+    if not _is_unsettled(machine, snap):
+        proposal = machine.move_policy.choose(machine.group, machine.me, snap, is_overridden=machine.is_overridden)
     if proposal is not None:
-        m.move_policy.forced = None
-        m.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
-    _keep_epoch_ahead(m, snap)
-    m.defence.defend(snap, m.announcements, in_handover=m.accepted is not None)
-    m.defence.follow_edit(snap, m.announcements, complete=m.holds_all(snap) and not m.pending_config.addresses)
+        if proposal.target is not None:
+            machine.ask(owner, snap, proposal.reason, proposal.target, override=proposal.override)
+            return
+        if proposal.reason in handover.ALWAYS_RELEASED:
+            machine.release(proposal.reason, snap.now)
+            return
+        # No member can take the group, so it stays here.
+        machine.move_policy.forced = None
+        machine.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
+
+    _keep_epoch_ahead(machine, snap)
+    machine.defence.defend(snap, machine.announcements, in_handover=machine.accepted is not None)
+    machine.defence.follow_edit(
+        snap, machine.announcements, complete=machine.holds_all(snap) and not machine.pending_config.addresses
+    )
 
 
-def _keep_epoch_ahead(m: GroupMachine, snap: GroupSnapshot) -> None:
+def _keep_epoch_ahead(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """Raise the epoch above all known epochs ([EPOCH-2]), but let frames settle a conflict with a second owner.
 
     Otherwise the status, which accepts only the highest epoch, would name an old owner.
     """
-    m.status_claims.track_aware(snap, m.epoch)
+    machine.status_claims.track_aware(snap, machine.epoch)
     rival = ranking.strongest(snap.view.claims)
-    stated = m.status_claims.to_outbid(snap, m.epoch)
-    if stated is not None or (rival is not None and rival.epoch >= m.epoch) or snap.view.epoch > m.epoch:
-        m.raise_epoch(max(snap.view.epoch, m.epoch, stated or 0))
-        m.record_decision(Reason.EPOCH_RAISED)
+    stated = machine.status_claims.to_outbid(snap, machine.epoch)
+    if stated is not None or (rival is not None and rival.epoch >= machine.epoch) or snap.view.epoch > machine.epoch:
+        machine.raise_epoch(max(snap.view.epoch, machine.epoch, stated or 0))
+        machine.record_decision(Reason.EPOCH_RAISED)
 
 
-def _asking(m: GroupMachine, asking: states.Asking, snap: GroupSnapshot) -> None:
+def _asking(machine: GroupMachine, asking: states.Asking, snap: GroupSnapshot) -> None:
     move = asking.move
-    if _has_no_quorum(m, snap) or _is_beaten(m, snap) or _has_lost_link(m, snap):
+    if _release_if_no_quorum(machine, snap):
+        return
+    if _release_if_beaten(machine, snap):
+        return
+    if _release_if_link_lost(machine, snap):
         return
     target = snap.view.direct(move.target)
     reply = move.reply(target, snap.node.me)
     if reply is Handover.PREPARING and target is not None:
         reply = move.await_preparation(target, snap.now)
-    elif reply is Handover.READY and target is not None and m.group.connection_sync and not target.entry.in_sync:
+    elif reply is Handover.READY and target is not None and machine.group.connection_sync and not target.entry.in_sync:
         # The copy may be waiting for the broken port, and the clients are cut off meanwhile.
         is_stuck = move.reason is Reason.PORT_FAILED and not snap.damaged.isdisjoint(snap.node.config.interfaces)
         reply = Handover.READY if is_stuck else move.await_copy(target, snap.now)
+
     late = snap.now >= move.reply_by_ms
-    over = late or not m.move_policy.still(move, m.group, m.me, snap)
+    over = late or not machine.move_policy.still(move, machine.group, machine.me, snap)
     # Nothing has changed before READY, so cancelling costs nothing.
-    if over or reply is Handover.REFUSE or _must_not_give(m, target, snap):
-        m.keep(asking, snap, Reason.CANCELLED)
+    if over or reply is Handover.REFUSE or _must_not_give(machine, target, snap):
+        machine.keep(asking, snap, Reason.CANCELLED)
     elif reply is Handover.READY:
-        m.give(asking, snap)
+        machine.give(asking, snap)
 
 
-def _giving(m: GroupMachine, giving: states.Giving, snap: GroupSnapshot) -> None:
+def _giving(machine: GroupMachine, giving: states.Giving, snap: GroupSnapshot) -> None:
     move = giving.move
-    claims = move.track_claim(m.epoch, snap)
+    claims = move.track_claim(machine.epoch, snap)
     target = snap.view.direct(move.target)
-    if _has_no_quorum(m, snap) or _is_beaten(m, snap, excluding=move.target):
+    if _release_if_no_quorum(machine, snap):
+        return
+    if _release_if_beaten(machine, snap, excluding=move.target):
         return
     if move.taken_ms is not None and claims:
         # Clients send to this member until they have received the target's announcement.
         if snap.now - move.taken_ms >= move.overlap_ms:
-            m.release(Reason.HANDED_OVER, snap.now, snap.name(move.target))
+            machine.release(Reason.HANDED_OVER, snap.now, snap.name(move.target))
     elif claims:
         return  # the target's kernel does not hold the addresses yet
     elif move.go_ms is None:
-        _before_go(m, giving, target, snap)
+        _before_go(machine, giving, target, snap)
     elif move.not_taken(target, snap):
         # GO let the target claim the next epoch. Skip that epoch, so that a delayed claim loses ([HAND-10]).
-        m.raise_epoch(max(m.epoch + 1, snap.view.epoch))
-        m.keep(giving, snap, Reason.TAKEN_BACK)
+        machine.raise_epoch(max(machine.epoch + 1, snap.view.epoch))
+        machine.keep(giving, snap, Reason.TAKEN_BACK)
 
 
-def _before_go(m: GroupMachine, giving: states.Giving, target: Standing | None, snap: GroupSnapshot) -> None:
+def _before_go(machine: GroupMachine, giving: states.Giving, target: Standing | None, snap: GroupSnapshot) -> None:
     """Wait until services have stopped and the kernel has shortened the lifetimes. The move can still be cancelled."""
     move = giving.move
     assert move.given_ms is not None
-    stuck = m.services.cannot_stop()
+    stuck = machine.services.cannot_stop()
     refused = move.reply(target, snap.node.me) is Handover.REFUSE
     # Services that do not stop would run twice. A hard move continues, because its target waits for them to stop.
-    if _must_not_give(m, target, snap) or refused or (stuck and not move.hard):
-        m.keep(giving, snap, Reason.CANCELLED)
-    elif snap.now >= move.given_ms + handover.GO_DELAY_MS and (stuck or m.services.stopped(m.group.units)):
+    if _must_not_give(machine, target, snap) or refused or (stuck and not move.hard):
+        machine.keep(giving, snap, Reason.CANCELLED)
+    elif snap.now >= move.given_ms + handover.GO_DELAY_MS and (stuck or machine.services.stopped(machine.group.units)):
         move.go(snap)
 
 
-def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot) -> bool:
+def _must_not_give(machine: GroupMachine, target: Standing | None, snap: GroupSnapshot) -> bool:
     """Whether the target is not heard, or was removed from the group and does not know it yet ([HAND-18]).
 
     An unheard target could not confirm that it holds the addresses. A removed target would have to give them back.
@@ -260,112 +308,119 @@ def _must_not_give(m: GroupMachine, target: Standing | None, snap: GroupSnapshot
     if target is None:
         return True
     peer = target.peer
-    return peer.id not in member_ids(m.group) and peer.generation < snap.node.config.generation
+    return peer.id not in member_ids(machine.group) and peer.generation < snap.node.config.generation
 
 
-def _yielding(m: GroupMachine, snap: GroupSnapshot) -> None:
+def _yielding(machine: GroupMachine, snap: GroupSnapshot) -> None:
     # Other members claim the group as soon as they hear Standby, so the kernel must have removed the addresses.
-    if _holds_none(m, snap, excluding=_held_for_other_groups(m, snap)):
-        m.released(snap.now)
+    if _holds_none(machine, snap, excluding=_held_for_other_groups(machine, snap)):
+        machine.released(snap.now)
 
 
-def _held_for_other_groups(m: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
+def _held_for_other_groups(machine: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
     """Return the addresses that may stay in the kernel although this member has released the group ([SKEW-12]).
 
     These addresses belong to other groups now. If the group was removed, a member with the old configuration would add
     them for the removed group, so this member reports Yielding while there may be such a member.
     """
     groups = snap.node.config.groups
-    if m.group in groups:
+    if machine.group in groups:
         return snap.node.relocated
-    if m.relocated or _may_be_claimed(m, snap):
+    if machine.relocated or _may_be_claimed(machine, snap):
         return frozenset()
     return frozenset(address for group in groups for address in group.addresses)
 
 
-def _may_be_claimed(m: GroupMachine, snap: GroupSnapshot) -> bool:
+def _may_be_claimed(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether another member may still have this removed group in its configuration."""
     node = snap.node
-    absent = any(member in node.names for member in (node.dead | node.left).intersection(member_ids(m.group)))
-    reported = {s.entry.state for s in snap.view.standings.values() if s.peer.names(m.id)}
-    return absent or snap.now < m.since_ms + node.config.dead_ms or not reported <= {State.NONE, State.YIELDING}
+    absent = any(member in node.names for member in (node.dead | node.left).intersection(member_ids(machine.group)))
+    reported = {standing.entry.state for standing in snap.view.standings.values() if standing.peer.names(machine.id)}
+    return absent or snap.now < machine.since_ms + node.config.dead_ms or not reported <= {State.NONE, State.YIELDING}
 
 
-def _suspended(m: GroupMachine, suspended: states.Suspended, snap: GroupSnapshot) -> None:
-    if _has_no_quorum(m, snap):
+def _suspended(machine: GroupMachine, suspended: states.Suspended, snap: GroupSnapshot) -> None:
+    if _release_if_no_quorum(machine, snap):
         return
     # Another member may have taken over during the stall. Only frames that were sent since then can rule that out.
     node = snap.node
-    if not _is_beaten(m, snap) and node.reconfirmed and node.may_resume and (snap.linked or not node.isolated):
-        m.resume(suspended, snap)
+    if _release_if_beaten(machine, snap):
+        return
+    if node.reconfirmed and node.may_resume and (snap.linked or not node.isolated):
+        machine.resume(suspended, snap)
 
 
-# -- shared by several states
+# -- shared by several states; each `_release_if_...` returns whether it has released the group
 
 
-def _holds_none(m: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Address]) -> bool:
+def _holds_none(machine: GroupMachine, snap: GroupSnapshot, *, excluding: frozenset[Address]) -> bool:
     """Whether the kernel holds none of the group's addresses except `excluding`, by its newest report."""
     held = snap.node.maybe_held
-    return held is not None and (held - excluding).isdisjoint(m.group.addresses)
+    return held is not None and (held - excluding).isdisjoint(machine.group.addresses)
 
 
-def _is_unsettled(m: GroupMachine, snap: GroupSnapshot) -> bool:
+def _is_unsettled(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether another member may still hold the addresses, so that no move can begin.
 
     A move would then add a third holder ([HAND-11]). A hard move waits only for the previous owner, and only for a
     short time, because this member may be about to stop.
     """
-    if m.move_policy.hard(m.group, m.me, snap) is not None:
-        return m.accepted is not None and snap.now < m.accepted.hard_wait_until_ms
+    if machine.move_policy.hard(machine.group, machine.me, snap) is not None:
+        return machine.accepted is not None and snap.now < machine.accepted.hard_wait_until_ms
     return bool(snap.view.claims) or snap.view.releasing_until_ms is not None
 
 
-def _has_no_quorum(m: GroupMachine, snap: GroupSnapshot) -> bool:
+def _release_if_no_quorum(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Release the group if this owner has no quorum, because the voters may elect another owner ([QUORUM-5])."""
-    if not m.authority.is_lost(snap.now):
+    if not machine.authority.is_lost(snap.now):
         return False
-    m.release(Reason.NO_QUORUM, snap.now)
+    machine.release(Reason.NO_QUORUM, snap.now)
     return True
 
 
-def _is_beaten(m: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | None = None) -> bool:
+def _release_if_beaten(machine: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | None = None) -> bool:
     """Release the group if another claim is stronger ([SETTLE-1]). `excluding` is the target of a handover.
 
     Both owners compare the same two claims, so exactly one of them stays.
 
     An owner with a quorum is not beaten by an owner without addresses, because the latter has no quorum.
     """
-    if m.group.name in snap.node.cut_off.held_back and not m.is_overridden:
-        m.release(Reason.PORT_FAILED, snap.now)
+    if machine.group.name in snap.node.cut_off.held_back and not machine.is_overridden:
+        machine.release(Reason.PORT_FAILED, snap.now)
         return True
-    rivals = [c for c in snap.view.claims if c.owner != excluding and c.owner not in snap.node.cut_off.overruled]
-    if snap.node.quorum_needed and not m.authority.pending:
+    rivals = [
+        claim
+        for claim in snap.view.claims
+        if claim.owner != excluding and claim.owner not in snap.node.cut_off.overruled
+    ]
+    if snap.node.quorum_needed and not machine.authority.pending:
         standings = snap.view.standings
-        rivals = [c for c in rivals if c.owner in standings and standings[c.owner].entry.ready]
+        rivals = [claim for claim in rivals if claim.owner in standings and standings[claim.owner].entry.ready]
     rival = ranking.strongest(rivals)
-    if rival is None or rival.strength < m.claim(snap).strength:
+    if rival is None or rival.strength < machine.claim(snap).strength:
         return False
-    m.release(Reason.SETTLED, snap.now, snap.name(rival.owner))
+    machine.release(Reason.SETTLED, snap.now, snap.name(rival.owner))
     return True
 
 
-def _has_lost_link(m: GroupMachine, snap: GroupSnapshot) -> bool:
+def _release_if_link_lost(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Release the group if an address's link is down and a less damaged candidate has replied since ([LINK-1]).
 
-    An older frame proves nothing, because a switch that restarts disconnects the candidates too.
+    An older frame proves nothing, because a switch that restarts disconnects the candidates too. The clients are
+    cut off already, so this skips the 0.2 standing for which a planned move would wait.
     """
-    link_loss = m.link_loss
-    if link_loss is None or m.is_overridden or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
+    link_loss = machine.link_loss
+    if link_loss is None or machine.is_overridden or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
         return False
-    better = [c for c in snap.view.candidates if c.is_sounder(snap.mine)]
-    heard = [s for c in better if (s := snap.view.direct(c.member)) is not None]
-    if not any(s.peer.acked > link_loss.ack_floor for s in heard):
+    better = [candidate for candidate in snap.view.candidates if candidate.is_sounder(snap.mine)]
+    heard = [standing for candidate in better if (standing := snap.view.direct(candidate.member)) is not None]
+    if not any(standing.peer.acked > link_loss.ack_floor for standing in heard):
         return False
-    m.release(Reason.LINK_LOST, snap.now)
+    machine.release(Reason.LINK_LOST, snap.now)
     return True
 
 
-def _may_take(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
+def _may_take(machine: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     """Whether the owner with the strongest claim gives the group to this member by a fresh GO ([HAND-6]).
 
     After an old GO, the owner may have taken the group back. A weaker owner cannot give the group away.
@@ -375,21 +430,21 @@ def _may_take(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
         strongest is not None
         and strongest.owner == giver.peer.id
         and snap.node.awake
-        and _is_willing(m, giver, snap)
+        and _is_willing(machine, giver, snap)
         and handover.go_is_fresh(giver, snap.node.sent, snap.node.config.keepalive_ms, snap.now)
     )
 
 
-def _is_willing(m: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
+def _is_willing(machine: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     # The giver repeats GO until it hears of the failure. Each repetition would cause another claim ([HAND-16]).
-    if giver.peer.id == m.declined:
+    if giver.peer.id == machine.declined:
         return False
-    if m.ceded:  # for a moment after a partition; this member would lose the group again at once
+    if machine.ceded:  # for a moment after a partition; this member would lose the group again at once
         return False
     if giver.entry.cause is Cause.OVERRIDE:
-        return m.can_hold(snap) and snap.node.quorum_possible
+        return machine.can_hold(snap) and snap.node.quorum_possible
     # In a hard move, a cordoned member or one that backs off is better than no owner.
-    return m.can_hold(snap) if giver.entry.hard else m.candidate(snap)
+    return machine.can_hold(snap) if giver.entry.hard else machine.candidate(snap)
 
 
 def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:
@@ -401,55 +456,62 @@ def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:
         ownership.accepted = None
 
 
-def _vote(m: GroupMachine, snap: GroupSnapshot) -> None:
+def _vote(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """If the members vote, vote for this member's own claim, its handover target's claim, or the strongest claim."""
     if not snap.node.voting:
         return
     # After GO, the target may need this member's vote for its quorum.
-    if isinstance(m.current, states.Giving) and m.current.move.go_ms is not None:
-        m.ballot.cast(snap, successor=m.current.move.target)
-    elif m.state in OWNING:
-        m.ballot.keep(snap)
+    if isinstance(machine.current, states.Giving) and machine.current.move.go_ms is not None:
+        machine.ballot.cast(snap, successor=machine.current.move.target)
+    elif machine.state in OWNING:
+        machine.ballot.keep(snap)
     else:
-        m.ballot.cast(snap, successor=None)
+        machine.ballot.cast(snap, successor=None)
 
 
-def _signal(m: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
+def _signal(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal:
     """Return what this member's frame says about a handover."""
-    if isinstance(m.current, states.Moving):
-        return m.current.move.signal
+    if isinstance(machine.current, states.Moving):
+        return machine.current.move.signal
     asker = handover.asker(snap)
-    if m.state in OWNING:
-        m.force_active_until_ms = None
+    if machine.state in OWNING:
+        machine.force_active_until_ms = None
         # The giver removes its addresses when it hears READY, so the kernel must hold them here first ([HAND-7]).
-        if asker is None or asker.entry.handover is not Handover.GO or not m.holds_all(snap):
+        if asker is None or asker.entry.handover is not Handover.GO or not machine.holds_all(snap):
             return handover.refusal_of_unknown(snap)
         return handover.HandoverSignal(Handover.READY, asker.peer.id)
+
     if asker is not None:
-        m.force_active_until_ms = None
-        if m.state is not State.STANDBY or not snap.node.awake:
+        machine.force_active_until_ms = None
+        if machine.state is not State.STANDBY or not snap.node.awake:
             return handover.HandoverSignal(Handover.REFUSE, asker.peer.id, Cause.NOT_STANDBY)
-        if not _is_willing(m, asker, snap):
+        if not _is_willing(machine, asker, snap):
             return handover.HandoverSignal(Handover.REFUSE, asker.peer.id, Cause.NOT_ABLE)
         return handover.HandoverSignal(Handover.READY if snap.prepared else Handover.PREPARING, asker.peer.id)
-    owner = m.owner_tracker.owner
-    if m.force_active_until_ms is not None and snap.now >= m.force_active_until_ms:
-        m.force_active_until_ms = None
-        m.record_decision(Reason.CANCELLED)
-    if m.force_active_until_ms is not None and owner is not None:
-        return handover.HandoverSignal(Handover.WANT, owner.owner, m.force_active_cause)
+
+    # After `force active`, ask the owner for the group until the request times out.
+    owner = machine.owner_tracker.owner
+    if machine.force_active_until_ms is not None and snap.now >= machine.force_active_until_ms:
+        machine.force_active_until_ms = None
+        machine.record_decision(Reason.CANCELLED)
+    if machine.force_active_until_ms is not None and owner is not None:
+        return handover.HandoverSignal(Handover.WANT, owner.owner, machine.force_active_cause)
     return handover.refusal_of_unknown(snap)
 
 
-def _serve(m: GroupMachine, snap: GroupSnapshot) -> None:
+def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """Decide whether the host services must run. They start once the addresses are added and no peer runs a service."""
-    others = {s.peer.id for s in snap.view.standings.values() if not s.entry.services_stopped}
+    others = {standing.peer.id for standing in snap.view.standings.values() if not standing.entry.services_stopped}
     others -= snap.node.cut_off.overruled  # they cannot learn that they should stop
-    m.services.await_stop(snap.node.presumed_dead.union(others) if m.state in (State.OWNER, State.ASKING) else ())
-    if m.state in (State.OWNER, State.ASKING):
-        if m.holds_all(snap) and not m.services.awaited:
-            m.services.want(True)
-    elif isinstance(m.current, states.Listening) and (snap.node.maybe_held is None or m.current.adoption is not None):
-        m.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services
-    elif m.state is not State.SUSPENDED:
-        m.services.want(False)
+    machine.services.await_stop(
+        snap.node.presumed_dead.union(others) if machine.state in (State.OWNER, State.ASKING) else ()
+    )
+    if machine.state in (State.OWNER, State.ASKING):
+        if machine.holds_all(snap) and not machine.services.awaited:
+            machine.services.want(True)
+    elif isinstance(machine.current, states.Listening) and (
+        snap.node.maybe_held is None or machine.current.adoption is not None
+    ):
+        machine.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services
+    elif machine.state is not State.SUSPENDED:
+        machine.services.want(False)

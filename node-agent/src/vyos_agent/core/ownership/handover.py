@@ -283,22 +283,24 @@ def targets(snap: GroupSnapshot, *, hard: bool, tried: Iterable[MemberId]) -> li
     With `hard`, any standby is acceptable, because otherwise the group would have no owner.
     """
     offering = [
-        s for s in snap.view.standings.values() if s.direct and not s.peer.leaving and s.candidate.member not in tried
+        standing
+        for standing in snap.view.standings.values()
+        if standing.direct and not standing.peer.leaving and standing.candidate.member not in tried
     ]
     if not hard:
-        return _preferred([s.candidate for s in offering if is_ready(s, snap)], snap)
+        return _preferred([standing.candidate for standing in offering if is_ready(standing, snap)], snap)
 
     ready = []
     willing = []
     unwilling = []
-    for s in offering:
+    for standing in offering:
         # A member with a newer configuration than this node knows better whether it belongs to the group.
-        if _could_take(s) and s.peer.generation >= snap.node.config.generation:
-            ready.append(s.candidate)
-        elif s.entry.state is State.STANDBY and s.entry.candidate:
-            willing.append(s.candidate)
-        elif s.entry.state is State.STANDBY:
-            unwilling.append(s.candidate)
+        if _could_take(standing) and standing.peer.generation >= snap.node.config.generation:
+            ready.append(standing.candidate)
+        elif standing.entry.state is State.STANDBY and standing.entry.candidate:
+            willing.append(standing.candidate)
+        elif standing.entry.state is State.STANDBY:
+            unwilling.append(standing.candidate)
     return _preferred(ready, snap) + _preferred(willing, snap) + _preferred(unwilling, snap)
 
 
@@ -331,9 +333,11 @@ def healers(group: Group, snap: GroupSnapshot) -> list[ranking.Candidate]:
 def successor(group: Group, snap: GroupSnapshot, *, tried: Iterable[MemberId]) -> Standing | None:
     """Return the best other member of the group that could take it now, regardless of its generation."""
     offering = [
-        s for m, s in snap.view.standings.items() if m in member_ids(group) and m not in tried and _could_take(s)
+        standing
+        for member, standing in snap.view.standings.items()
+        if member in member_ids(group) and member not in tried and _could_take(standing)
     ]
-    ranked = _ranked([s.candidate for s in offering])
+    ranked = _ranked([standing.candidate for standing in offering])
     return snap.view.standings[ranked[0].member] if ranked else None
 
 
@@ -366,11 +370,13 @@ def wanting(snap: GroupSnapshot) -> Standing | None:
 
 def _preferred(candidates: list[ranking.Candidate], snap: GroupSnapshot) -> list[ranking.Candidate]:
     """Rank the targets. A target whose switch port may be blocked comes last ([MOVE-13])."""
-    return sorted(_ranked(candidates), key=lambda c: not snap.on_lans(c.member))
+    return sorted(_ranked(candidates), key=lambda candidate: not snap.on_lans(candidate.member))
 
 
 def _ranked(candidates: list[ranking.Candidate]) -> list[ranking.Candidate]:
-    return sorted(candidates, key=lambda c: (ranking.position(candidates, c), c.rank, c.member))
+    return sorted(
+        candidates, key=lambda candidate: (ranking.position(candidates, candidate), candidate.rank, candidate.member)
+    )
 
 
 # -- the target's reply
@@ -406,18 +412,22 @@ def accept(group: Group, snap: GroupSnapshot, giver: Standing) -> AcceptedHandov
 def asker(snap: GroupSnapshot) -> Standing | None:
     """Return the owner that sends ASK or GO to this member. If several owners do, the strongest claim wins."""
     asking = [
-        s
-        for s in snap.view.standings.values()
-        if s.direct and s.entry.target == snap.node.me and s.entry.handover in (Handover.ASK, Handover.GO)
+        standing
+        for standing in snap.view.standings.values()
+        if standing.direct
+        and standing.entry.target == snap.node.me
+        and standing.entry.handover in (Handover.ASK, Handover.GO)
     ]
-    return max(asking, key=lambda s: (s.entry.epoch, -s.entry.rank, -s.peer.id), default=None)
+    return max(
+        asking, key=lambda standing: (standing.entry.epoch, -standing.entry.rank, -standing.peer.id), default=None
+    )
 
 
 def refusal_of_unknown(snap: GroupSnapshot) -> HandoverSignal:
     """Return REFUSE if a peer sends this member an unknown signal, so that the peer need not wait; otherwise SILENT."""
-    for s in snap.view.standings.values():
-        if s.direct and s.entry.target == snap.node.me and s.entry.handover is Handover.UNKNOWN:
-            return HandoverSignal(Handover.REFUSE, s.peer.id, Cause.UNSUPPORTED)
+    for standing in snap.view.standings.values():
+        if standing.direct and standing.entry.target == snap.node.me and standing.entry.handover is Handover.UNKNOWN:
+            return HandoverSignal(Handover.REFUSE, standing.peer.id, Cause.UNSUPPORTED)
     return SILENT
 
 

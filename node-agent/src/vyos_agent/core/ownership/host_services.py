@@ -1,4 +1,8 @@
-"""The host services of one group on this node."""
+"""The host services of one group on this node: systemd units that run only on the owner.
+
+`guards` sets what is wanted. The daemon starts or stops the units, and reports their state. Frames say whether they
+have stopped, so that a new owner can wait for that before it starts its own.
+"""
 
 from __future__ import annotations
 

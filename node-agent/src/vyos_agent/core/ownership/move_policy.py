@@ -30,6 +30,7 @@ FAVORED_MS = 5_000
 """The shortest wait before a move to a member whose only advantage is that its Node is Ready ([FAVOR-1])."""
 
 _CONFIGURED = frozenset({Reason.MAINTENANCE, Reason.REMOVED})
+"""The hard reasons that come from an edit, which the best successor may not have received yet."""
 
 YIELDED_MS = 2_000
 """How long an owner that must release the group waits for the previous owner to become a standby ([HAND-17]). This
@@ -60,12 +61,13 @@ class MovePolicy:
         """The backoff after a move that failed halfway. Only a user's request and hard reasons ignore it."""
         self.recheck = RecheckRequest()
         self._tried: set[MemberId] = set()
+        """The targets to which a hard move has failed. The next attempt asks another one."""
         self._refused = FailureBackoff()
         """The backoff before this owner retries the targets that declined the group after a service failure."""
         self._kept = False
         """Whether the decision to keep the group despite a failed service has been recorded."""
         self._healthier = BetterMembers()
-        self._ranks = BetterMembers()
+        self._outranking = BetterMembers()
         self._due_ms: list[int] = []
         self._alone_ms: int | None = None
         """When this owner began to wait for its only possible target, which is still releasing the group."""
@@ -95,7 +97,10 @@ class MovePolicy:
     def record_services(self, *, running: bool, failed: bool) -> bool:
         """Record the state of the host services. Returns whether they have just failed."""
         new = failed and not self.failed_here
-        self.failed_here = (self.failed_here or failed) and not running
+        if running:
+            self.failed_here = False
+        elif failed:
+            self.failed_here = True
         return new
 
     def hard(self, group: Group, me: str, snap: GroupSnapshot) -> Reason | None:
@@ -119,23 +124,27 @@ class MovePolicy:
         if hard is not None:
             targets = handover.targets(snap, hard=True, tried=self._tried)
             return None if not targets and self._target_comes_soon(snap) else _to_best(hard, targets)
+
         ready = handover.targets(snap, hard=False, tried=())
         if (requested := self._requested(group, ready, snap)) is not None:
             return requested
         if is_overridden:
             self._restart_watches()
             return None
+
+        # Track since when each member has been better, even during a backoff.
         self.recheck.update(snap)
         healers = handover.healers(group, snap)
-        self._healthier.update((c.member for c in healers if _is_worth_a_move(c, snap.mine)), snap.now)
-        intact = [c for c in ready if not c.health.is_damaged]
-        outranking = [c for c in intact if group.auto_failback and c.outranks(snap.mine) and _may_be_on_lans(c, snap)]
-        # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
-        lasting = (c.member for c in outranking if not any(other.is_healthier(c) for other in healers))
-        self._ranks.update(lasting, snap.now)
+        healthier = [candidate.member for candidate in healers if _is_worth_a_move(candidate, snap.mine)]
+        self._healthier.update(healthier, snap.now)
+        self._outranking.update(_failback_targets(ready, healers, snap) if group.auto_failback else [], snap.now)
         if self.damper.active(snap.now):
             return None
-        as_sound = [c for c in ready if not (c.health.minor_damage and snap.mine.is_sounder(c))]
+
+        # A member with only minor damage can be ready. A cordon is no reason to move there from a sounder owner.
+        as_sound = [
+            candidate for candidate in ready if not (candidate.health.minor_damage and snap.mine.is_sounder(candidate))
+        ]
         if snap.node.config.standby and as_sound and self._successor_has_config(group, snap):
             return ProposedMove(Reason.CORDONED, as_sound[0].member)
         return self._better(group, healers, snap)
@@ -144,7 +153,9 @@ class MovePolicy:
         """Return the move that a user has asked for, on this member or on a standby."""
         if self.forced is Cause.OVERRIDE:
             standbys = handover.targets(snap, hard=True, tried=())
-            allowed = (c.member for c in standbys if snap.name(c.member) not in group.maintenance)
+            allowed = (
+                candidate.member for candidate in standbys if snap.name(candidate.member) not in group.maintenance
+            )
             return ProposedMove(Reason.HANDOVER_REQUESTED, next(allowed, None), override=True)
         if self.forced:
             return _to_best(Reason.HANDOVER_REQUESTED, ready)
@@ -173,7 +184,11 @@ class MovePolicy:
         a candidate the addresses stay, and the services are started again ([MOVE-9]).
         """
         tried = self._tried if self._refused.active(snap.now) else ()
-        targets = [c for c in handover.targets(snap, hard=True, tried=tried) if handover.is_candidate(c, snap)]
+        targets = [
+            candidate
+            for candidate in handover.targets(snap, hard=True, tried=tried)
+            if handover.is_candidate(candidate, snap)
+        ]
         if not targets and self._kept:
             return None
         self._kept = not targets
@@ -182,11 +197,11 @@ class MovePolicy:
     def _target_comes_soon(self, snap: GroupSnapshot) -> bool:
         """Whether the previous owner will soon be a standby, and can then take the group back."""
         coming = any(
-            s.direct
-            and not s.peer.leaving
-            and s.entry.state in _STANDS_BY_SOON
-            and s.candidate.member not in self._tried
-            for s in snap.view.standings.values()
+            standing.direct
+            and not standing.peer.leaving
+            and standing.entry.state in _STANDS_BY_SOON
+            and standing.candidate.member not in self._tried
+            for standing in snap.view.standings.values()
         )
         if not coming:
             return False
@@ -204,16 +219,18 @@ class MovePolicy:
                 candidate.member, self._healthier.since_ms(candidate.member), snap
             )
             advantage = _advantage(candidate, group, snap, has_rechecked=has_rechecked)
+            # A switch may still block the port of a member that is not heard on the LANs ([MOVE-13]).
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
             waits = [(advantage.reason, self._healthier, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
             if in_sync:  # [SYNC-4]
-                waits.append((Reason.FAILBACK, self._ranks, max(group.failback_delay_ms, doubt_ms)))
+                waits.append((Reason.FAILBACK, self._outranking, max(group.failback_delay_ms, doubt_ms)))
             for reason, watch, wait_ms in waits:
                 since_ms = watch.since_ms(candidate.member)
-                if since_ms is not None and snap.now - since_ms >= wait_ms:
+                if since_ms is None:
+                    continue
+                if snap.now >= since_ms + wait_ms:
                     return ProposedMove(reason, candidate.member)
-                if since_ms is not None:
-                    self._due_ms.append(since_ms + wait_ms)
+                self._due_ms.append(since_ms + wait_ms)
         return None
 
     def still(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
@@ -236,7 +253,7 @@ class MovePolicy:
 
     def _restart_watches(self) -> None:
         self._healthier.restart()
-        self._ranks.restart()
+        self._outranking.restart()
         self._due_ms = []
 
 
@@ -268,6 +285,18 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_r
     if candidate.health.favored and candidate.health.unserved == mine.health.unserved:
         wait_ms = max(wait_ms, FAVORED_MS)
     return _Advantage(Reason.CHECK_FAILED, wait_ms, is_urgent=False)
+
+
+def _failback_targets(ready: list[Candidate], healers: list[Candidate], snap: GroupSnapshot) -> list[MemberId]:
+    """Return the undamaged members among `ready` that outrank this owner, and would keep the group."""
+    targets = []
+    for candidate in ready:
+        if candidate.health.is_damaged or not candidate.outranks(snap.mine) or not _may_be_on_lans(candidate, snap):
+            continue
+        # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
+        if not any(other.is_healthier(candidate) for other in healers):
+            targets.append(candidate.member)
+    return targets
 
 
 def _is_worth_a_move(candidate: Candidate, mine: Candidate) -> bool:

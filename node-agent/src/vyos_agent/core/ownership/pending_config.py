@@ -22,20 +22,21 @@ class PendingConfig:
         self.contested: set[Address] = set()
         """The new addresses that wait without a timeout, because a newer configuration restores their old group."""
 
-    def learn(self, known: Iterable[Address], now_named: Iterable[Address], now: int | None) -> None:
+    def learn(self, known: Iterable[Address], configured: Iterable[Address], now: int | None) -> None:
         """Apply a change of the group's addresses. Added addresses must wait if `now` is given.
 
         An address whose prefix, broadcast or interface changes is not new, because no other member can hold it
         ([SKEW-11]).
         """
         old = {address.scoped for address in known}
-        named = tuple(now_named)
+        named = tuple(configured)
         if now is not None:
             self.addresses.update({address: now for address in named if address.scoped not in old})
         self.addresses = {address: since_ms for address, since_ms in self.addresses.items() if address in named}
 
     def end_waits(self, now: int, init_dead_ms: int, *, same_generation: bool) -> None:
         """End the wait of new groups and addresses once all members have them, or after the initial dead interval."""
+        # A wait ends if it began at or before this time.
         limit_ms = now if same_generation else now - init_dead_ms
         self.addresses = {
             address: since_ms
@@ -47,5 +48,7 @@ class PendingConfig:
 
     def due_ms(self, init_dead_ms: int) -> list[int]:
         """When the waits of the new group and of the new addresses time out."""
-        since = [*self.addresses.values(), *([] if self.since_ms is None else [self.since_ms])]
+        since = list(self.addresses.values())
+        if self.since_ms is not None:
+            since.append(self.since_ms)
         return [since_ms + init_dead_ms for since_ms in since]

@@ -7,7 +7,7 @@ standby repeats the number once its checks have passed a run that began after th
     owner      check fails, states 4711                        moves the group
     standby                     runs its checks, states 4711
 
-A standby whose run fails states nothing, and neither does one of 0.3. The owner then waits for the interval.
+A standby whose run fails states nothing, and neither does one with version 0.3. The owner then waits for the interval.
 """
 
 from __future__ import annotations
@@ -33,7 +33,8 @@ class RecheckRequest:
             self.number = 0
         elif not snap.failed_checks <= self._failed:
             self._since_ms = snap.now
-            self.number = (snap.node.me ^ snap.now) & LOW_32 or 1  # it must differ from those of earlier requests
+            # The number must differ from those of earlier requests, also of other owners. 0 would mean no request.
+            self.number = max(1, (snap.node.me ^ snap.now) & LOW_32)
         self._failed = snap.failed_checks
 
     def is_confirmed(self, member: MemberId, better_since_ms: int | None, snap: GroupSnapshot) -> bool:

@@ -31,7 +31,7 @@ class Relocated:
     """The generation that moved the address. The new owner need not have any later generation."""
     numbered: bool
     """Whether the edit that moved the address has increased the generation."""
-    there_ms: int | None = None
+    taken_ms: int | None = None
     """When the new group's owner reported that it holds its addresses."""
 
     def is_over(self, view: GroupView, reachable: Container[MemberId], config: Config, now: int) -> bool:
@@ -46,18 +46,20 @@ class Relocated:
         if claim is None:
             return False
         owner = view.direct(claim.owner)
-        if owner is None:  # a neighbor's report of the claim may arrive before the owner's own frame
+        if owner is None:  # a third member's report of the claim may arrive before the owner's own frame
             return claim.owner not in reachable
         knows = owner.peer.generation >= self.generation
         loaded = self.numbered or now >= self.since_ms + UNNUMBERED_MS
-        if self.there_ms is None and knows and loaded and owner.entry.ready:
-            self.there_ms = now
-        return self.there_ms is not None and now >= self.there_ms + handover.OVERLAP_MS
+        if self.taken_ms is None and knows and loaded and owner.entry.ready:
+            self.taken_ms = now
+        return self.taken_ms is not None and now >= self.taken_ms + handover.OVERLAP_MS
 
     def due_ms(self, config: Config) -> list[int]:
         """When to call `is_over` again if no event comes before."""
-        there = [] if self.there_ms is None else [self.there_ms + handover.OVERLAP_MS]
-        return [*there, self.since_ms + UNNUMBERED_MS, self.since_ms + config.init_dead_ms + config.dead_ms]
+        due = [self.since_ms + UNNUMBERED_MS, self.since_ms + config.init_dead_ms + config.dead_ms]
+        if self.taken_ms is not None:
+            due.append(self.taken_ms + handover.OVERLAP_MS)
+        return due
 
 
 def relocated(held: Iterable[Address], group: str, config: Config) -> dict[Address, str]:

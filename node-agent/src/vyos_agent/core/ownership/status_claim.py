@@ -1,5 +1,8 @@
 """Claims that are known only from the VyosCluster's status, and when an owner must raise its epoch above them.
 
+The status accepts only the claim with the highest epoch. If that is an old claim of another member, the status names
+the wrong owner until the real one *outbids* it by raising its own epoch. But it must not do so at once.
+
 During a partition, both sides may reach the API server. If an owner raised its epoch above every epoch in the status,
 it would win against the newer owner on the other side when the partition heals. For the same reason, frames do not
 contain epochs that are known only from the status. Such an epoch counts only for this member's next claim ([EPOCH-4],
@@ -55,7 +58,7 @@ class ReportedClaims:
 
     def track_aware(self, snap: GroupSnapshot, epoch: int) -> None:
         """Record the members that know of this owner's claim, by the epoch that they state."""
-        self._aware |= {member for member, s in snap.view.standings.items() if s.entry.epoch >= epoch}
+        self._aware |= {member for member, standing in snap.view.standings.items() if standing.entry.epoch >= epoch}
 
     def to_outbid(self, snap: GroupSnapshot, epoch: int) -> int | None:
         """Return the epoch that this owner's epoch must now exceed; None if there is none.

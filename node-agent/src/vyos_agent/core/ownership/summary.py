@@ -23,7 +23,10 @@ class Releasable(msgspec.Struct, frozen=True):
 
 
 def releasable(groups: Iterable[tuple[GroupMachine, GroupSnapshot]]) -> Releasable:
-    """Return what the guardian may release. Groups that no candidate could take over are kept ([GUARD-4])."""
+    """Return what the guardian, a second process, may release if the daemon dies or hangs.
+
+    Groups that no candidate could take over are kept ([GUARD-4]).
+    """
     released: dict[GroupId, str] = {}
     kept: set[Address] = set()
     for machine, snap in groups:
@@ -54,8 +57,10 @@ class Summary:
             if machine.state is State.STANDBY and (claim := machine.owner_tracker.owner) is not None:
                 for address in machine.expected_at_owner:
                     self.held_by_peers.setdefault((address.interface, claim.owner), address)
-            self.wants_reply |= machine.wants_reply
-            self.fast_frames |= machine.fast_frames
+            if machine.wants_reply:
+                self.wants_reply = True
+            if machine.fast_frames:
+                self.fast_frames = True
             self.announce_ms.add(machine.announcements.due_ms)
 
     @functools.cached_property

@@ -1,4 +1,8 @@
-"""The owner of one group as this member sees it, and this member's position in a takeover."""
+"""The owner of one group as this member sees it, and this member's position in a takeover.
+
+All standbys notice at the same time that the owner is gone. So that only one claims the group, each computes its
+`place` in the ranking, and waits until the claims of those before it could have arrived ([ELECT-6]).
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,8 @@ class OwnerTracker:
 
     def update(self, snap: GroupSnapshot, mine: Claim | None) -> None:
         """Record the owner with the strongest claim. `mine` is this member's own claim, if it has one."""
-        self.owner = ranking.strongest([*snap.view.claims, *([mine] if mine is not None else [])])
+        claims = snap.view.claims if mine is None else (*snap.view.claims, mine)
+        self.owner = ranking.strongest(claims)
         self.last = self.owner or self.last
 
     def was_mine(self, snap: GroupSnapshot) -> bool:
@@ -44,18 +49,24 @@ class OwnerTracker:
         later sequence may have become a candidate at the same moment, for example because a shared switch recovered
         ([ELECT-12], [ELECT-13]). `since` is None if this member is not a candidate. It then comes after all candidates.
         """
-        others = list(snap.view.candidates + snap.view.silent + (snap.view.coming if self.last is None else ()))
-        silent = [
-            s
-            for s in snap.view.standings.values()
-            if s.entry.state is State.STANDBY and not s.entry.candidate and not s.peer.leaving
+        others = [*snap.view.candidates, *snap.view.silent]
+        if self.last is None:
+            others += snap.view.coming
+        non_candidates = [
+            standing
+            for standing in snap.view.standings.values()
+            if standing.entry.state is State.STANDBY and not standing.entry.candidate and not standing.peer.leaving
         ]
         if since is None:
-            return len(others) + sum(s.candidate.rank < snap.mine.rank for s in silent)
-        if self.was_mine(snap) and any(not self._knows(c.member, since, snap) for c in others):
+            preferred = [standing for standing in non_candidates if standing.candidate.rank < snap.mine.rank]
+            return len(others) + len(preferred)
+        if self.was_mine(snap) and any(
+            not self._has_acknowledged(candidate.member, since, snap) for candidate in others
+        ):
             return len(others)  # the others do not count this member as a candidate yet
-        return ranking.position(others + [s.candidate for s in silent if s.peer.acked <= since], snap.mine)
+        possible_candidates = [standing.candidate for standing in non_candidates if standing.peer.acked <= since]
+        return ranking.position(others + possible_candidates, snap.mine)
 
-    def _knows(self, member: MemberId, since: int, snap: GroupSnapshot) -> bool:
+    def _has_acknowledged(self, member: MemberId, since: int, snap: GroupSnapshot) -> bool:
         standing = snap.view.direct(member)
         return standing is not None and standing.peer.acked > since
