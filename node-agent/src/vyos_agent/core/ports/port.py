@@ -47,7 +47,7 @@ class Port:
         self.name = name
         self.survey: PortSurvey | None = None
         self.history = PortHistory()
-        self.contact = Replies(b"")
+        self.owner_replies = Replies(b"")
         """The replies for a shared address that another member holds. Without such an address, nothing is asked."""
         self.isolated = name not in config.interfaces
         """Whether the members have never reached each other here. A provider's switch may forbid that."""
@@ -98,16 +98,16 @@ class Port:
     @property
     def doubt(self) -> Doubt:
         """How many replies of the owner are missing."""
-        if self.contact.fails:
+        if self.owner_replies.fails:
             return Doubt.MANY
-        return Doubt.SOME if self.contact.missed >= SOME_MISSED else Doubt.NONE
+        return Doubt.SOME if self.owner_replies.missed >= SOME_MISSED else Doubt.NONE
 
     @property
     def due_ms(self) -> int:
         """When `take_round` is due."""
-        if self._awaits_result or not (self.survey or self.contact.address):
+        if self._awaits_result or not (self.survey or self.owner_replies.address):
             return NEVER_MS
-        has_missed = self.contact.has_missed(CALMING_REPLIES)
+        has_missed = self.owner_replies.has_missed(CALMING_REPLIES)
         if self.is_urgent and self._unchanged_rounds < FAST_ROUNDS and (self.survey or has_missed):
             return self._asked_ms + ROUND_MS
         if self.survey and (self.next_hops or not self.isolated):
@@ -118,7 +118,7 @@ class Port:
     def misses_owner(self) -> bool:
         """Whether to report that the owner does not reply. On an isolated port, neighbors may show that it works."""
         is_confirmed = bool(self.next_hops) or (self.survey is not None and self.survey.has_had_reply)
-        return self.contact.fails and not (self.isolated and is_confirmed)
+        return self.owner_replies.fails and not (self.isolated and is_confirmed)
 
     def excuses_silence(self, replying_next_hops: Collection[bytes]) -> bool:
         """Whether the members have never reached each other here, although this member is on the right link.
@@ -130,21 +130,21 @@ class Port:
         return self.isolated and (has_next_hop or (self.survey is not None and self.survey.has_had_reply))
 
     def is_untested(self, now: int) -> bool:
-        """Whether the first reply of the owner, or a verdict, may still come."""
+        """Whether the first reply of the owner, or the result of a survey, may still come."""
         if self.survey is not None and self.survey.leader_fails:
             return False
-        is_awaited = not self.has_heartbeats and bool(self.next_hops or self.contact.asked)
+        is_awaited = not self.has_heartbeats and bool(self.next_hops or self.owner_replies.asked)
         return is_awaited and now < self._untested_until_ms
 
     def is_at_rest(self, now: int) -> bool:
         """Whether nothing about this port is open to doubt."""
-        return not (self.survey or self.contact.missed or self.is_untested(now))
+        return not (self.survey or self.owner_replies.missed or self.is_untested(now))
 
     def ask_for(self, address: Address | None, now: int) -> None:
         """Set the shared address that another member holds on this interface."""
         if address != self._owner_address:
             self._owner_address = address
-            self.contact = Replies(ipaddress.ip_address(address.ip).packed if address else b"")
+            self.owner_replies = Replies(ipaddress.ip_address(address.ip).packed if address else b"")
             self._unchanged_rounds = 0
             self.history.forget_samples()
             if self.is_untested(now) and self.survey is None:
@@ -181,28 +181,30 @@ class Port:
         """Return the requests to send now. The next round waits for `record`."""
         self._asked_ms = now
         self._awaits_result = True
-        urgent = self.is_urgent and bool(self.survey or self.contact.missed)
+        urgent = self.is_urgent and bool(self.survey or self.owner_replies.missed)
         if self.survey is None:
-            return AskNeighbors(self.name, self.contact.address, urgent=urgent)
+            return AskNeighbors(self.name, self.owner_replies.address, urgent=urgent)
         monitors = () if self._only_next_hops else self._monitors
-        return AskNeighbors(self.name, self.contact.address, self.survey.hosts, self.survey.searches, urgent, monitors)
+        return AskNeighbors(
+            self.name, self.owner_replies.address, self.survey.hosts, self.survey.searches, urgent, monitors
+        )
 
     def record(self, result: NeighborsReplied, now: int) -> None:
         """Apply the result of a round."""
         self._awaits_result = False
         self._unchanged_rounds += 1
-        if (replied := result.replied.get(self.contact.address)) is not None:
-            replied_before = bool(self.contact.replied & 1)  # the lowest bit is the newest request
+        if (replied := result.replied.get(self.owner_replies.address)) is not None:
+            replied_before = bool(self.owner_replies.replied & 1)  # the lowest bit is the newest request
             if replied != replied_before:
                 self._unchanged_rounds = 0
-            self.contact = self.contact.after(replied)
+            self.owner_replies = self.owner_replies.after(replied)
             if replied:
                 self.isolated = False
                 self._untested_until_ms = 0
 
         if self.survey is not None:
             had_hosts = bool(self.survey.hosts)
-            if (sample := self.survey.sample(result, self.contact.address)) is not None:
+            if (sample := self.survey.sample(result, self.owner_replies.address)) is not None:
                 self.history.record(sample, now)
             self.survey.record(result, now)
             self.history.record_damage(now, is_damaged=bool(self.survey.damage))

@@ -141,7 +141,7 @@ class Ports:
         # An isolated LAN is always in doubt, and must not take the place of a port that has just failed.
         for port in sorted(self._ports.values(), key=lambda port: port.isolated and not port.next_hops):
             self._review(port, groups, now, has_room=urgent < URGENT_MAX, counts_frames=counts_frames)
-            if port.survey is not None or port.contact.missed:
+            if port.survey is not None or port.owner_replies.missed:
                 urgent += 1
 
         self._health.ports = {name: _health(port, now) for name, port in self._ports.items()}
