@@ -12,8 +12,8 @@ QUORUM = (
         "half-is-enough",
         "a quorum is more than half of the votes",
         "votes_needed",
-        "(members + witness) // 2 + 1",
-        "(members + witness) // 2",
+        "voters // 2 + 1",
+        "voters // 2",
         _SIM + "test_only_one_side_of_a_partition_has_an_owner",
     ),
     Mutant(

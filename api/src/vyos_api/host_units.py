@@ -22,7 +22,7 @@ HINT = "remove it from the group, or allow it (agents.hostServices.allow)"
 ENABLE_HINT = "in the chart, set agents.hostServices.enabled=true"
 """The fix for everything that needs the node's systemd."""
 NONE_ALLOWED = "no unit is allowed"
-"""The cause of that problem if host services are turned off."""
+"""The cause of a NOT_ALLOWED problem if host services are turned off."""
 ALL = ("*",)
 """The list that allows every unit except those of NEEDED."""
 
@@ -54,8 +54,9 @@ NEEDED_TYPES = ("target", "mount", "automount", "swap", "slice", "scope", "devic
 
 def full_name(text: str) -> str:
     """Return a unit name or glob with its type, as systemctl does: `ssh` becomes ssh.service, `openvpn@*` stays."""
-    typed = "." in text and text.rpartition(".")[2] in TYPES
-    return text if typed or any(c in text for c in "*?[") else f"{text}.service"
+    has_type = "." in text and _suffix(text) in TYPES
+    is_glob = any(wildcard in text for wildcard in "*?[")
+    return text if has_type or is_glob else f"{text}.service"
 
 
 def patterns(text: str) -> tuple[str, ...]:
@@ -88,7 +89,7 @@ class HostUnits:
         if also:
             return f"systemd stops {also[0]} with it, which a node needs"
         if not any(_matches(name, self._globs) for name in names):
-            return "it is not in the list of allowed units" if not self.none else NONE_ALLOWED
+            return NONE_ALLOWED if self.none else "it is not in the list of allowed units"
         return None
 
 
@@ -99,7 +100,12 @@ def hint(cause: str) -> str:
 
 def is_needed(name: str) -> bool:
     """Return whether a node needs the unit with this full name."""
-    return name.rpartition(".")[2] in NEEDED_TYPES or _matches(name, NEEDED)
+    return _suffix(name) in NEEDED_TYPES or _matches(name, NEEDED)
+
+
+def _suffix(name: str) -> str:
+    _, _, suffix = name.rpartition(".")
+    return suffix
 
 
 def _matches(name: str, globs: Iterable[str]) -> bool:

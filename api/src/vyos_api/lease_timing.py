@@ -1,5 +1,17 @@
 """The arithmetic of address lifetimes (docs/protocol.md, section 13), for the daemon and for advice on intervals.
 
+An owner that is killed cannot remove its addresses. So it adds them with a lifetime and keeps renewing them, and the
+kernel removes them when the renewals stop. With `fence: Lifetime`, that should happen before a peer takes over. For
+example, with a keepalive interval K of 1 s and a dead interval D of 6 s, the lifetime is 2 s:
+
+    0.0 s   The owner sends a heartbeat, renews its addresses, and is killed.
+    2.0 s   The addresses expire.
+    3.1 s   The kernel has removed them, even if it is late.
+    6.0 s   The peer takes over; at 4.0 s if it has missed the last two heartbeats, which is still safe.
+
+A *top-up* is an extra renewal between two heartbeats, for a lifetime that would not safely last until the next one.
+*Quiet* addresses have a long lifetime instead, because frequent renewals disturb other daemons.
+
 Standard library only: the heartbeat daemon's core imports this.
 """
 
@@ -39,7 +51,9 @@ def renewal_interval_ms(*, dead_ms: int, keepalive_ms: int) -> int:
 
 def lifetime_ms(*, dead_ms: int, keepalive_ms: int) -> int:
     """Return max(1 s, D - 2K - 1.1 s) in whole seconds ([LEASE-2])."""
-    return max(LIFETIME_MIN_MS, (dead_ms - 2 * keepalive_ms - KERNEL_LATE_MS) // 1_000 * 1_000)
+    longest_ms = dead_ms - 2 * keepalive_ms - KERNEL_LATE_MS
+    whole_seconds = longest_ms // 1_000
+    return max(LIFETIME_MIN_MS, whole_seconds * 1_000)
 
 
 def lost_frames(*, dead_ms: int, keepalive_ms: int) -> int:
@@ -48,7 +62,8 @@ def lost_frames(*, dead_ms: int, keepalive_ms: int) -> int:
     A negative result means that a kill can leave two holders even if no frame is lost.
     """
     life_ms = lifetime_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
-    return (dead_ms - _last_top_up_ms(keepalive_ms, life_ms) - life_ms - KERNEL_LATE_MS) // keepalive_ms
+    removed_after_ms = _last_top_up_ms(keepalive_ms, life_ms) + life_ms + KERNEL_LATE_MS
+    return (dead_ms - removed_after_ms) // keepalive_ms
 
 
 def min_dead_ms(keepalive_ms: int) -> int:
@@ -81,10 +96,14 @@ def has_witness(quorum: str, members: int) -> bool:
 
 def votes_needed(members: int, *, witness: bool) -> int:
     """Return how many votes are a quorum, so that any two quorums have a voter in common ([QUORUM-1])."""
-    return (members + witness) // 2 + 1
+    voters = members + 1 if witness else members
+    return voters // 2 + 1
 
 
 def _last_top_up_ms(keepalive_ms: int, life_ms: int) -> int:
     """Return the longest time from a frame to the last renewal before the next frame."""
     step_ms = life_ms - TOP_UP_MS
-    return 0 if life_ms >= keepalive_ms + TOP_UP_MS else (keepalive_ms - 1) // step_ms * step_ms
+    if step_ms >= keepalive_ms:
+        return 0
+    top_ups = (keepalive_ms - 1) // step_ms
+    return top_ups * step_ms

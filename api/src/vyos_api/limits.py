@@ -3,6 +3,9 @@
 The limits of the spec keep its CEL rules within the API server's cost limit. Kubernetes 1.31 estimates more than 1.34,
 because it ignores maxLength for a duration; tests/chart/test_release.py installs the CRD on both. If a status exceeds a
 limit, the API server rejects all of it, so its writers must cut their entries to these limits.
+
+A name in the plural, such as GROUPS, is the maximum length of that list. A name that ends in _NAME or _TEXT is a
+maximum number of characters.
 """
 
 from __future__ import annotations
@@ -34,10 +37,14 @@ CLUSTER_TOTAL = 1_024
 status, the ConfigMaps and the guardian's plan within their limits."""
 NETWORK_TEXT = 49
 """The length of the longest address, followed by "/128"."""
-REQUIREMENTS, LABEL_VALUES = 8, 64
-"""The maximum number of requirements in one label selector, and of values in one requirement."""
-LABEL_KEY, LABEL_VALUE = 317, 63
-"""Kubernetes' limits for the length of a label's key and value."""
+REQUIREMENTS = 8
+"""The maximum number of requirements in one label selector."""
+LABEL_VALUES = 64
+"""The maximum number of values in one requirement."""
+LABEL_KEY = 317
+"""Kubernetes' limit for the length of a label's key: a prefix of 253 characters, '/', and a name of 63."""
+LABEL_VALUE = 63
+"""Kubernetes' limit for the length of a label's value."""
 CHECKS = 8
 """The maximum number of checks of one group in a spec."""
 CHECK_NAME = 63
@@ -54,8 +61,10 @@ UNDECIDED = MONITORS + GROUP_CHECKS
 SERVICE_CHECK_NAME = 135
 """`Service NAMESPACE/NAME`. Both names are DNS labels with at most 63 characters (RFC 1123)."""
 FORWARDING_ADDRESSES = 8
-PACKET_LEAST, PACKET_MOST = 64, 9_216
-"""The size limits of an echo request. The minimum fits the IPv6 headers and a token; the maximum is a jumbo frame."""
+PACKET_LEAST = 64
+"""The minimum size of an echo request in bytes. It fits the IPv6 headers and a token."""
+PACKET_MOST = 9_216
+"""The maximum size of an echo request in bytes: a jumbo frame."""
 IGNORED_CHAINS = 64
 CHAIN_PATTERN = 256
 HTTP_PATH = 256
@@ -95,10 +104,13 @@ CONDITION_TYPE = 316
 
 AGENT_LEASE_S = 40
 """How long an agent's status entries stay valid after it last renewed its Lease. A kubelet's Lease lasts as long."""
-UPLINKS, UPLINK_ADDRESSES = 4, 8
-"""The maximum number of a group's uplinks, and of their addresses in total. The addresses must fit into a frame."""
+UPLINKS = 4
+"""The maximum number of a group's uplinks."""
+UPLINK_ADDRESSES = 8
+"""The maximum number of addresses on all uplinks of a group. They must fit into a frame."""
 
 
 def probed_next_hops(addresses: int, routes: int) -> int:
     """Return how many next hops of a group its members probe. The results share one datagram with its interfaces."""
-    return 32 if addresses + routes <= 256 else 10
+    is_large_group = addresses + routes > 256
+    return 10 if is_large_group else 32

@@ -4,6 +4,13 @@ An agent updates its status entry only when something changes, so the entry of a
 member is alive if it has reported and no living member reports it as dead. This definition is circular, so `living`
 starts with the members that no member reports as dead. Members that these members report as dead are dead, and the
 reports of dead members are ignored. Failover does not depend on this; it uses heartbeats.
+
+For example, r2 is down, and r1 reports that at 10:00. Then r1 dies, and its entry keeps saying that r2 is dead. r2
+returns, and at 11:00 reports r1 as dead. The much later report is the survivor's, so only r2 is alive. Had both
+reported at 10:00, the network would probably be partitioned, and both would count as alive.
+
+`deaths` extracts the reports from the status, and `living` judges them. A report's *subject* is the member that its
+*reporter* does not hear.
 """
 
 from __future__ import annotations
@@ -32,14 +39,20 @@ def living(reporters: Collection[str], deaths: Iterable[Death], dead_ms: int) ->
     dead: set[str] = set()
     undecided = set(reporters)
     while undecided:
-        cleared = {m for m in undecided if all(reporter in dead for reporter, subject in reports if subject == m)}
+        suspected = {subject for reporter, subject in reports if reporter not in dead}
+        cleared = undecided - suspected
         if cleared:
             alive |= cleared
             dead |= {subject for reporter, subject in reports if reporter in cleared and subject in undecided}
         else:
             # Members report each other as dead in a cycle. The author of the newest report outlived the others.
-            cycle = {pair: at for pair, at in reports.items() if set(pair) <= undecided}
-            dead.add(max(cycle, key=lambda pair: (cycle[pair], pair))[1])
+            cycle = [
+                (since_ms, reporter, subject)
+                for (reporter, subject), since_ms in reports.items()
+                if reporter in undecided and subject in undecided
+            ]
+            _, _, newest_subject = max(cycle)
+            dead.add(newest_subject)
         undecided -= alive | dead
     return frozenset(alive)
 
@@ -48,18 +61,20 @@ def _valid_reports(reporters: Collection[str], deaths: Iterable[Death], dead_ms:
     """Return the reports that count. If two members report each other as dead, only a much later report counts.
 
     A report that is more than two dead intervals later is from the survivor. If the reports are closer together, both
-    members may be alive, in a partitioned network.
+    members may be alive, in a partitioned network. The result has the time of each report, by reporter and subject.
     """
-    at = {
-        (d.reporter, d.subject): d.since_ms
-        for d in deaths
-        if d.reporter != d.subject and d.reporter in reporters and d.subject in reporters
-    }
-    return {
-        (reporter, subject): since
-        for (reporter, subject), since in at.items()
-        if since > at.get((subject, reporter), -1 << 62) + 2 * dead_ms
-    }
+    reports = {}
+    for death in deaths:
+        both_have_entries = death.reporter in reporters and death.subject in reporters
+        if both_have_entries and death.reporter != death.subject:
+            reports[death.reporter, death.subject] = death.since_ms
+
+    valid = {}
+    for (reporter, subject), since_ms in reports.items():
+        reverse_ms = reports.get((subject, reporter))
+        if reverse_ms is None or since_ms > reverse_ms + 2 * dead_ms:
+            valid[reporter, subject] = since_ms
+    return valid
 
 
 def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[Death]:
@@ -70,21 +85,35 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[D
     all others hear still hears the unheard member. If neither of two members hears the other, both may be alive in the
     two parts of a partition. Then neither report counts, unless Kubernetes reports the unheard member as absent.
     """
-    away = {(r, d.name): d for r, entry in entries.items() for d in entry.problems or () if is_away(d)}
-    unheard = {pair for pair, d in away.items() if d.state == Liveness.UNHEARD and pair[1] in entries}
+    away: dict[tuple[str, str], ProblemStatus] = {}  # by reporter and subject
+    for reporter, entry in entries.items():
+        for problem in entry.problems or ():
+            if is_away(problem):
+                away[reporter, problem.name] = problem
+
+    # "Dead" and "Left" always count.
+    reports = []
+    unheard = set()
+    for (reporter, subject), problem in away.items():
+        if problem.state != Liveness.UNHEARD:
+            reports.append(Death(reporter, subject, milliseconds(problem.since)))
+        elif subject in entries:
+            unheard.add((reporter, subject))
+
+    # These members do not miss a peer that has never heard them, so their entries may be stale.
     vanished = {subject for reporter, subject in unheard if (subject, reporter) not in away}
-    reports = [Death(r, s, milliseconds(d.since)) for (r, s), d in away.items() if d.state != Liveness.UNHEARD]
     for reporter, subject in sorted(unheard):
         reverse = away.get((subject, reporter))
         since_ms = milliseconds(away[reporter, subject].since)
         if reverse is None:
-            counts = all((witness, subject) in away for witness in entries.keys() - vanished - {subject})
-        else:
-            counts = subject in absent
-            if not counts and reverse.state != Liveness.UNHEARD:
-                reports.append(Death(reporter, subject, milliseconds(reverse.since)))
-        if counts:
+            observers = entries.keys() - vanished - {subject}
+            if all((observer, subject) in away for observer in observers):
+                reports.append(Death(reporter, subject, since_ms))
+        elif subject in absent:
             reports.append(Death(reporter, subject, since_ms))
+        elif reverse.state != Liveness.UNHEARD:
+            # The subject reports the reporter as dead. An opposite report with the same time cancels that in `living`.
+            reports.append(Death(reporter, subject, milliseconds(reverse.since)))
     return reports
 
 
@@ -103,4 +132,4 @@ def is_away(problem: ProblemStatus) -> bool:
 
 def misses(entry: NodeStatus, member: str) -> bool:
     """Return whether a member reports that the heartbeats of `member` do not arrive."""
-    return any(is_away(d) and d.name == member for d in entry.problems or ())
+    return any(is_away(problem) and problem.name == member for problem in entry.problems or ())

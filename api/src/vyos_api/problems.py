@@ -1,4 +1,9 @@
-"""The problems that members report, in the form that conditions, rollouts, metrics and commands filter by effect."""
+"""Complete, classify and sort the problems that members report.
+
+A problem has a kind (Interface), a name (eth0) and a state. Its *effect* says what it means for a failover, and its
+*reason* is what a condition shows. Conditions, rollouts, metrics and commands select problems by their effect. A
+reporter may leave some fields empty, so readers first pass each problem through `complete`.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +100,8 @@ def complete(problem: Problem, reporter: str) -> Problem:
         reason, effect = _guess(problem)
     if not (problem.effect and message):
         subject = f"{problem.kind} {problem.name}".strip()
-        message = f"{reporter} reports {problem.state} for {subject}{f' ({message})' if message else ''}"
+        details = f" ({message})" if message else ""
+        message = f"{reporter} reports {problem.state} for {subject}{details}"
     return msgspec.structs.replace(
         problem,
         member=problem.member or reporter,
@@ -137,12 +143,15 @@ def causes_first(problems: Iterable[Problem]) -> list[Problem]:
     order = (*_CAUSES, any_other, *_SYMPTOMS)
 
     def position(problem: Problem) -> tuple[bool, int]:
-        return not problem.endangers_failover, order.index(problem.reason if problem.reason in order else any_other)
+        is_harmless = not problem.endangers_failover
+        reason = problem.reason if problem.reason in order else any_other
+        return is_harmless, order.index(reason)
 
     return sorted(problems, key=position)
 
 
 def _guess(problem: Problem) -> tuple[str, str]:
+    """Return the reason and the effect of a problem from an agent of 0.2. Each is "" if the table has none."""
     of_kind = _OF_RELEASE_0_2.get((problem.kind, ""), ("", ""))
     reason, effect = _OF_RELEASE_0_2.get((problem.kind, problem.state), of_kind)
     if problem.kind == ProblemKind.CHECK and problem.name.startswith(service_checks.PREFIX):

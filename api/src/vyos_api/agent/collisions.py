@@ -28,7 +28,9 @@ class Collision(NamedTuple):
         """The path of the item in the NodeConfig."""
         if self.field == "mac":
             return f"groups[{self.group}].addresses[{self.item}].mac"
-        return self.field if self.field == "unicastAddresses" else f"groups[{self.group}].{self.field}[{self.item}]"
+        if self.field == "unicastAddresses":
+            return self.field
+        return f"groups[{self.group}].{self.field}[{self.item}]"
 
 
 def between(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
@@ -54,13 +56,17 @@ def _addresses(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
 def _kernel_state(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
     """Compare virtual MAC addresses, uplinks, routes and rules in the groups of which the node is a member."""
     other_groups = [group for group in other.groups if other.node in group.members]
-    other_macs = {(a.interface, a.mac): a for group in other_groups for a in group.addresses if a.mac}
+    other_addresses = [address for group in other_groups for address in group.addresses]
+    # Many addresses share a virtual MAC address. One for each interface and MAC address is enough to compare.
+    other_macs = {(address.interface, address.mac): address for address in other_addresses if address.mac}
     other_uplinks = {uplink.interface for group in other_groups for uplink in group.uplinks}
     other_objects = [kernel_object for group in other_groups for kernel_object in group.objects]
     for i, group in enumerate(config.groups):
         if config.node not in group.members:
             continue
-        macs = {(a.interface, a.mac): (j, a) for j, a in enumerate(group.addresses) if a.mac}
+        macs = {
+            (address.interface, address.mac): (j, address) for j, address in enumerate(group.addresses) if address.mac
+        }
         for (j, address), other_address in itertools.product(macs.values(), other_macs.values()):
             if hint := address.clash(other_address):
                 yield Collision(f"{address.device or address.mac}", hint, "mac", i, j)

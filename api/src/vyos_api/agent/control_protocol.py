@@ -1,5 +1,8 @@
 """Requests to the heartbeat daemon over its control socket, and its replies (docs/control-socket.md).
 
+The clients are kube-sync and the command line. There are three views of a daemon: the *report* has what kube-sync
+writes to the resource's status, the *status* has the details for the command line, and the *metrics* add counters.
+
 Each message is one line of JSON. Daemon and client may have different versions: unknown fields are ignored, and a field
 that is added later needs a default. States, reasons and kinds are plain strings here, because a newer daemon may have
 more.
@@ -477,12 +480,18 @@ class Move(Message, frozen=True):
 
     group: str
     kind: str
+    """What this member did: Taken, Adopted, Given, Kept or Released."""
     reason: str
+    """The Reason for which the move began."""
     outcome: str | None
+    """The Reason with which a handover ended."""
     peer: str | None
+    """The other member, such as the previous owner."""
     epoch: int
     at_ms: int
+    """The wall-clock time of the decision."""
     steps_ms: dict[str, int]
+    """The time of each step, relative to the decision, such as {"lastBeat": -1004, "addresses": 3}."""
 
 
 class ClusterHistory(Message, frozen=True):

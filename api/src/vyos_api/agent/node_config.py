@@ -80,9 +80,12 @@ class Macvlan:
     @property
     def name(self) -> str:
         """The interface name: eth0v51v4 for a VRID, as in VyOS, or else eth0v3fa2 for a MAC ending in 3f:a2."""
-        version = next((version for version, start in VRRP_MACS.items() if self.mac.startswith(start)), None)
-        end = f"{int(self.mac[-2:], 16)}v{version}" if version else self.mac[-5:].replace(":", "")
-        return f"{self.interface}v{end}"[-NAME_BYTES:]
+        suffix = self.mac[-5:].replace(":", "")
+        for version, prefix in VRRP_MACS.items():
+            if self.mac.startswith(prefix):
+                vrid = int(self.mac.removeprefix(prefix), 16)
+                suffix = f"{vrid}v{version}"
+        return f"{self.interface}v{suffix}"[-NAME_BYTES:]
 
     @property
     def text(self) -> str:
@@ -114,7 +117,8 @@ class Address:
     @property
     def device(self) -> str | None:
         """The name of the interface on which the kernel has the address."""
-        return macvlan.name if (macvlan := self.macvlan) else self.interface
+        macvlan = self.macvlan
+        return macvlan.name if macvlan else self.interface
 
     def clash(self, other: Address, *, same_group: bool = False) -> str:
         """Return why the virtual MAC of this address conflicts with that of `other`, or "" if it does not."""
@@ -125,7 +129,8 @@ class Address:
                 return f"both have {self.mac}: change one, or name different interfaces in their addresses"
             if self.interface == other.interface:
                 return f"both have {self.mac} on {self.interface}: change one, or join the groups"
-        if self.macvlan and other.macvlan and self.macvlan != other.macvlan and self.device == other.device:
+        are_two_macvlans = self.macvlan and other.macvlan and self.macvlan != other.macvlan
+        if are_two_macvlans and self.device == other.device:
             return f"two virtual MAC addresses would need the interface name {self.device}: set another vrid or address"
         return ""
 
@@ -195,16 +200,9 @@ class Route(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="
     @property
     def text(self) -> str:
         """The route as `ip route` shows it, without its source and flags."""
-        kind = self.type != "unicast" and self.type
-        table = self.table != MAIN_TABLE and self.table
-        return _words(
-            route=kind or self.to,
-            to=kind and self.to,
-            via=self.via,
-            dev=self.interface,
-            table=table,
-            metric=self.metric,
-        )
+        destination = self.to if self.type == "unicast" else f"{self.type} to {self.to}"
+        table = None if self.table == MAIN_TABLE else self.table
+        return _words(route=destination, via=self.via, dev=self.interface, table=table, metric=self.metric)
 
 
 class RoutingRule(msgspec.Struct, frozen=True, rename="camel", tag_field="kind", tag="rule"):
@@ -256,6 +254,7 @@ def _check_version(version: int, *networks: str | None) -> None:
 
 
 def _words(**values: object) -> str:
+    """Return each name with its value, such as "via 192.0.2.1 dev eth0". Omit the values None and 0."""
     return " ".join(f"{name} {value}" for name, value in values.items() if value)
 
 
@@ -320,7 +319,10 @@ class ForwardingProbe(msgspec.Struct, frozen=True, rename="camel", tag_field="ki
     def gateways(self, shared: Sequence[Address], version: int) -> list[Address]:
         """Return the shared addresses of one IP version that are, or may be, on the LAN of this check."""
         lan = self.interface or next((address.interface for address in shared), None)
-        return [a for a in shared if a.version == version and (lan is None or a.interface in (lan, None))]
+        of_version = [address for address in shared if address.version == version]
+        if lan is None:
+            return of_version
+        return [address for address in of_version if address.interface in (lan, None)]
 
 
 Probe = TcpProbe | HttpProbe | ExecProbe | LinkProbe | UnitProbe | ForwardingProbe
@@ -446,8 +448,15 @@ class Requirement(msgspec.Struct, frozen=True):
 
     def is_met(self, labels: Mapping[str, str]) -> bool:
         """Return whether an object with these labels meets the requirement."""
-        matches = labels.get(self.key) in self.values if self.operator in ("In", "NotIn") else self.key in labels
-        return matches == (self.operator in ("In", "Exists"))
+        match self.operator:
+            case "In":
+                return labels.get(self.key) in self.values
+            case "NotIn":
+                return labels.get(self.key) not in self.values
+            case "Exists":
+                return self.key in labels
+            case "DoesNotExist":
+                return self.key not in labels
 
 
 class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version", tag=VERSION):
@@ -496,7 +505,7 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
     @property
     def members(self) -> tuple[str, ...]:
         """All members of the cluster, sorted. Frames list them in this order."""
-        return tuple(sorted({m for g in self.groups for m in g.members}))
+        return tuple(sorted({member for group in self.groups for member in group.members}))
 
 
 class Key(msgspec.Struct, frozen=True):
@@ -519,7 +528,8 @@ class KeySet(msgspec.Struct, frozen=True, tag_field="version", tag=VERSION):
     def __post_init__(self) -> None:
         if len({k.id for k in self.keys}) != len(self.keys):
             raise ValueError("keys: two keys have the same id")
-        if sum(k.use == "send" for k in self.keys) != 1:
+        send_keys = [key for key in self.keys if key.use == "send"]
+        if len(send_keys) != 1:
             raise ValueError('keys: exactly one key must have the use "send"')
 
     @property

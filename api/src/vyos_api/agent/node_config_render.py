@@ -39,7 +39,13 @@ def render(
         raise ValueError(f"{node} is not a member of {metadata.name} (members: {', '.join(spec.members)})")
     if not metadata.uid or metadata.generation < 1:
         raise ValueError(f"{metadata.name} has no uid or generation yet")
+
     objects = list(spec.kernel_objects())
+    groups = []
+    for index, group in enumerate(spec.groups):
+        group_objects = [kernel_object for path, kernel_object in objects if path.group == index]
+        groups.append(_group(metadata.name, spec, group, group_objects))
+
     return NodeConfig(
         cluster=metadata.name,
         uid=metadata.uid,
@@ -59,9 +65,7 @@ def render(
             interval_ms=spec.announcements.interval.ms,
             refresh_ms=spec.announcements.refresh.ms,
         ),
-        groups=tuple(
-            _group(metadata.name, spec, g, [o for at, o in objects if at[0] == i]) for i, g in enumerate(spec.groups)
-        ),
+        groups=tuple(groups),
         unicast=spec.unicast,
         fence=spec.effective_fence,
         quorum=spec.quorum,
@@ -86,6 +90,12 @@ def _nodes(
 def _group(
     cluster: str, spec: v1alpha1.Spec, group: v1alpha1.Group, objects: Iterable[KernelObject]
 ) -> node_config.Group:
+    objects_with_macs = []
+    for kernel_object in objects:
+        if isinstance(kernel_object, node_config.Route):
+            kernel_object = msgspec.structs.replace(kernel_object, mac=group.mac(cluster, kernel_object.to))
+        objects_with_macs.append(kernel_object)
+
     return node_config.Group(
         name=group.name,
         members=group.members,
@@ -96,10 +106,7 @@ def _group(
         monitors=group.monitors,
         maintenance=group.maintenance,
         checks=tuple(_check(check) for check in group.checks),
-        objects=tuple(
-            msgspec.structs.replace(o, mac=group.mac(cluster, o.to)) if isinstance(o, node_config.Route) else o
-            for o in objects
-        ),
+        objects=tuple(objects_with_macs),
         connection_sync=connection_sync(group),
         uplinks=group.rendered_uplinks(cluster),
     )
@@ -135,7 +142,8 @@ def _probe(check: health_checks.Check) -> node_config.Probe:
         http = check.http
         tls = http.scheme == "HTTPS"
         host = f"[{http.address}]" if ":" in http.address else http.address
-        if http.port != (443 if tls else 80):
+        default_port = 443 if tls else 80
+        if http.port != default_port:
             host = f"{host}:{http.port}"
         return node_config.HttpProbe(http.address, http.port, http.path, http.host or host, tls, http.expect)
     if check.link is not None:

@@ -46,7 +46,7 @@ def read(text: str, default_secret: bytes | None = None) -> Manifest:
     generation = cluster.metadata.generation or FIRST_GENERATION
     metadata = cluster.metadata.model_copy(update={"uid": names.FILE_UID, "generation": generation})
     secret = _secret(cluster, secrets, default_secret)
-    warnings = tuple(map(": ".join, null_fields(clusters[0])))
+    warnings = tuple(f"{path}: {warning}" for path, warning in null_fields(clusters[0]))
     return Manifest(cluster.model_copy(update={"metadata": metadata}), secret, warnings)
 
 
@@ -111,6 +111,7 @@ def content(secret: Mapping[str, Any], key: str) -> bytes | None:
 
 
 def _split_by_kind(documents: list[Any]) -> tuple[list[dict[str, Any]], dict[str, dict[str, Any]]]:
+    """Return the VyosClusters, and the Secrets by name. Raises ManifestError for any other document."""
     clusters = []
     secrets = {}
     for number, document in enumerate(documents, 1):

@@ -24,9 +24,12 @@ class DocumentsError(ValueError):
     """The text is not valid YAML for kubectl. The message quotes nothing that may be a secret."""
 
     def __init__(self, problem: str, line: int = 0, column: int = 0) -> None:
-        self.problem, self.line, self.column = problem, line, column
         """`line` and `column` count from 1. They are 0 if the position is unknown."""
-        super().__init__((f"line {line}: " if line else "") + f"invalid YAML: {problem}")
+        self.problem = problem
+        self.line = line
+        self.column = column
+        position = f"line {line}: " if line else ""
+        super().__init__(f"{position}invalid YAML: {problem}")
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -76,7 +79,9 @@ def read(text: str) -> tuple[Document, ...]:
         if not isinstance(error, _SafeError):
             problem = re.sub(r"'.*'", "...", problem, flags=re.DOTALL)
         mark = error.problem_mark
-        raise DocumentsError(problem, mark.line + 1 if mark else 0, mark.column + 1 if mark else 0) from None
+        if mark is None:
+            raise DocumentsError(problem) from None
+        raise DocumentsError(problem, mark.line + 1, mark.column + 1) from None
     except yaml.reader.ReaderError as error:
         raise DocumentsError(_NO_CHARACTER, *_position(text, error.position)) from None
     except (ValueError, OverflowError):  # from PyYAML's scanner: a number in an escape or directive is out of range
@@ -88,6 +93,7 @@ def read(text: str) -> tuple[Document, ...]:
 
 
 def _position(text: str, index: int) -> tuple[int, int]:
+    """Return the line and column, from 1, of the character at `index`."""
     starts = [0, *(match.end() for match in _LINE.finditer(text, 0, index))]
     return len(starts), index - starts[-1] + 1
 
@@ -102,17 +108,19 @@ def _step(node: yaml.Node, rest: str) -> tuple[yaml.Node, yaml.Mark, str] | None
         return child, child.start_mark, rest[item.end() :]
     if not isinstance(node, yaml.MappingNode):
         return None
-    candidates = [
-        (key, value)
-        for key, value in node.value
-        if isinstance(key, yaml.ScalarNode)
-        and key.value
-        and (f"{rest}.").startswith((f"{key.value}.", f"{key.value}["))
-    ]
-    if not candidates:
-        return None
-    key, value = max(candidates, key=lambda pair: len(pair[0].value))  # a key may have dots in it
-    return value, key.start_mark, rest[len(key.value) :].removeprefix(".")
+
+    # A key may have dots in it, so several keys may match. The longest one wins.
+    step = None
+    longest = 0
+    for key, value in node.value:
+        if not isinstance(key, yaml.ScalarNode):
+            continue
+        name = key.value
+        begins_path = rest == name or rest.startswith((f"{name}.", f"{name}["))
+        if begins_path and len(name) > longest:
+            longest = len(name)
+            step = (value, key.start_mark, rest.removeprefix(name).removeprefix("."))
+    return step
 
 
 class _SafeError(yaml.constructor.ConstructorError):
@@ -150,6 +158,7 @@ class Loader(yaml.SafeLoader):
 
 _TAG = "tag:yaml.org,2002:"
 _MERGE = _TAG + "merge"
+# A resolver gives an unquoted scalar its type. Keep three of PyYAML's, and add numbers without base 60 (1:30).
 Loader.yaml_implicit_resolvers = {
     first: [(tag, syntax) for tag, syntax in resolvers if tag.removeprefix(_TAG) in ("null", "bool", "merge")]
     for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()

@@ -31,7 +31,12 @@ class _Dumper(yaml.SafeDumper):
     def represent_text(self, text: str) -> yaml.ScalarNode:
         """Return the node of a string. PyYAML adds quotes if the syntax needs them."""
         plain = _PLAIN.fullmatch(text) is not None and text.lower() not in _WORDS
-        style = '"' if _ESCAPED.search(text) else None if plain else "'"
+        if _ESCAPED.search(text):
+            style = '"'  # only double quotes allow escapes
+        elif plain:
+            style = None
+        else:
+            style = "'"
         return self.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 

@@ -154,6 +154,12 @@ class ForwardingCheck(ApiModel):
                 yield ("addresses", i), f"{target} would reply although the owner does not forward: {hint}"
 
 
+def _has_one_probe(check: Check) -> bool:
+    fields = (check.tcp, check.http, check.exec, check.link, check.unit, check.forwarding)
+    probes = [probe for probe in fields if probe is not None]
+    return len(probes) == 1
+
+
 class Check(ApiModel):
     """A health check of a group. Set one of tcp, http, exec, link, unit and forwarding."""
 
@@ -198,7 +204,7 @@ class Check(ApiModel):
             cel="[has(self.tcp), has(self.http), has(self.exec), has(self.link), has(self.unit), has(self.forwarding)]"
             ".exists_one(x, x)",
             message="exactly one of tcp, http, exec, link, unit and forwarding must be set",
-            holds=lambda c: [c.tcp, c.http, c.exec, c.link, c.unit, c.forwarding].count(None) == 5,
+            holds=_has_one_probe,
         ),
         Rule(
             cel="",

@@ -32,6 +32,8 @@ Table = Annotated[
 
 
 def _same_version(field: str, attribute: str) -> Rule:
+    """Return the rule that a field has the IP version of `to`. `attribute` is the field's name in Python."""
+
     def holds(model: Route | RoutingRule) -> bool:
         other = getattr(model, attribute)
         return other is None or model.to is None or (":" in other) == (":" in model.to)
@@ -103,12 +105,13 @@ class Route(ApiModel):
 
     def rendered(self) -> node_config.Route:
         """Return the route for a member's configuration."""
+        default_metric = node_config.IPV6_METRIC if ":" in self.to else 0
         return node_config.Route(
             to=str(ipaddress.ip_network(self.to)),
             via=_address(self.via),
             interface=self.interface,
             source=_address(self.source),
-            metric=self.metric or (node_config.IPV6_METRIC if ":" in self.to else 0),
+            metric=self.metric or default_metric,
             table=self.table,
             type=self.type,
             on_link=self.on_link,
@@ -144,11 +147,12 @@ class RoutingRule(ApiModel):
         `place` says how many rules of the cluster precede it. `versions` are the IP versions to use if it has only a
         mark.
         """
-        named = self.source or self.to
+        if network := self.source or self.to:
+            versions = [ipaddress.ip_network(network).version]
         source = _network(self.source)
         to = _network(self.to)
         priority = self.priority or FIRST_PRIORITY + place
         return [
             node_config.RoutingRule(version, self.table, priority, source, to, self.mark)
-            for version in ([ipaddress.ip_network(named).version] if named else sorted(versions))
+            for version in sorted(versions)
         ]

@@ -10,6 +10,7 @@ import dataclasses
 import functools
 import ipaddress
 import re
+from typing import NamedTuple
 
 from vyos_api import host_units, limits
 from vyos_api.agent.node_config import INTERFACE, Address
@@ -25,7 +26,7 @@ _NUMBERS = r"(?i)^([0-9.:]+|([0-9a-f.]*:){2,}[0-9a-f.]*)$"
 """An address without a prefix length, possibly mistyped. Without this check, it would be a valid unit name."""
 _IPV4 = r"(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])(\.(25[0-5]|(2[0-4]|1[0-9]|[1-9])?[0-9])){3}"
 _IPV6 = "([0-9a-fA-F]{0,4}:){2,8}[0-9a-fA-F.]*"
-_INTERFACE = INTERFACE[1:-1]
+_INTERFACE = INTERFACE[1:-1]  # without ^ and $
 PATTERN = (
     r"^((?P<UNIT>([0-9.:]+@|[0-9.:]*[A-Za-z_\\-])[A-Za-z0-9:_.\\@-]*)"
     f"|(?P<IPv4_ADDRESS>{_IPV4})/(?P<PREFIX>3[0-2]|[12]?[0-9])(/(?P<INTERFACE>{_INTERFACE})(/(?P<BROADCAST>{_IPV4}))?)?"
@@ -63,52 +64,76 @@ def parse(text: str) -> Address | Unit:
             raise ServiceError(rule.text(text))
     if "/" not in text:
         return Unit(host_units.full_name(text))
-    address, prefix, *rest = text.split("/")
-    interface, broadcast = (*rest, None, None)[:2]
-    return Address(str(ipaddress.ip_address(address)), int(prefix), interface, broadcast)
+    parts = _split(text)
+    return Address(str(ipaddress.ip_address(parts.address)), int(parts.prefix), parts.interface, parts.broadcast)
 
 
 def interface_name(text: str) -> bool:
     """Return whether Linux accepts the text as the name or alternative name of an interface."""
-    return re.fullmatch(INTERFACE[1:-1], text) is not None and text not in (".", "..")
+    return re.fullmatch(_INTERFACE, text) is not None and text not in (".", "..")
+
+
+class _Parts(NamedTuple):
+    """The parts of FORM, not yet validated."""
+
+    address: str
+    prefix: str
+    interface: str | None = None
+    broadcast: str | None = None
+
+
+def _split(text: str) -> _Parts:
+    """Split a text that has two to four parts."""
+    return _Parts(*text.split("/"))
 
 
 def _is_ip_service(text: str) -> bool:
-    return "/" in text and text.count("/") <= 3 and is_ip(text.split("/")[0])
+    return 1 <= text.count("/") <= 3 and is_ip(_split(text).address)
 
 
 def _network(text: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
-    return parse_network("/".join(text.split("/")[:2]))
+    parts = _split(text)
+    return parse_network(f"{parts.address}/{parts.prefix}")
 
 
 def is_unicast(text: str) -> bool:
     """Return whether the text is an IP address that a machine on a network can have."""
-    a = parse_ip(text)
-    return a is not None and not (a.is_unspecified or a.is_loopback or a.is_multicast or str(a) == "255.255.255.255")
+    address = parse_ip(text)
+    if address is None:
+        return False
+    is_broadcast = str(address) == "255.255.255.255"
+    return not (address.is_unspecified or address.is_loopback or address.is_multicast or is_broadcast)
 
 
 def _is_host(text: str) -> bool:
     address = _network(text)
-    if address is None or address.network.max_prefixlen - address.network.prefixlen < 2:
+    if address is None:  # another rule reports that
         return True
-    return address.ip != address.network[0] and (address.version == 6 or address.ip != address.network[-1])
+    network = address.network
+    host_bits = network.max_prefixlen - network.prefixlen
+    if host_bits < 2:  # all addresses of a /31 or a /127 are hosts (RFC 3021, RFC 6164)
+        return True
+    is_broadcast = address.version == 4 and address.ip == network.broadcast_address
+    return address.ip != network.network_address and not is_broadcast
 
 
-def _has_interface(text: str) -> bool:
-    parts = text.split("/")
-    return len(parts) < 3 or interface_name(parts[2])
+def _is_interface_valid(text: str) -> bool:
+    interface = _split(text).interface
+    return interface is None or interface_name(interface)
 
 
-def _has_broadcast(text: str) -> bool:
-    parts = text.split("/")
-    return len(parts) < 4 or all(":" not in p and is_ip(p) for p in (parts[0], parts[3]))
+def _is_broadcast_valid(text: str) -> bool:
+    parts = _split(text)
+    if parts.broadcast is None:
+        return True
+    return all(":" not in ip and is_ip(ip) for ip in (parts.address, parts.broadcast))
 
 
 RULES = (
     Rule(
         cel="",
         message=r"a host service must be the name of a systemd unit: letters, digits and : _ . \ @ -",
-        holds=lambda s: "/" in s or re.fullmatch(UNIT[1:-1], s) is not None,
+        holds=lambda s: "/" in s or re.fullmatch(UNIT, s) is not None,
     ),
     Rule(
         cel="!isIP(self)",
@@ -129,7 +154,7 @@ RULES = (
         cel="",
         message="ADDRESS must be a unicast address that a router can hold: not 0.0.0.0, ::, loopback, multicast or "
         "255.255.255.255",
-        holds=lambda s: not _is_ip_service(s) or is_unicast(s.split("/")[0]),
+        holds=lambda s: not _is_ip_service(s) or is_unicast(_split(s).address),
     ),
     Rule(
         cel="",
@@ -140,11 +165,11 @@ RULES = (
     Rule(
         cel="",
         message=f"INTERFACE must be an interface's name: {INTERFACE_HELP}",
-        holds=lambda s: not _is_ip_service(s) or _has_interface(s),
+        holds=lambda s: not _is_ip_service(s) or _is_interface_valid(s),
     ),
     Rule(
         cel="",
         message="BROADCAST must be an IPv4 address, and only an IPv4 service has one",
-        holds=lambda s: not _is_ip_service(s) or _has_broadcast(s),
+        holds=lambda s: not _is_ip_service(s) or _is_broadcast_valid(s),
     ),
 )

@@ -2,6 +2,10 @@
 
 Each rule is defined in CEL and in Python next to its field (`cel_rules.Rule`). The docstring below a field is its
 description in `kubectl explain`. The configuration of the agents is in `node_config`.
+
+The API server limits the estimated cost of a CRD's CEL rules. The methods with `@model_validator` have no CEL form, so
+the API server admits a spec that violates them, and the operator rejects it. *Rendered* means converted to the form
+of `node_config`.
 """
 
 from __future__ import annotations
@@ -10,7 +14,7 @@ import dataclasses
 import itertools
 import re
 from collections.abc import Iterator
-from typing import Annotated, Any, ClassVar, Literal, Self
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Self
 
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 from pydantic.fields import FieldInfo
@@ -63,14 +67,16 @@ def _more_than_twice(field: str, attribute: str, *, also: str = "") -> Rule:
 
     `also` is CEL for a duration that is added to the bound.
     """
-    one = "self.keepaliveInterval"
-    two = f"self.{field}"
-    bound = " + ".join(filter(None, (cel_duration(one), cel_duration(one), also)))
+    keepalive = "self.keepaliveInterval"
+    dead = f"self.{field}"
+    bound = f"{cel_duration(keepalive)} + {cel_duration(keepalive)}"
+    if also:
+        bound += f" + {also}"
     return Rule(
-        cel=f"!{cel_ok(one)} || !{cel_ok(two)} || {bound} < {cel_duration(two)}",
+        cel=f"!{cel_ok(keepalive)} || !{cel_ok(dead)} || {bound} < {cel_duration(dead)}",
         message=f"{field} must be more than twice keepaliveInterval",
-        message_cel=f"'{field} (' + string({two}) + ') must be more than twice keepaliveInterval (' + string({one}) + "
-        f"'){_UNIT}'",
+        message_cel=f"'{field} (' + string({dead}) + ') must be more than twice keepaliveInterval (' + "
+        f"string({keepalive}) + '){_UNIT}'",
         describe=lambda s: (
             f"{field} ({getattr(s, attribute)}) must be more than twice keepaliveInterval ({s.keepalive_interval})"
             + _UNIT
@@ -85,6 +91,7 @@ def _dead_interval() -> Rule:
 
     One rule covers clusters with and without a quorum, because two rules exceed the cost limit of Kubernetes 1.31.
     """
+    # The rule compares with "more than", so 1 ms less makes it "at least".
     rest = f"(self.quorum == 'None' ? duration('0s') : duration('{QUORUM_REST_MS - 1}ms'))"
     plain = _more_than_twice("deadInterval", "dead_interval", also=rest)
     longer = "with a quorum, deadInterval must be at least twice keepaliveInterval plus 3s"
@@ -102,6 +109,7 @@ def _dead_interval() -> Rule:
 
 
 _FIRST = "self.groups[0].primary, self.groups[0].secondaries[0]"
+"""CEL for the first two members. A cluster has three or more if any group names another one."""
 _QUORUM_OF_TWO = Rule(
     cel="self.quorum != 'Majority' || self.groups.exists(g, g.secondaries.size() > 1 || "
     f"!(g.primary in [{_FIRST}]) || !(g.secondaries[0] in [{_FIRST}]))",
@@ -110,6 +118,14 @@ _QUORUM_OF_TWO = Rule(
     at=".quorum",
     holds=lambda s: s.quorum != "Majority" or len(s.members) > 2,
 )
+
+
+class ObjectPath(NamedTuple):
+    """Where a route or a rule is in the spec: `spec.groups[group].field[item]`."""
+
+    group: int
+    field: str
+    item: int
 
 
 class SecretKeyRef(ApiModel):
@@ -223,21 +239,24 @@ class Group(ApiModel):
     @model_validator(mode="after")
     def _checks_fit(self) -> Self:
         for i, check in enumerate(self.checks):
-            for unknown in (name for name in check.members or () if name not in self.members):
-                raise invalid((("checks", i, "members"), f"members must name members of the group only, not {unknown}"))
-            for loc, message in check.forwarding.problems(self.addresses) if check.forwarding else ():
-                raise invalid((("checks", i, "forwarding", *loc), message))
+            for name in check.members or ():
+                if name not in self.members:
+                    message = f"members must name members of the group only, not {name}"
+                    raise invalid((("checks", i, "members"), message))
+            if check.forwarding:
+                for loc, message in check.forwarding.problems(self.addresses):
+                    raise invalid((("checks", i, "forwarding", *loc), message))
         return self
 
     @property
     def addresses(self) -> tuple[Address, ...]:
         """The addresses among the services."""
-        return tuple(service for text in self.services if isinstance(service := services.parse(text), Address))
+        return tuple(service for service in map(services.parse, self.services) if isinstance(service, Address))
 
     @property
     def units(self) -> tuple[str, ...]:
         """The full names of the systemd units among the services."""
-        return tuple(unit.name for text in self.services if isinstance(unit := services.parse(text), services.Unit))
+        return tuple(unit.name for unit in map(services.parse, self.services) if isinstance(unit, services.Unit))
 
     def mac(self, cluster: str, ip: str) -> str | None:
         """Return the virtual MAC address for an address or a network, if the group has one."""
@@ -389,14 +408,18 @@ class Spec(ApiModel):
 
     def failback_delay_ms(self, group: Group) -> int:
         """Return the `failbackDelay` of a group, or its default."""
-        return (self.dead_interval if group.failback_delay is None else group.failback_delay).ms
+        if group.failback_delay is None:
+            return self.dead_interval.ms
+        return group.failback_delay.ms
 
     @model_validator(mode="after")
     def _beyond_cel(self) -> Self:
+        """Check the totals of all groups, repeated services, the unicast addresses and the fast takeover."""
         members = self.members
         if len(members) > limits.MEMBERS:
             message = f"at most {limits.MEMBERS} nodes can be members of a cluster, not {len(members)}"
             raise invalid((("groups",), message))
+
         totals = {
             "services": sum(len(group.services) for group in self.groups),
             "routes": sum(len(group.routes) for group in self.groups),
@@ -408,12 +431,14 @@ class Spec(ApiModel):
             if total > limits.CLUSTER_TOTAL:
                 message = f"the groups have {total} {field} together, and at most {limits.CLUSTER_TOTAL} are possible"
                 raise invalid((("groups",), f"{message}: move some groups to another cluster"))
+
         seen: dict[str, str] = {}
         for loc, name in self._service_keys():
             if name in seen:
                 hint = f", or once on each interface if all are named: {services.FORM}" if is_link_local(name) else ""
                 raise invalid((loc, f"{name} is already used by {seen[name]}; a cluster may list it only once{hint}"))
             seen[name] = validation_errors.path(("spec", *loc))
+
         for loc, message in unicast.problems(self.unicast_addresses, self.interfaces, members, self.shared_ips):
             raise invalid((("unicastAddresses", *loc), message))
         if self.fast_takeover is not None:
@@ -424,15 +449,15 @@ class Spec(ApiModel):
     @model_validator(mode="after")
     def _objects_differ(self) -> Self:
         """Reject routes and rules that a node could have twice, because removing one copy would remove both."""
-        tables: dict[int, list[tuple[tuple[int, str, int], KernelObject]]] = {}
+        tables: dict[int, list[tuple[ObjectPath, KernelObject]]] = {}
         for at, added in self.kernel_objects():
-            for other_at, other in tables.setdefault(added.table, []):
-                if added.clashes(other) and not set(self.groups[at[0]].members).isdisjoint(
-                    self.groups[other_at[0]].members
-                ):
+            members = set(self.groups[at.group].members)
+            earlier = tables.setdefault(added.table, [])
+            for other_at, other in earlier:
+                if added.clashes(other) and members.intersection(self.groups[other_at.group].members):
                     path = validation_errors.path(("spec", "groups", *other_at))
                     raise invalid((("groups", *at), f"is indistinguishable in the kernel from {path}: {added.HINT}"))
-            tables[added.table].append((at, added))
+            earlier.append((at, added))
         return self
 
     @model_validator(mode="after")
@@ -444,6 +469,7 @@ class Spec(ApiModel):
         return self
 
     def _uplink_problems(self, group: Group, name: str) -> Iterator[str]:
+        # The groups that have a member in common with this one, including itself
         neighbors = [other for other in self.groups if not set(other.members).isdisjoint(group.members)]
         if not group.addresses:
             yield "uplinks follow the addresses: add the gateway's address in the LAN to services"
@@ -454,35 +480,41 @@ class Spec(ApiModel):
         if not group.virtual_mac:
             return
         for other in neighbors:
-            if name in (*(a.interface for a in other.addresses), *(route.interface for route in other.routes)):
+            has_address = any(address.interface == name for address in other.addresses)
+            has_route = any(route.interface == name for route in other.routes)
+            if has_address or has_route:
                 yield (
                     f"group {other.name} has an address or a route on {name}, for which members would use their real "
                     "MAC addresses: let the unit of the uplink's client add it instead"
                 )
 
-    def kernel_objects(self) -> Iterator[tuple[tuple[int, str, int], KernelObject]]:
+    def kernel_objects(self) -> Iterator[tuple[ObjectPath, KernelObject]]:
         """Yield each rendered route and rule, with its path in spec.groups, such as (0, "routes", 1)."""
         places = itertools.count()
         for i, group in enumerate(self.groups):
             # The kernel accepts a next hop only if it already has a route to that next hop.
-            for j, route in sorted(enumerate(group.routes), key=lambda numbered: numbered[1].via is not None):
-                yield (i, "routes", j), route.rendered()
+            direct = [(j, route) for j, route in enumerate(group.routes) if route.via is None]
+            with_next_hop = [(j, route) for j, route in enumerate(group.routes) if route.via is not None]
+            for j, route in direct + with_next_hop:
+                yield ObjectPath(i, "routes", j), route.rendered()
             for j, rule in enumerate(group.routing_rules):
-                versions = {6 if ":" in address.ip else 4 for address in group.addresses}
-                yield from (((i, "rules", j), rendered) for rendered in rule.rendered(next(places), versions))
+                versions = {address.version for address in group.addresses}
+                for rendered in rule.rendered(next(places), versions):
+                    yield ObjectPath(i, "rules", j), rendered
 
     def _service_keys(self) -> Iterator[tuple[tuple[int | str, ...], str]]:
         """Yield the path of each service, and the name that only one service of a cluster may have."""
-        parsed = [
-            (i, j, services.parse(s)) for i, group in enumerate(self.groups) for j, s in enumerate(group.services)
-        ]
-        anywhere = {s.ip for _, _, s in parsed if isinstance(s, Address) and s.interface is None}
-        for i, j, service in parsed:
-            if isinstance(service, Address):
-                name = service.ip if service.ip in anywhere else service.scoped
-            else:
-                name = service.name
-            yield ("groups", i, "services", j), name
+        # A link-local address may be repeated on different interfaces, but only if each entry names its interface.
+        addresses = (address for group in self.groups for address in group.addresses)
+        without_interface = {address.ip for address in addresses if address.interface is None}
+        for i, group in enumerate(self.groups):
+            for j, text in enumerate(group.services):
+                service = services.parse(text)
+                if isinstance(service, Address):
+                    name = service.ip if service.ip in without_interface else service.scoped
+                else:
+                    name = service.name
+                yield ("groups", i, "services", j), name
 
 
 class Metadata(LenientModel):
@@ -512,7 +544,7 @@ class VyosCluster(ApiModel):
             cel=f"self.metadata.name.matches('{_NAME}')",
             message="the name of a VyosCluster must be 1 to 63 lower-case letters, digits and '-' (no dots)",
             at_in_python=".metadata.name",
-            holds=lambda c: re.fullmatch(_NAME[:-1], c.metadata.name) is not None,
+            holds=lambda c: re.fullmatch(names.DNS_LABEL, c.metadata.name) is not None,
         ),
         Rule(
             cel="!has(oldSelf.status) || !has(oldSelf.status.groups) || oldSelf.status.groups.all(o, "
@@ -528,9 +560,11 @@ class VyosCluster(ApiModel):
     @model_validator(mode="after")
     def _macs_differ(self) -> Self:
         """Reject a virtual MAC address that could have two owners on one LAN."""
-        groups = enumerate(self.spec.groups)
-        addresses = [(i, a) for i, g in groups if g.virtual_mac for a in g.rendered_addresses(self.metadata.name)]
-        distinct = {(i, address.interface, address.mac): (i, address) for i, address in addresses}
+        distinct = {}  # one address for each group, interface and MAC address
+        for i, group in enumerate(self.spec.groups):
+            if group.virtual_mac:
+                for address in group.rendered_addresses(self.metadata.name):
+                    distinct[i, address.interface, address.mac] = (i, address)
         for (i, one), (j, other) in itertools.combinations(distinct.values(), 2):
             if why := one.clash(other, same_group=i == j):
                 raise invalid((("spec", "groups", j, "virtualMAC"), f"conflicts with spec.groups[{i}]: {why}"))
@@ -568,7 +602,7 @@ def object_at(field: str) -> type[BaseModel] | None:
 def field_names(path: str) -> tuple[str, ...]:
     """Return the field names of the object at a path; none if there is no object."""
     model = object_at(path)
-    return tuple(f.alias or n for n, f in model.model_fields.items()) if model else ()
+    return tuple(field.alias or name for name, field in model.model_fields.items()) if model else ()
 
 
 def description(field: str) -> str:
@@ -576,18 +610,22 @@ def description(field: str) -> str:
     *above, last = _parts(field) or [""]
     parent = object_at(".".join(above))
     field_info = _field(parent, last) if parent else None
-    return (field_info.description or "") if field_info else ""
+    if field_info is None:
+        return ""
+    return field_info.description or ""
 
 
 def _parts(field: str) -> list[str]:
+    """Return the names in a path: spec, groups and name for spec.groups[0].name."""
     return re.findall(r"[^.\[\]]+", re.sub(r"\[[0-9]+\]", "", field))
 
 
 def _field(model: type[BaseModel], name: str) -> FieldInfo | None:
-    return next((f for n, f in model.model_fields.items() if name == (f.alias or n)), None)
+    return next((field for attribute, field in model.model_fields.items() if name == (field.alias or attribute)), None)
 
 
 def _models(annotation: Any) -> Iterator[type[BaseModel]]:
+    """Yield the models in a type annotation, such as Group for `tuple[Group, ...] | None`."""
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         yield annotation
     for inner in getattr(annotation, "__args__", ()):

@@ -51,6 +51,9 @@ class VirtualMac(ApiModel):
     def rendered(self, cluster: str, group: str, ip: str) -> str:
         """Return the MAC address for an address or a network of a group, in lower case."""
         if self.vrid is not None:
-            return f"{VRRP_MACS[6 if ':' in ip else 4]}{self.vrid:02x}"
+            version = 6 if ":" in ip else 4
+            return f"{VRRP_MACS[version]}{self.vrid:02x}"
+        if self.address:
+            return self.address.lower()
         digest = hashlib.sha256(f"{cluster}/{group}".encode()).digest()
-        return self.address.lower() if self.address else f"{DERIVED}:{digest[:4].hex(':')}"
+        return f"{DERIVED}:{digest[:4].hex(':')}"

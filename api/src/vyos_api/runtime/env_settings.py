@@ -87,7 +87,7 @@ BAD_USAGE = 2
 
 def handle_arguments(text: str, arguments: Sequence[str]) -> None:
     """Print the help or the version and exit, unless there are no arguments. `text` begins with "usage: PROGRAM"."""
-    program = text.split()[1]
+    _, program, *_ = text.split()
     with quiet_broken_pipe():
         match arguments:
             case []:

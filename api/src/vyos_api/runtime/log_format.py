@@ -25,8 +25,11 @@ class JsonFormatter(logging.Formatter):
             "level": record.levelname,
             "logger": record.name,
             "message": record.getMessage(),
-            **{name: value for name in FIELDS if (value := getattr(record, name, None)) is not None},
         }
+        for name in FIELDS:
+            value = getattr(record, name, None)
+            if value is not None:
+                line[name] = value
         if record.exc_info:
             line["exception"] = self.formatException(record.exc_info)
         return json.dumps(line)
@@ -49,10 +52,8 @@ class ClusterLogger(logging.LoggerAdapter[logging.Logger]):
     def changes(self, lines: Sequence[str]) -> None:
         """Log a batch of similar changes. Of a large batch, only the first lines are logged, and the last one."""
         if len(lines) > CHANGES_MAX:
-            lines = [
-                *lines[: CHANGES_MAX - 2],
-                f"and {len(lines) - CHANGES_MAX + 1} similar changes, and then",
-                lines[-1],
-            ]
+            head = lines[: CHANGES_MAX - 2]  # leaves room for the summary and the last line
+            *omitted, last = lines[len(head) :]
+            lines = [*head, f"and {len(omitted)} similar changes, and then", last]
         for line in lines:
             self.info("%s", line)

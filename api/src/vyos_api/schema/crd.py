@@ -39,7 +39,7 @@ COLUMNS = (
     ("Age", "date", ".metadata.creationTimestamp", 0, ""),
     ("Message", "string", f"{_READY}.message", 1, "the cause and the fix"),
 )
-"""Columns of `kubectl get`. Those with priority 1 are shown only with `-o wide`."""
+"""Columns of `kubectl get`: name, type, JSONPath, priority and description. Priority 1 is shown only with `-o wide`."""
 
 _OBJECT = {
     "apiVersion": {"type": "string", "description": names.API_VERSION},
@@ -79,16 +79,16 @@ def schema() -> dict[str, Any]:
 
 def definition() -> dict[str, Any]:
     """Return the CustomResourceDefinition."""
-    columns = [
-        {"name": name, "type": kind, "jsonPath": path, "priority": priority, "description": description}
-        for name, kind, path, priority, description in COLUMNS
-    ]
+    columns = []
+    for name, kind, path, priority, description in COLUMNS:
+        column = {"name": name, "type": kind, "jsonPath": path, "priority": priority, "description": description}
+        columns.append({key: value for key, value in column.items() if value})
     version = {
         "name": names.VERSION,
         "served": True,
         "storage": True,
         "subresources": {"status": {}},
-        "additionalPrinterColumns": [{key: value for key, value in c.items() if value not in (0, "")} for c in columns],
+        "additionalPrinterColumns": columns,
         "schema": {"openAPIV3Schema": schema()},
     }
     return {
@@ -131,7 +131,8 @@ def _structural(node: Any, definitions: dict[str, Any]) -> Any:
     if not isinstance(node, dict):
         return node
     if "$ref" in node:
-        node = definitions[node["$ref"].rpartition("/")[2]] | node
+        model_name = node["$ref"].removeprefix("#/$defs/")
+        node = definitions[model_name] | node
     structural: dict[str, Any] = {}
     for key, value in node.items():
         if key == "properties":

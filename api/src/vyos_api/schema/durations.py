@@ -2,6 +2,9 @@
 
 Standard library only. All timers have a resolution of one millisecond, so a text that is not a whole number of
 milliseconds is rejected and not rounded.
+
+`parse` reads a duration in Python. The rest of this module builds the same checks in CEL, the language of the API
+server's validation rules. There, `self` is the field's value, which is an int or a string.
 """
 
 from __future__ import annotations
@@ -50,8 +53,9 @@ def parse(value: object) -> Duration:
         return value
     if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= LONGEST_MS:
         return Duration(value, value)
-    if isinstance(value, str) and len(value) <= limits.DURATION_TEXT and re.fullmatch(SYNTAX[1:-1], value):
-        return Duration(sum(_part_ms(*m.groups()) for m in _PART.finditer(value)), value)
+    if isinstance(value, str) and len(value) <= limits.DURATION_TEXT and re.fullmatch(SYNTAX, value):
+        total_ms = sum(_part_ms(*part.groups()) for part in _PART.finditer(value))
+        return Duration(total_ms, value)
     raise DurationError(f"must be {HELP}")
 
 
@@ -61,8 +65,10 @@ def parse_ms(value: object) -> int:
 
 
 def _part_ms(whole: str, fraction: str | None, unit: str) -> int:
-    scale = _UNIT_MS[unit]
-    return int(whole) * scale + int((fraction or "").ljust(3, "0")) * scale // 1000
+    """Return the milliseconds of one number with its unit: 1500 for ("1", "5", "s")."""
+    unit_ms = _UNIT_MS[unit]
+    thousandths = int((fraction or "").ljust(3, "0"))
+    return int(whole) * unit_ms + thousandths * unit_ms // 1000
 
 
 def _escaped(syntax: str) -> str:
@@ -92,6 +98,8 @@ def cel_duration(value: str) -> str:
 def rules(field: str, *, least: str = "", under: str = "", most: str = "", many: bool = False) -> tuple[Rule, ...]:
     """Return the rules of a duration field. In Python, `parse` does what the first rule does in CEL.
 
+    `least`, `under` and `most` are bounds such as "10ms"; "" means none.
+
     `many` is for a field in a list, where these rules exceed Kubernetes' cost limit for CEL. There, `PATTERN`
     replaces the first rule, and only the operator checks the bounds.
     """
@@ -104,6 +112,8 @@ def rules(field: str, *, least: str = "", under: str = "", most: str = "", many:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Bound:
+    """A limit of a duration, such as ("at least", ">=", "10ms")."""
+
     words: str
     op: str
     text: str
@@ -126,17 +136,22 @@ class _Bound:
 
 def _within(field: str, bounds: list[_Bound]) -> Rule:
     """Return one rule for all bounds, because separate rules would cost more. Its message names the broken bound."""
-    numbers, texts = (" && ".join(terms) for terms in zip(*((b.cel_number, b.cel_text) for b in bounds), strict=True))
+    numbers = " && ".join(bound.cel_number for bound in bounds)
+    texts = " && ".join(bound.cel_text for bound in bounds)
     too_long = f"self.matches('{_escaped(_TOO_LONG)}')"
-    *least, last = bounds
+
+    # CEL for the words of the broken bound: if all other bounds hold, it is the last one.
+    *others, last = bounds
     broken = f"'{last}'"
-    for bound in least:
+    for bound in others:
         holds = f"type(self) == int ? {bound.cel_number} : {too_long} || {bound.cel_text}"
         broken = f"(({holds}) ? {broken} : '{bound}')"
 
     def describe(value: Duration) -> str:
-        return f"{field} must be {next(b for b in bounds if not b.holds(value))}, not {value}"
+        broken_bound = next(bound for bound in bounds if not bound.holds(value))
+        return f"{field} must be {broken_bound}, not {value}"
 
+    # A value that is no duration at all is left to the syntax rule, so that it does not get two errors.
     return Rule(
         cel=f"type(self) == int ? self < 0 || self > {LONGEST_MS} || {numbers} : "
         f"{_cel_text_ok('self', _CONVERTIBLE)} ? {texts} : !{too_long}",

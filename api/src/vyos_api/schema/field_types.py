@@ -61,9 +61,12 @@ def _check(rules: tuple[Rule, ...], value: Any, *, report_all: bool = False) -> 
     The rules for a string depend on each other, so only the first violated one matters. The rules for an object are
     independent.
     """
-    broken = [(r.loc, r.text(value)) for r in rules if r.holds is not None and not r.holds(value)]
-    if broken:
-        raise invalid(*(broken if report_all else broken[:1]))
+    broken = [(rule.loc, rule.text(value)) for rule in rules if rule.holds is not None and not rule.holds(value)]
+    if not broken:
+        return
+    if report_all:
+        raise invalid(*broken)
+    raise invalid(broken[0])
 
 
 class Satisfies:
@@ -115,7 +118,8 @@ class DurationField:
             try:
                 duration = durations.parse(value)
             except durations.DurationError:
-                raise invalid(((), self.rules[0].message)) from None
+                syntax_rule, *_ = self.rules
+                raise invalid(((), syntax_rule.message)) from None
             _check(self.rules, duration)
             return duration
 
@@ -129,8 +133,10 @@ class DurationField:
 
 
 def _with_rules(schema: JsonSchemaValue, rules: tuple[Rule, ...]) -> JsonSchemaValue:
-    validations = [r.kubernetes() for r in rules if r.cel]
-    return schema | {CEL_KEY: [*schema.get(CEL_KEY, []), *validations]} if validations else schema
+    validations = [rule.kubernetes() for rule in rules if rule.cel]
+    if not validations:
+        return schema
+    return schema | {CEL_KEY: [*schema.get(CEL_KEY, []), *validations]}
 
 
 class ApiModel(BaseModel):
@@ -180,8 +186,9 @@ def matches(syntax: str, message: str) -> Rule:
 
     This replaces the schema's `pattern`, whose error message shows only the expression.
     """
+    escaped = syntax.replace("\\", "\\\\")
     return Rule(
-        cel=f"self.matches('{syntax.replace(chr(92), chr(92) * 2)}')",
+        cel=f"self.matches('{escaped}')",
         message=message,
         holds=lambda text: re.fullmatch(syntax.removesuffix("$"), text) is not None,
     )
@@ -191,7 +198,9 @@ def _multicast(text: str) -> bool:
     address = cel_rules.parse_ip(text)
     if address is None:
         return False
-    return str(address).startswith("239.") if address.version == 4 else re.match(_SITE_SCOPE, text) is not None
+    if address.version == 4:
+        return str(address).startswith("239.")
+    return re.match(_SITE_SCOPE, text) is not None
 
 
 Many = Annotated[tuple[T, ...], Strict(False)]

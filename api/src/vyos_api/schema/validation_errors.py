@@ -38,16 +38,30 @@ class InvalidObject(ValueError):
 def problems(error: ValidationError, known: Callable[[str], Iterable[str]]) -> tuple[str, ...]:
     """Return one line for each invalid field. `known(path)` returns an object's field names, for suggestions."""
     errors = error.errors(include_url=False)
-    # pydantic counts only the valid items of a list, and may therefore also report it as too short.
-    parents = {tuple(e["loc"][:n]) for e in errors for n in range(len(e["loc"]))}
-    return tuple(_line(e, known) for e in errors if e["type"] != "too_short" or e["loc"] not in parents)
+    parents: set[tuple[int | str, ...]] = set()  # the paths of all lists and objects that contain an invalid field
+    for details in errors:
+        loc = details["loc"]
+        parents.update(loc[:length] for length in range(len(loc)))
+
+    lines = []
+    for details in errors:
+        # pydantic counts only the valid items of a list, and may therefore also report it as too short.
+        is_side_effect = details["type"] == "too_short" and details["loc"] in parents
+        if not is_side_effect:
+            lines.append(_line(details, known))
+    return tuple(lines)
 
 
 def path(loc: Iterable[int | str]) -> str:
     """Return the path of a field as kubectl shows it: spec.groups[0].services[1]."""
     text = ""
     for part in loc:
-        text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part
+        if isinstance(part, int):
+            text += f"[{part}]"
+        elif text:
+            text += f".{part}"
+        else:
+            text = part
     return text or "the object"
 
 
@@ -69,8 +83,12 @@ def _message(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iter
         case "missing":
             return "is required"
         case "extra_forbidden":
-            near = difflib.get_close_matches(str(loc[-1]), known(path(loc[:-1]) if loc[:-1] else ""), 1)
-            return "is not a known field" + (f"; did you mean {near[0]}?" if near else "")
+            *parent, field = loc
+            known_fields = known(path(parent) if parent else "")
+            similar = difflib.get_close_matches(str(field), known_fields, n=1)
+            if similar:
+                return f"is not a known field; did you mean {similar[0]}?"
+            return "is not a known field"
         case "literal_error":
             expected = context["expected"].replace("'", "")
             return f"must be {expected}{shown}"
