@@ -19,7 +19,7 @@ from cli.conftest import Golden
 from cli.linting import CLEAN, CLUSTER, SECRET, run
 from sim.checks import bounds
 from vyos_agent.daemon.config import standalone_config
-from vyos_agent.daemon.config.configure_request import apart
+from vyos_agent.daemon.config.configure_request import check_no_collision
 from vyos_api import lease_timing
 from vyos_api.agent.node_config import ConfigError
 from vyos_cluster.__main__ import app
@@ -284,7 +284,7 @@ def test_lint_names_what_a_daemon_refuses_in_two_clusters(tmp_path: Path, groups
         (tmp_path / "cluster.yaml").write_text(SECRET + text)
         desired.append(standalone_config.load(tmp_path / "cluster.yaml", "node1"))
     with pytest.raises(ConfigError) if field else contextlib.nullcontext():
-        apart(*desired)
+        check_no_collision(*desired)
     findings = [(f.rule, f.document, f.field) for f in lint(f"{SECRET}{FIRST}---\n{second}")]
     assert findings == ([(AdviceRule.ADDRESS_COLLISION, "VyosCluster lab", field)] if field else [])
 
@@ -298,7 +298,7 @@ def test_heartbeats_to_a_shared_address_of_another_cluster_are_rejected(tmp_path
         (tmp_path / "cluster.yaml").write_text(SECRET + text)
         desired.append(standalone_config.load(tmp_path / "cluster.yaml", "node1"))
     with pytest.raises(ConfigError):
-        apart(*desired)
+        check_no_collision(*desired)
     assert [(f.rule, f.field) for f in lint(SECRET + "---\n".join(texts))] == [(AdviceRule.ADDRESS_COLLISION, field)]
 
 

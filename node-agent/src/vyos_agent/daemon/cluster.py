@@ -1,6 +1,19 @@
 """Run one cluster on this node: connect its core to the heartbeat sockets, the guardian and the components.
 
-This module makes no decisions; the core does. Everything here runs in the event loop's thread.
+This module makes no decisions. A `Supervisor` creates a `Cluster`, which connects these parts:
+
+* The core (`Node`) decides who owns a group. It does no I/O: it takes events, and returns effects.
+* The `Runner` passes events to the core, and hands the effects back to the `Cluster`. One such round is a *turn*.
+* Each *component* has one concern, such as addresses or host services. It carries out the effects that concern it, and
+  reports the results as events.
+* The *guardian* is the daemon's parent process. If the daemon dies or hangs, it releases the addresses and notifies
+  the peers. It follows a release plan that this module updates before each heartbeat.
+
+For example, the owner dies. The runner's timer begins a turn, and the core claims the group. `send` transmits the
+claim, and `perform` passes the other effects to the components. Once the kernel has added the addresses, their
+component calls `turn` with the result.
+
+Everything here runs in the event loop's thread, except `may_hold`.
 """
 
 from __future__ import annotations
@@ -169,7 +182,10 @@ class Cluster:
         self._runner: Runner | None = None
         self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now, uplinks.texts)
         self._report: control_protocol.ClusterReport | None = None
-        self._revision = self._next_error_log_ms = 0
+        """The cached report; None if it must be built again."""
+        self._revision = 0
+        """The core's revision at the end of the last turn. A new revision invalidates the cached report."""
+        self._next_error_log_ms = 0
         self._stopped = asyncio.Event()
 
     # -- lifecycle
@@ -193,8 +209,10 @@ class Cluster:
         """Apply a new configuration of this cluster, or new claims from its status."""
         if desired.claims:
             self.turn(Hinted(desired.claims))
-        if dataclasses.replace(desired, claims=self.desired.claims) == self.desired:
+        is_same_configuration = dataclasses.replace(desired, claims=self.desired.claims) == self.desired
+        if is_same_configuration:
             return
+
         await self._shared.addresses.read()
         # Open the new endpoints before the core uses them; the previous ones are closed later.
         await self._heartbeats.apply(desired)
@@ -245,10 +263,19 @@ class Cluster:
 
     def _new_heartbeats(self, desired: DesiredCluster, endpoints: Endpoints) -> Heartbeats:
         shared = self._shared
-        sockets = shared.system.multicast_socket, shared.system.poll
-        return Heartbeats(desired, endpoints, shared.links, shared.addresses, shared.unicast, self.turn, *sockets)
+        return Heartbeats(
+            desired,
+            endpoints,
+            shared.links,
+            shared.addresses,
+            shared.unicast,
+            self.turn,
+            shared.system.multicast_socket,
+            shared.system.poll,
+        )
 
     def _unprepared(self) -> Unprepared:
+        """Return the event that lists the groups whose addresses must wait for a component ([HAND-19])."""
         return Unprepared(frozenset(group for component in self._components for group in component.unprepared()))
 
     def _save_endpoints(self) -> None:
@@ -265,19 +292,25 @@ class Cluster:
         if self._runner is None:
             return None
         if self._report is None:
-            problems = [*self._link_states.problems(), *(d for part in self._components for d in part.problems())]
-            problems += self.desired.deferred
-            config = self.desired.config
-            built = self._reporter.build(config, self.desired.core, self.node.report(), problems)
-            units = self._services.units
-            groups = tuple(
-                msgspec.structs.replace(group, undecided=group.undecided + units.starting(group.name))
-                for group in built.groups
-            )
-            self._report = msgspec.structs.replace(
-                built, groups=groups, catching_up=self._connections.catching_up, taken_over_ms=dict(units.taken_over_ms)
-            )
+            self._report = self._build_report()
         return self._report
+
+    def _build_report(self) -> control_protocol.ClusterReport:
+        problems = list(self._link_states.problems())
+        for component in self._components:
+            problems += component.problems()
+        problems += self.desired.deferred
+        report = self._reporter.build(self.desired.config, self.desired.core, self.node.report(), problems)
+
+        # Add what only the components know.
+        units = self._services.units
+        groups = tuple(
+            msgspec.structs.replace(group, undecided=group.undecided + units.starting(group.name))
+            for group in report.groups
+        )
+        return msgspec.structs.replace(
+            report, groups=groups, catching_up=self._connections.catching_up, taken_over_ms=dict(units.taken_over_ms)
+        )
 
     @property
     def drops(self) -> dict[str, int]:
@@ -308,8 +341,10 @@ class Cluster:
 
     def force(self, command: Force, group: str | None, *, override: bool) -> bool:
         """Apply an administrator's command. Returns whether it applies to a group of this member."""
-        mine = [g.name for g in self.desired.core.my_groups]
-        if not mine or group not in (None, *mine):
+        my_groups = [my_group.name for my_group in self.desired.core.my_groups]
+        if not my_groups:
+            return False
+        if group is not None and group not in my_groups:
             return False
         log = ClusterLogger(logger, f"{self.desired.config.cluster}/{group or '*'}")
         log.info("%s requested%s", command.value, " with --override" if override else "")
@@ -350,12 +385,18 @@ class Cluster:
 
     def peer_addresses(self) -> list[PeerAddress]:
         sources = {} if self._runner is None else self._runner.node.members.sources()
-        return [
-            PeerAddress(member, link, by_link[link], self._heartbeats.current.source_for(link, by_link[link]))
-            for link in (*self.desired.config.interfaces, *[None] * self.desired.config.unicast)
-            for member, by_link in sources.items()
-            if link in by_link
-        ]
+        links: list[str | None] = list(self.desired.config.interfaces)
+        if self.desired.config.unicast:
+            links.append(None)  # heartbeats to node addresses belong to no interface
+
+        addresses = []
+        for link in links:
+            for member, ips_by_link in sources.items():
+                if link in ips_by_link:
+                    peer_ip = ips_by_link[link]
+                    own_ip = self._heartbeats.current.source_for(link, peer_ip)
+                    addresses.append(PeerAddress(member, link, peer_ip, own_ip))
+        return addresses
 
     def turn(self, *events: Event) -> None:
         if self._runner is not None:
@@ -424,6 +465,7 @@ class Cluster:
         node = self.node
         self._release.end_turn(node.run_by_ms)
         if self._heartbeats.changing and node.former_links_unused:
+            # The heartbeats have moved to new endpoints, and no peer needs the previous ones any longer.
             self._heartbeats.forget()
             self._save_endpoints()
             self.turn(Configured(self._heartbeats.core))
@@ -443,8 +485,13 @@ class Cluster:
             for address in leave.kept
             for name in {address.interface, address.device}
         ]
-        kept_groups = (g for g in self.desired.core.groups if g.uplinks and any(a in leave.kept for a in g.addresses))
-        uplinks = (self._shared.links.get(name) for g in kept_groups for uplink in g.uplinks for name in uplink.names)
+        uplink_names: list[str] = []
+        for group in self.desired.core.groups:
+            if group.uplinks and any(address in leave.kept for address in group.addresses):
+                for uplink in group.uplinks:
+                    uplink_names += uplink.names
+        uplinks = (self._shared.links.get(name) for name in uplink_names)
         self._release.keep_uplinks({link.index for link in uplinks if link})
+
         calls = self._services.units.prepared_end(leave.groups)
         self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)

@@ -3,6 +3,13 @@
 `configure` takes the complete set: clusters that are missing from it are stopped, new ones are started, and unchanged
 ones are not interrupted. A cluster whose new configuration is rejected keeps the old one. Each cluster has a
 `Supervisor`, and the daemon calls a cluster only through it, so that an error in one does not affect the others.
+
+Configurations have three sources: kube-sync, a manifest file, and the state directory, which has what kube-sync sent
+to the previous run. `program.py` creates the daemon, and `control/handlers.py` passes the requests to it.
+
+A cluster that is no longer wanted is *leaving* while it hands over its groups, which may take seconds. All others are
+*staying*. `configure` waits for a leaving cluster only if a wanted one needs its addresses or other resources.
+Dictionaries of clusters are keyed by the cluster ID, a hash of the cluster's name.
 """
 
 from __future__ import annotations
@@ -103,6 +110,7 @@ class Daemon:
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
+        """Whether `_sweep` has removed the leftovers of the previous run."""
         self._object_locks = ObjectLocks(system.lock)
         self._worker = system.address_worker(asyncio.get_running_loop(), on_crash=self._fail)
         self._links = system.links(
@@ -197,11 +205,16 @@ class Daemon:
         """Add saved clusters to the first request if it names them without a configuration. Forget the others."""
         saved = self._saved
         self._saved = ()
-        known = {entry.uid for entry in request.unchanged} | {entry.uid for entry in request.rejected}
-        listed = {entry.uid for entry in request.clusters}
-        for desired in (entry for entry in saved if entry.uid not in known | listed):
-            self._state.forget(desired.core.cluster_id)
-        confirmed = (entry for entry in saved if entry.uid in known - listed)
+        named = {entry.uid for entry in request.unchanged} | {entry.uid for entry in request.rejected}
+        configured = {entry.uid for entry in request.clusters}
+        confirmed = []
+        for desired in saved:
+            if desired.uid in configured:
+                continue
+            if desired.uid in named:
+                confirmed.append(desired)
+            else:
+                self._state.forget(desired.core.cluster_id)
         return dataclasses.replace(request, clusters=(*request.clusters, *confirmed))
 
     def takes_file(self, desired: DesiredCluster) -> bool:
@@ -245,19 +258,33 @@ class Daemon:
         """Serve exactly these clusters. Returns those that were rejected, or that do not run as requested."""
         async with self._lock:
             request = self._with_saved(request)
-            previous = {i: supervisor.desired for i, supervisor in self._supervisors.items()}
+            previous = {cluster_id: supervisor.desired for cluster_id, supervisor in self._supervisors.items()}
             self._finder.keep({desired.config.cluster for desired in (*request.clusters, *previous.values())})
-            unchanged = {i: previous[i] for i in self._staying() if request.keeps(previous[i])}
-            wanted = unchanged | {desired.core.cluster_id: desired for desired in await self._located(request.clusters)}
-            previous_targets = configure_request.node_targets(previous.values())
-            shared = configure_request.shared_ips((*wanted.values(), *previous.values())) - previous_targets.keys()
-            wanted = {i: configure_request.without_targets(new, shared, previous.get(i)) for i, new in wanted.items()}
+
+            # Determine what should run.
+            unchanged = {
+                cluster_id: previous[cluster_id]
+                for cluster_id in self._staying()
+                if request.keeps(previous[cluster_id])
+            }
+            located = await self._located(request.clusters)
+            wanted = unchanged | {desired.core.cluster_id: desired for desired in located}
+            wanted = _without_shared_targets(wanted, previous)
             targets = configure_request.node_targets(wanted.values())
-            gone = self._staying().keys() - wanted.keys()
-            spared = {i: previous[i] for i in gone if _may_concern(request.rejected, previous[i])}
+
+            # Leave the other clusters, but spare those that may be missing only because their entry is invalid.
+            missing = self._staying().keys() - wanted.keys()
+            spared = {
+                cluster_id: previous[cluster_id]
+                for cluster_id in missing
+                if _may_concern(request.rejected, previous[cluster_id])
+            }
             self._update_ledger(request, (wanted | spared).values())
-            self._leaving |= {i: self._spawn(self._leave(i)) for i in gone - spared.keys()}
+            for cluster_id in missing - spared.keys():
+                self._leaving[cluster_id] = self._spawn(self._leave(cluster_id))
             await self._await_conflicting(wanted.values())
+
+            # Start or update each wanted cluster, unless it conflicts with another cluster or daemon.
             await self._track(wanted.values())
             rejected = list(request.rejected)
             kept = spared | unchanged
@@ -265,8 +292,9 @@ class Daemon:
                 try:
                     self._object_locks.check(desired.core)
                     configure_request.check_shares_no_target(desired, targets)
-                    for other in (other for i, other in kept.items() if i != cluster_id):
-                        configure_request.apart(desired, other)
+                    for other_id, other in kept.items():
+                        if other_id != cluster_id:
+                            configure_request.check_no_collision(desired, other)
                 except ConfigError as error:
                     rejected.append(configure_request.reject(desired, str(error)))
                     continue
@@ -277,6 +305,8 @@ class Daemon:
                     log.info("Kubernetes has taken over: the file no longer applies")
                     self._state.retire_manifest(cluster_id)
                 await self._supervisors[cluster_id].configure(desired)
+
+            # Clean up what is no longer used, and report.
             await self._track()
             await self._sweep()
             self._rejected = tuple(rejected)
@@ -322,7 +352,11 @@ class Daemon:
         return frozenset(supervisor.desired.config.cluster for supervisor in self._staying().values())
 
     def _staying(self) -> dict[bytes, Supervisor]:
-        return {i: supervisor for i, supervisor in self._supervisors.items() if i not in self._leaving}
+        return {
+            cluster_id: supervisor
+            for cluster_id, supervisor in self._supervisors.items()
+            if cluster_id not in self._leaving
+        }
 
     def _running(self) -> list[Supervisor]:
         return [supervisor for supervisor in self._supervisors.values() if supervisor.cluster is not None]
@@ -341,7 +375,8 @@ class Daemon:
     async def _leave(self, cluster_id: bytes) -> None:
         supervisor = self._supervisors[cluster_id]
         await supervisor.stop()
-        del self._supervisors[cluster_id], self._leaving[cluster_id]
+        del self._supervisors[cluster_id]
+        del self._leaving[cluster_id]
         self._state.forget(cluster_id)
         ClusterLogger(logger, supervisor.desired.config.cluster).info("no longer served on this node")
         self._spawn(self._track_remaining())
@@ -349,28 +384,35 @@ class Daemon:
 
     async def _await_conflicting(self, wanted: Collection[DesiredCluster]) -> None:
         """Wait until this node has left the clusters that conflict with `wanted` (`configure_request.shares`)."""
-        conflicting = [
-            task
-            for i, task in self._leaving.items()
-            if any(configure_request.shares(new, old) for old in self._supervisors[i].configurations for new in wanted)
-        ]
+        conflicting = []
+        for cluster_id, task in self._leaving.items():
+            leaving = self._supervisors[cluster_id].configurations
+            if any(configure_request.shares(new, old) for old in leaving for new in wanted):
+                conflicting.append(task)
         if conflicting:
             await asyncio.wait(conflicting)  # if this is cancelled, the tasks continue, unlike with `gather`
 
     async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
         """For all current and `coming` clusters, monitor interfaces, exempt ports from conntrack, and lock objects."""
-        configs = [
-            *coming,
-            *(desired for supervisor in self._supervisors.values() for desired in supervisor.configurations),
-        ]
+        configs = list(coming)
+        for supervisor in self._supervisors.values():
+            configs += supervisor.configurations
         self._object_locks.hold(desired.core for desired in configs)
-        saved = [old for desired in configs for old in self._state.endpoints(desired.core.cluster_id)]
-        names = {name for desired in configs for name in watched(desired)}
-        for desired in configs:  # a cluster that starts may have to keep the interfaces of its previous run
-            previous = dataclasses.replace(desired.core, groups=self._state.groups(desired.core.cluster_id).in_use)
-            names |= watched(dataclasses.replace(desired, core=previous))
-        await self._links.want(names.union(*(old.interfaces for old in saved)))
-        await self._shared.ruleset.untrack({desired.config.port for desired in configs} | {old.port for old in saved})
+
+        interfaces: set[str] = set()
+        ports: set[int] = set()
+        for desired in configs:
+            cluster_id = desired.core.cluster_id
+            interfaces.update(watched(desired))
+            ports.add(desired.config.port)
+            # A cluster that starts may have to keep the groups and the heartbeat endpoints of its previous run.
+            previous = dataclasses.replace(desired.core, groups=self._state.groups(cluster_id).in_use)
+            interfaces.update(watched(dataclasses.replace(desired, core=previous)))
+            for endpoints in self._state.endpoints(cluster_id):
+                interfaces.update(endpoints.interfaces)
+                ports.add(endpoints.port)
+        await self._links.want(interfaces)
+        await self._shared.ruleset.untrack(ports)
 
     async def _track_remaining(self) -> None:
         async with self._lock:
@@ -379,6 +421,7 @@ class Daemon:
     # -- addresses without an interface
 
     async def _located(self, wanted: Sequence[DesiredCluster]) -> list[DesiredCluster]:
+        """Return the clusters, with the interface of each address that names none looked up by its subnet."""
         if not any(desired.unlocated for desired in wanted):
             return list(wanted)
         await self._shared.addresses.read()
@@ -408,7 +451,8 @@ class Daemon:
             self._spawn(self._locate_again())
 
     def _address_moved(self, index: int | None, port: int) -> None:
-        if port and port == self._worker.port:
+        """Handle an address event of the interface `index`, or of any. `port` is the netlink port ID that caused it."""
+        if port and port == self._worker.port:  # the daemon's own change
             self._links.ignore(port)
             return
         self._shared.addresses.moved()
@@ -419,6 +463,7 @@ class Daemon:
             self.broken.set_exception(error)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run a background task. An exception in it ends the daemon."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
@@ -486,33 +531,40 @@ class Daemon:
         end_ms = clock.now() + PREPARE_LIMIT_MS
         while True:
             reasons = list[str]()
-            is_early = False
+            are_targets_ready = True
             for supervisor in self._named(cluster):
-                if (status := supervisor.query("status", Cluster.status)) is not None:
-                    reasons += lacking_copies(status, supervisor.desired.core.me, command, group, override=override)
-                    is_early |= not override and awaits_target(status, supervisor.desired.core.me, command, group)
-            if not (reasons or is_early) or clock.now() >= end_ms:
+                status = supervisor.query("status", Cluster.status)
+                if status is None:
+                    continue
+                me = supervisor.desired.core.me
+                reasons += lacking_copies(status, me, command, group, override=override)
+                if not override and awaits_target(status, me, command, group):
+                    are_targets_ready = False
+            if are_targets_ready and not reasons:
+                return []
+            if clock.now() >= end_ms:
                 return reasons
             await asyncio.sleep(TARGETS_POLL_S)
 
     def force(self, command: Force, cluster: str | None, group: str | None, *, override: bool = False) -> list[str]:
         """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""
-        forced = (
-            supervisor
-            for supervisor in self._named(cluster)
-            if supervisor.call(Cluster.force, command, group, override=override)
-        )
-        return [supervisor.desired.config.cluster for supervisor in forced]
+        affected = []
+        for supervisor in self._named(cluster):
+            applies = supervisor.call(Cluster.force, command, group, override=override)
+            if applies:
+                affected.append(supervisor.desired.config.cluster)
+        return affected
 
     def _rejections(self) -> tuple[RejectedCluster, ...]:
-        return (*self._rejected, *filter(None, (supervisor.rejection for supervisor in self._staying().values())))
+        of_supervisors = (supervisor.rejection for supervisor in self._staying().values())
+        return (*self._rejected, *filter(None, of_supervisors))
 
     def _query(self, name: str, read: Callable[[Cluster], T | None], cluster: str | None = None) -> tuple[T, ...]:
-        return tuple(
-            result for supervisor in self._named(cluster) if (result := supervisor.query(name, read)) is not None
-        )
+        results = (supervisor.query(name, read) for supervisor in self._named(cluster))
+        return tuple(result for result in results if result is not None)
 
     def _named(self, name: str | None) -> list[Supervisor]:
+        """Return the supervisor of the cluster with this name or, for None, all supervisors sorted by name."""
         matching = [
             supervisor for supervisor in self._supervisors.values() if name in (None, supervisor.desired.config.cluster)
         ]
@@ -524,7 +576,26 @@ def _report_with_drops(cluster: Cluster) -> protocol.ClusterReport | None:
     return None if report is None else msgspec.structs.replace(report, drops=cluster.drops)
 
 
+def _without_shared_targets(
+    wanted: Mapping[bytes, DesiredCluster], previous: Mapping[bytes, DesiredCluster]
+) -> dict[bytes, DesiredCluster]:
+    """Return the wanted clusters without the unicast heartbeat targets that any cluster has as a shared address.
+
+    A target that is already in use stays. `configure` rejects the cluster that wants to share it instead.
+    """
+    targets_in_use = configure_request.node_targets(previous.values())
+    shared_ips = configure_request.shared_ips((*wanted.values(), *previous.values())) - targets_in_use.keys()
+    return {
+        cluster_id: configure_request.without_targets(desired, shared_ips, previous.get(cluster_id))
+        for cluster_id, desired in wanted.items()
+    }
+
+
 def _may_concern(rejected: Iterable[RejectedCluster], desired: DesiredCluster) -> bool:
     """Return whether a rejected entry may belong to this cluster. If so, the cluster keeps its configuration."""
     config = desired.config
-    return any(r.uid == config.uid or r.cluster == config.cluster or not (r.uid or r.cluster) for r in rejected)
+    for entry in rejected:
+        is_unidentified = not entry.uid and not entry.cluster
+        if is_unidentified or entry.uid == config.uid or entry.cluster == config.cluster:
+            return True
+    return False

@@ -2,6 +2,14 @@
 
 The daemon gets its configuration from kube-sync over the control socket, and keeps it in the state directory. On a
 router without Kubernetes, it reads one manifest instead. A static pod may begin with a manifest, until kube-sync runs.
+
+    options                       configuration at the start                   later changes
+    --control                     the state directory                          kube-sync
+    --config                      the manifest, or its last valid version      SIGHUP
+    --control --initial-config    the state directory, then the manifest       SIGHUP, until kube-sync takes over
+
+The guardian is the parent process, which releases the addresses if the daemon dies. The daemon asks it for a restart
+with the exit code `guardian.RESTART`.
 """
 
 from __future__ import annotations
@@ -69,22 +77,30 @@ def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
     except ValueError as error:
         # The same typo is usually on all routers, and must not keep the gateway down after a power cut.
         is_typo = isinstance(error, manifest_reader.FileError) and os.path.exists(options.config)
-        desired, file_error = _last_valid(options) if is_typo else None, str(error)
+        desired = _last_valid(options) if is_typo else None
+        file_error = str(error)
         if desired is None:
             print(error, file=sys.stderr)
             return BAD_USAGE
+
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     try:
         end = asyncio.run(_run(options, desired, plans, file_error), debug=False)
     except StartupError as error:
         print(f"vyos-cluster-heartbeat: {error}", file=sys.stderr)
         return 1
-    return guardian.RESTART if end is End.RESTART else int(end is End.BROKEN)
+    if end is End.RESTART:
+        return guardian.RESTART
+    return 1 if end is End.BROKEN else 0
 
 
 async def _run(
     options: argparse.Namespace, desired: DesiredCluster | None, plans: ReleasePlans | None, file_error: str = ""
 ) -> End:
+    """Start the daemon, wait for a reason to end, and stop it. Raises StartupError.
+
+    `desired` is the cluster from --config, if any. With a `file_error`, it is the last valid version of that file.
+    """
     loop = asyncio.get_running_loop()
     realtime.prepare_loop()
     shutdown = _Shutdown()
@@ -95,6 +111,7 @@ async def _run(
     signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)  # a restart blocks them until these handlers exist
     if plans is not None:
         _watch_guardian(plans.guardian, shutdown)
+
     services = HostServices(allowed=HostUnits(options.host_services))
     state = StateStore(options.state)
     try:
@@ -109,6 +126,7 @@ async def _run(
     control = None if options.control is None else ControlServer(options.control, routes, options.control_gid)
     with _startup_errors():
         daemon.start()
+
     reloading: asyncio.Task[None] | None = None
     try:
         daemon.tuning.begin()
@@ -127,6 +145,7 @@ async def _run(
         daemon.tuning.started()
         daemon.start_self_check()
         _notify_systemd(b"READY=1")
+
         await asyncio.wait([shutdown.requested, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
         if daemon.broken.done():
             logger.critical(
@@ -222,8 +241,10 @@ async def _apply_file(options: argparse.Namespace, daemon: Daemon) -> bool:
 def _notify_systemd(message: bytes) -> None:
     """Send a message to the service manager, if there is one (sd_notify(3))."""
     if path := os.environ.get("NOTIFY_SOCKET"):
+        if path.startswith("@"):  # an abstract socket
+            path = "\0" + path.removeprefix("@")
         with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
-            sock.sendto(message, socket.MSG_DONTWAIT, f"\0{path[1:]}" if path.startswith("@") else path)
+            sock.sendto(message, socket.MSG_DONTWAIT, path)
 
 
 async def _restart(options: argparse.Namespace, shutdown: _Shutdown) -> None:
@@ -272,7 +293,7 @@ def _load(options: argparse.Namespace) -> DesiredCluster | None:
     desired = manifest_reader.load(path, options.node, peers)
     previous = None if _is_member(desired) else _last_valid(options)
     if previous is not None and set(previous.config.members).isdisjoint(desired.config.members):
-        # This is what an example's node names look like. Every router would release its groups.
+        # Someone has probably copied an example with its node names. Every router would release its groups.
         raise manifest_reader.FileError(
             f"{path}: spec.groups: no current member remains ({', '.join(previous.config.members)}); use the routers' "
             "names in primary and secondaries, or replace one member at a time"

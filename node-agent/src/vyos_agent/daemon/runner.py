@@ -1,5 +1,12 @@
 """Drive one core node: pass events in, carry out the effects, and set the timer.
 
+The core (`Node`) has no clock and does no I/O. A *turn* is one round in which it processes all pending events, all
+with the same time. A frame, the timer or an event from a component begins a turn. For example:
+
+    1. The timer fires at the node's deadline. The node gets `Woke`, with the frames that have arrived.
+    2. A heartbeat is due, so it returns `Send`. The runner sends the frame, and the node's next event is `Sent`.
+    3. No event is left. The runner sets the timer to the node's new deadline.
+
 Each turn first reads all queued frames. Otherwise a node that was delayed would declare its peers dead before reading
 their frames. Turns are synchronous and never wait: slow work is done elsewhere and reported back as an event.
 """
@@ -53,7 +60,10 @@ class Runner:
         self._suspends = SuspendWatch()
         self._events: collections.deque[Event] = collections.deque()
         self._timer: asyncio.TimerHandle | None = None
-        self._begun = self._in_turn = False
+        self._begun = False
+        """Whether the first turn has begun. That turn reads no frames; `_wake` says why."""
+        self._in_turn = False
+        """Whether a turn is running. Carrying out an effect may call `turn` again, which then only queues events."""
 
     def turn(self, *events: Event) -> None:
         """Process the queued frames and then these events. During a turn, the events become part of that turn."""
@@ -63,10 +73,12 @@ class Runner:
         if self._in_turn:
             return
         try:
-            self._in_turn, at_ms = True, now()
+            self._in_turn = True
+            at_ms = now()
             self._events.appendleft(self._wake(at_ms))
             while self._events and not self.over:
-                for effect in self.node.step(self._events.popleft(), at_ms):
+                event = self._events.popleft()
+                for effect in self.node.step(event, at_ms):
                     self._carry_out(effect, at_ms)
             self._in_turn = False
             if not self.over:
@@ -91,7 +103,8 @@ class Runner:
 
     def _carry_out(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Send):
-            self._events.appendleft(Sent(self._ports.send(effect)))
+            accepted = self._ports.send(effect)
+            self._events.appendleft(Sent(accepted))
             return
         if isinstance(effect, Stopped):
             self.end()

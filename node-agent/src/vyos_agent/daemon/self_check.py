@@ -49,34 +49,39 @@ class SelfCheck:
                 for name, reason, text in self._find(configs())
             )
             if problems != self.problems:
-                for problem in (problem for problem in problems if problem not in self.problems):
-                    logger.warning("%s", problem.message)
+                for problem in problems:
+                    if problem not in self.problems:
+                        logger.warning("%s", problem.message)
                 self.problems = problems
                 on_change()
 
     def _find(self, configs: Iterable[NodeConfig]) -> Iterator[tuple[str, DegradedReason, str]]:
+        """Yield the affected cluster ("" for all), the reason and the message of each problem."""
         if problem := self._state.problem:
             effect = "so it would restart with an old configuration and old keys"
             yield "", DegradedReason.STATE_NOT_SAVED, f"{self._daemon} {problem}, {effect}: make room there"
         if now() < self._throttled_until_ms:
             hint = "remove the limit, which a LimitRange may have set"
             yield "", DegradedReason.THROTTLED, f"a CPU limit has paused {self._daemon} in the last 10 minutes: {hint}"
-        for config in (config for config in configs if config.dead_ms < SHORT_DEAD_MS and not self._tuning.real_time):
-            hint = "allow it (agents.heartbeat.realTime), or set deadInterval to 1s or more"
-            yield config.cluster, DegradedReason.NOT_REAL_TIME, f"{self._daemon} lacks real-time scheduling: {hint}"
+        for config in configs:
+            if config.dead_ms < SHORT_DEAD_MS and not self._tuning.real_time:
+                hint = "allow it (agents.heartbeat.realTime), or set deadInterval to 1s or more"
+                yield config.cluster, DegradedReason.NOT_REAL_TIME, f"{self._daemon} lacks real-time scheduling: {hint}"
 
 
 def _throttled_periods() -> int:
     """Return how often a CPU limit has throttled this process's cgroup (v1 or v2), or 0 if that is unknown."""
     folders: list[str] = []
     with contextlib.suppress(OSError):
-        for _, controllers, path in (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()):
-            if "cpu" in controllers.split(","):  # a container sees its own cgroup as the root
+        for line in Path("/proc/self/cgroup").read_text().splitlines():
+            _, controllers, path = line.split(":", 2)
+            if "cpu" in controllers.split(","):  # cgroup v1, in which a container sees its own cgroup as the root
                 folders = [f"cpu{path}", "cpu", *folders]
-            elif not controllers:
+            elif not controllers:  # cgroup v2
                 folders.append(f".{path}")
     for folder in folders:
         with contextlib.suppress(OSError):
-            counters = dict(map(str.split, Path("/sys/fs/cgroup", folder, "cpu.stat").read_text().splitlines()))
+            lines = Path("/sys/fs/cgroup", folder, "cpu.stat").read_text().splitlines()
+            counters = dict(line.split() for line in lines)
             return int(counters.get("nr_throttled", 0))
     return 0

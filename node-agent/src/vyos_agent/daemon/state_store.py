@@ -1,7 +1,13 @@
 """Keep accepted configurations, keys, epochs and endpoints across restarts, in a directory with mode 0700.
 
-A thread writes the files, because a disk may take seconds; only the latest content of each file is written. The first
-line of a file has its type and digest. Damaged, foreign or newer files are reported and ignored.
+With them, a daemon serves its clusters after a restart even if the Kubernetes API is down. Each cluster has one file
+of each kind, named by its ID in hex and a suffix such as `.config`. A file has two lines:
+
+    vyos-cluster 1 sha256=DIGEST-OF-THE-SECOND-LINE
+    {"cluster":"edge","epochs":{"lan":7}}
+
+Damaged, foreign or newer files are reported and ignored. A thread writes the files, because a disk may take seconds;
+only the latest content of each file is written.
 """
 
 from __future__ import annotations
@@ -84,9 +90,13 @@ class StateStore:
     def __init__(self, directory: Path | None) -> None:
         self._directory = directory
         self._ready = threading.Condition()
+        """Guards `_todo` and `_stopping`, and wakes the writing thread."""
         self._todo: dict[Path, bytes | None] = {}
+        """The content that each file should get. None deletes the file."""
         self._stopping = False
         self._failing: dict[Path, str] = {}
+        """The error of each file whose last write has failed."""
+        # The files' contents by cluster ID, so that the event loop need not read the disk:
         self._addresses: dict[bytes, AddressRecord] = {}
         self._sole: dict[bytes, SoleOwnership] = {}
         self._retired: set[bytes] = set()
@@ -100,7 +110,9 @@ class StateStore:
         if self._directory is not None:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._addresses = self._read_all(ADDRESSES, AddressRecord)
-            self._endpoints = {i: saved.endpoints for i, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()}
+            self._endpoints = {
+                cluster_id: saved.endpoints for cluster_id, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()
+            }
             self._groups = self._read_all(GROUPS, AppliedGroups)
             self._sole = self._read_all(SOLE, SoleOwnership)
             self._retired = {bytes.fromhex(path.stem) for path in self._files(RETIRED)}
@@ -117,7 +129,8 @@ class StateStore:
     @property
     def problem(self) -> str:
         """The error from writing a state file, or "" if there is none."""
-        return next((f"cannot write to {path.parent}: {why}" for path, why in self._failing.copy().items()), "")
+        failing = self._failing.copy()  # the writing thread may change it
+        return next((f"cannot write to {path.parent}: {why}" for path, why in failing.items()), "")
 
     # -- reading at start-up
 
@@ -212,11 +225,13 @@ class StateStore:
 
     def save_last_valid(self, config: NodeConfig, keys: KeySet) -> None:
         """Store the configuration from --config, for a start at which that file is invalid."""
-        self._write(self._directory and self._directory / LAST_VALID, Saved(config, keys))
+        if self._directory is not None:
+            self._write(self._directory / LAST_VALID, Saved(config, keys))
 
     def save_units(self, units: SavedUnits) -> None:
         """Store the ledger of host services."""
-        self._write(self._directory and self._directory / UNITS, units)
+        if self._directory is not None:
+            self._write(self._directory / UNITS, units)
 
     def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
         """Store the highest epoch of each group. The name `cluster` is stored only for people who read the file."""
@@ -252,7 +267,7 @@ class StateStore:
     def retire_manifest(self, cluster_id: bytes) -> None:
         """Record that the manifest of a cluster is out of date, so that it does not revive a deleted cluster."""
         self._retired.add(cluster_id)
-        self._write(self._path(cluster_id, RETIRED), _Pod())
+        self._write(self._path(cluster_id, RETIRED), _Pod())  # only the file's existence matters
 
     def forget(self, cluster_id: bytes) -> None:
         """Delete the files of a cluster that this node no longer serves."""
@@ -281,12 +296,16 @@ class StateStore:
                 while not self._todo:
                     if self._stopping:
                         return
-                    if not self._ready.wait(RETRY_S if failed else None):
+                    was_notified = self._ready.wait(RETRY_S if failed else None)
+                    if not was_notified:  # retry the failed files; newer content wins
                         self._todo = failed | self._todo
                         failed = {}
                 path, text = self._todo.popitem()
             try:
-                _remove(path) if text is None else _replace(path, text)
+                if text is None:
+                    _remove(path)
+                else:
+                    _replace(path, text)
                 self._failing.pop(path, None)
                 failed.pop(path, None)
             except OSError as error:
@@ -316,9 +335,10 @@ def _read(path: Path, shape: type[Body]) -> Body:
     words = head.decode(errors="replace").split(" ")
     if len(words) != 3 or words[0] != TITLE:
         raise StateError("it is not a state file of this daemon")
-    if words[1] != str(VERSION):
-        raise StateError(f"its version is {words[1]}, this daemon reads {VERSION}")
-    if words[2] != f"sha256={hashlib.sha256(payload).hexdigest()}":
+    _, version, digest = words
+    if version != str(VERSION):
+        raise StateError(f"its version is {version}, this daemon reads {VERSION}")
+    if digest != f"sha256={hashlib.sha256(payload).hexdigest()}":
         raise StateError("it is damaged (the digest does not match)")
     try:
         return msgspec.json.decode(payload, type=shape)

@@ -1,7 +1,8 @@
 """Keep one cluster running: start it, update it, restart it after a failure, and keep its errors from other clusters.
 
 * A failed start or update is repeated after a delay, or at the next `configure`.
-* An edit with deferred parts is repeated until it is complete.
+* Parts of an edit that this node cannot apply yet are *deferred* (kernel/deferred_edits.py). The rest is applied, and
+  the edit is repeated until it is complete.
 * After an internal error, the cluster releases everything, and restarts after a delay that `configure` cannot shorten.
 * If the node was restored from a snapshot, the cluster restarts at once, and adopts its addresses and host services.
 * If another node has the same name, the cluster releases everything, and is not started again.
@@ -29,8 +30,10 @@ logger = logging.getLogger(__name__)
 
 P = ParamSpec("P")
 T = TypeVar("T")
-RETRY_MS, RETRY_MAX_MS = 1_000, 60_000
-"""Minimum and maximum delay before a retry. The delay after a crash is reset once a cluster has run for a minute."""
+RETRY_MS = 1_000
+"""The delay before the first retry. It doubles with each failure."""
+RETRY_MAX_MS = 60_000
+"""The longest delay before a retry. The delay after a crash is reset once a cluster has run for this long."""
 DEFERRED_S = 1.0
 """How often deferred edits are tried. The daemon gets no events for the routes of other programs."""
 
@@ -43,6 +46,7 @@ class DaemonPorts:
     capacity_error: Callable[[], str]
     """Returns why no further cluster may start, or ""."""
     applied: Callable[[DesiredCluster], None]
+    """Called after a successful start or update, so that the daemon saves the configuration."""
     changed: Callable[[], None]
     """Called when the report or the rejection may have changed."""
 
@@ -64,6 +68,7 @@ class Supervisor:
         self._problem = ""
         """Why `desired` is not in use."""
         self._failing_queries: set[str] = set()
+        """The names of the queries whose last call raised an exception. Only the first one in a row is logged."""
         self._retries = Backoff(RETRY_MS, RETRY_MAX_MS)
         self._crashes = Backoff(RETRY_MS, RETRY_MAX_MS)
         self._timer: asyncio.TimerHandle | None = None
@@ -149,12 +154,17 @@ class Supervisor:
             self._log.exception("cannot compare generation %d with the kernel", desired.config.generation)
             self._problem = "the agent failed to apply it and tries again; see the agent's log"
         else:
-            self._problem = await (self._start(usable) if self.cluster is None else self._update(self.cluster, usable))
+            if self.cluster is None:
+                self._problem = await self._start(usable)
+            else:
+                self._problem = await self._update(self.cluster, usable)
         if self._problem:
             self._try_again(self._retries)
             return
+
         self._retries.worked()
-        self._shared.state.save_groups(desired.core.cluster_id, AppliedGroups(desired.core.groups, usable.core.groups))
+        groups = AppliedGroups(written=desired.core.groups, in_use=usable.core.groups)
+        self._shared.state.save_groups(desired.core.cluster_id, groups)
         self._daemon.applied(desired)
         if usable.deferred:
             self._timer = asyncio.get_running_loop().call_later(DEFERRED_S, self._delay_ended)

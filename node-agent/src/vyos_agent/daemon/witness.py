@@ -1,6 +1,8 @@
 """Queue the clusters' requests for the witness's vote until kube-sync has got the result from the Kubernetes API.
 
-This process has no API credentials. kube-sync gets the requests through the control socket.
+With `quorum: Witness`, the Kubernetes API breaks the tie between two equal sides of a partition. This process has no
+API credentials, so kube-sync asks for it: a cluster calls `ask`, kube-sync long-polls `questions` through the control
+socket, and its next request delivers the result to `answer`.
 """
 
 from __future__ import annotations

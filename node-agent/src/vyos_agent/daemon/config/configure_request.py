@@ -1,4 +1,14 @@
-"""Read the `configure` request, entry by entry, so that an invalid entry does not affect others."""
+"""Read the `configure` request, entry by entry, so that an invalid entry does not affect others.
+
+kube-sync sends this request with all clusters that the node should serve. `read` turns each entry into one of these:
+
+* a `DesiredCluster`, if it is valid;
+* a `RejectedCluster`, if it is invalid or collides with another entry;
+* an `Identity`, if it has no keys yet, which leaves a running cluster of that name unchanged.
+
+The daemon uses the other functions to find conflicts between clusters. A *target* is a node address to which unicast
+heartbeats are sent. It must not be a shared address, because that moves between the members.
+"""
 
 from __future__ import annotations
 
@@ -59,6 +69,7 @@ class DesiredCluster:
     config: NodeConfig
     keys: KeySet
     core: Config
+    """`config` and `keys` in the form that the core uses."""
     claims: Mapping[str, Hint]
     """The epoch and owner of each group, from the cluster's status."""
     unlocated: frozenset[str] = frozenset()
@@ -120,7 +131,8 @@ class DesiredClusters:
     def keeps(self, running: DesiredCluster) -> bool:
         """Return whether a running cluster stays unchanged if `clusters` has no entry with its name."""
         named = any(identity.cluster == running.config.cluster for identity in self.unchanged)
-        return named or running.from_file != self.from_file
+        is_from_other_source = running.from_file != self.from_file
+        return named or is_from_other_source
 
 
 def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredClusters:
@@ -133,7 +145,8 @@ def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredCluste
     clusters: list[DesiredCluster] = []
     rejected: list[RejectedCluster] = []
     unchanged: set[Identity] = set()
-    for fields in sorted(raw, key=lambda fields: _identity(fields.get("config")).cluster not in running):
+    running_first = sorted(raw, key=lambda fields: _identity(fields.get("config")).cluster not in running)
+    for fields in running_first:
         try:
             entry = _convert(fields, RequestedCluster)
             if entry.keys is None:
@@ -142,7 +155,7 @@ def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredCluste
             claims = {group: Hint(claim.epoch, claim.owner) for group, claim in (entry.claims or {}).items()}
             desired = validate(_file(NodeConfig, entry.config), _file(KeySet, entry.keys), claims, node)
             for other in clusters:
-                apart(desired, other)
+                check_no_collision(desired, other)
             clusters.append(desired)
         except ConfigError as error:
             rejected.append(_reject_invalid(fields.get("config"), str(error)))
@@ -157,24 +170,32 @@ def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node:
     return DesiredCluster(config, keys, core, claims, configs.unlocated(config))
 
 
-def apart(new: DesiredCluster, other: DesiredCluster) -> None:
+def check_no_collision(new: DesiredCluster, other: DesiredCluster) -> None:
     """Check that two clusters are different and share no address or other kernel object. Raises ConfigError."""
     if new.core.cluster_id == other.core.cluster_id:
         raise ConfigError(f"cluster: {new.config.cluster} is listed twice")
-    resolved = (msgspec.structs.replace(cluster.config, groups=cluster.core.groups) for cluster in (new, other))
-    for collision in collisions.between(*resolved):
+    # The core's groups have the addresses in canonical spelling.
+    new_config = msgspec.structs.replace(new.config, groups=new.core.groups)
+    other_config = msgspec.structs.replace(other.config, groups=other.core.groups)
+    for collision in collisions.between(new_config, other_config):
         problem = f"{collision.text} belongs to cluster {other.config.cluster} here"
         raise ConfigError(f"{collision.path}: {problem}; {collision.hint}")
 
 
 def shared_ips(clusters: Iterable[DesiredCluster]) -> set[str]:
     """Return the shared addresses of these clusters, without prefix length and interface."""
-    return {address.ip for desired in clusters for group in desired.core.groups for address in group.addresses}
+    groups = (group for desired in clusters for group in desired.core.groups)
+    return {address.ip for group in groups for address in group.addresses}
 
 
 def node_targets(running: Iterable[DesiredCluster]) -> dict[str, str]:
     """Return the node addresses that these clusters use for heartbeats, and the name of a cluster for each."""
-    return {ip: desired.config.cluster for desired in running for ips in desired.config.nodes.values() for ip in ips}
+    targets = {}
+    for desired in running:
+        for ips in desired.config.nodes.values():
+            for ip in ips:
+                targets[ip] = desired.config.cluster
+    return targets
 
 
 def check_shares_no_target(new: DesiredCluster, targets: Mapping[str, str]) -> None:
@@ -195,7 +216,8 @@ def without_targets(desired: DesiredCluster, shared: set[str], previous: Desired
     known = previous.config.nodes if previous else {}
     for member in desired.config.members:
         if member not in nodes or shared.intersection(nodes[member]):
-            candidates = dict.fromkeys((*nodes.pop(member, ()), *known.get(member, ())))
+            configured = nodes.pop(member, ())
+            candidates = dict.fromkeys((*configured, *known.get(member, ())))
             if own := tuple(ip for ip in candidates if ip not in shared):
                 nodes[member] = own[:NODE_ADDRESSES]
     if nodes == desired.config.nodes:
@@ -207,17 +229,14 @@ def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
     """Return whether two clusters are the same, or use the same address, unit, macvlan, uplink, route or rule."""
 
     def used(desired: DesiredCluster) -> set[object]:
-        return {
-            name
-            for group in desired.core.groups
-            for name in (
-                *(address.scoped for address in group.addresses),
-                *group.units,
-                *group.macvlans,
-                *(uplink.text for uplink in group.uplinks),
-                *(o.key for o in group.objects),
-            )
-        }
+        resources: set[object] = set()
+        for group in desired.core.groups:
+            resources.update(address.scoped for address in group.addresses)
+            resources.update(group.units)
+            resources.update(group.macvlans)
+            resources.update(uplink.text for uplink in group.uplinks)
+            resources.update(kernel_object.key for kernel_object in group.objects)
+        return resources
 
     return new.core.cluster_id == other.core.cluster_id or not used(new).isdisjoint(used(other))
 
@@ -230,6 +249,7 @@ def _convert(raw: object, shape: type[T]) -> T:
 
 
 def _file(kind: type[File], raw: object) -> File:
+    """Parse a NodeConfig or a KeySet, and log its unknown fields. Raises ConfigError."""
     parsed = node_config.from_dict(kind, raw)
     for field in node_config.unknown_fields(raw, node_config.to_dict(parsed)):
         _log_unknown(field[:FIELD_TEXT])

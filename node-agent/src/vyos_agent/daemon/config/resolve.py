@@ -13,7 +13,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from vyos_agent.core.model import UNICAST, Config, Keyring, wire_id
+from vyos_agent.core.model import UNICAST, Config, Keyring, VirtualLink, wire_id
 from vyos_api import limits
 from vyos_api.agent.node_config import Address, ConfigError, Group, KeySet, NodeConfig
 from vyos_api.states_and_reasons import Fence, Quorum
@@ -21,28 +21,33 @@ from vyos_api.states_and_reasons import Fence, Quorum
 
 def resolve(config: NodeConfig, keys: KeySet) -> Config:
     """Return the core's configuration. Raises ConfigError."""
-    _names("node", "member", config.members)
-    _names("groups", "group", (g.name for g in config.groups))
+    _check_wire_ids("node", "member", config.members)
+    _check_wire_ids("groups", "group", (group.name for group in config.groups))
     if len(config.members) > limits.MEMBERS:
         raise ConfigError(f"groups: at most {limits.MEMBERS} members in all are allowed, not {len(config.members)}")
     if keys.uid != config.uid:
         raise ConfigError(f"uid: the keys are for {keys.uid!r}, not for {config.uid!r}")
+
     mcast_group = _ip("mcastGroup", config.mcast_group)
     if not mcast_group.is_multicast or "%" in config.mcast_group:
         raise ConfigError(f"mcastGroup: {mcast_group} is not a multicast group (239.0.0.0/8 or ff00::/8)")
     for name, addresses in config.nodes.items():
         for j, text in enumerate(addresses):
-            _node_address(f"nodes.{name}[{j}]", text)
+            _check_node_address(f"nodes.{name}[{j}]", text)
     for interface, nodes in config.unicast_addresses.items():
         for name, text in nodes.items():
-            _node_address(f"unicastAddresses.{interface}.{name}", text)
-    groups = tuple(_group(f"groups[{i}]", g) for i, g in enumerate(config.groups))
-    _distinct(groups)
+            _check_node_address(f"unicastAddresses.{interface}.{name}", text)
+    groups = tuple(_group(f"groups[{i}]", group) for i, group in enumerate(config.groups))
+    _check_distinct_addresses(groups)
+
+    links: list[str | VirtualLink] = list(config.interfaces)
+    if config.unicast:
+        links.append(UNICAST)  # for the core, unicast to the node addresses is one more link
     return Config(
         cluster_id=cluster_id(config.cluster),
         generation=config.generation,
         me=config.node,
-        interfaces=(*config.interfaces, *([UNICAST] if config.unicast else [])),
+        interfaces=tuple(links),
         keepalive_ms=config.keepalive_ms,
         dead_ms=config.dead_ms,
         init_dead_ms=config.init_dead_ms,
@@ -61,8 +66,8 @@ def resolve(config: NodeConfig, keys: KeySet) -> Config:
 
 def unlocated(config: NodeConfig) -> frozenset[str]:
     """Return the addresses without a configured interface."""
-    unnamed = [a.ip for g in config.groups for a in g.addresses if a.interface is None]
-    return frozenset(str(ipaddress.ip_address(text)) for text in unnamed)
+    addresses = (address for group in config.groups for address in group.addresses)
+    return frozenset(str(ipaddress.ip_address(address.ip)) for address in addresses if address.interface is None)
 
 
 def cluster_id(name: str) -> bytes:
@@ -70,7 +75,7 @@ def cluster_id(name: str) -> bytes:
     return hashlib.sha256(name.encode()).digest()[:16]
 
 
-def _names(path: str, what: str, names: Iterable[str]) -> None:
+def _check_wire_ids(path: str, what: str, names: Iterable[str]) -> None:
     """Check that no two names have the same hash in frames. One in four billion pairs of names collides."""
     seen: dict[int, str] = {}
     for name in names:
@@ -88,7 +93,7 @@ def _ip(path: str, text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
         raise ConfigError(f"{path}: {text!r} is not an IP address") from None
 
 
-def _node_address(path: str, text: str) -> None:
+def _check_node_address(path: str, text: str) -> None:
     address = _ip(path, text)
     if address.is_multicast or address.is_unspecified or address.is_link_local:
         raise ConfigError(f"{path}: {address} is not an address that frames can be sent to")
@@ -123,12 +128,12 @@ def _broadcast(path: str, text: str | None, version: int) -> str | None:
     if text is None:
         return None
     broadcast = _ip(f"{path}.broadcast", text)
-    if (version, broadcast.version) != (4, 4):
+    if version != 4 or broadcast.version != 4:
         raise ConfigError(f"{path}.broadcast: {text} cannot be the broadcast address of an IPv{version} address")
     return str(broadcast)
 
 
-def _distinct(groups: tuple[Group, ...]) -> None:
+def _check_distinct_addresses(groups: tuple[Group, ...]) -> None:
     """Check that no address is in two groups, where it could have two owners.
 
     A link-local address may be repeated on different interfaces, but only if each entry names its interface.

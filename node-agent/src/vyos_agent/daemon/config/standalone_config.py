@@ -45,23 +45,31 @@ def load(
         for warning in manifest.warnings:
             warn(warning)
         config = node_config_render.render(manifest.cluster, node, peers, departing=(node,))
-        unknown = [m for m in config.members if m != node and m not in config.nodes] if config.unicast else []
-        if unknown:
-            text = f"where {', '.join(unknown)} can be reached is not known; give --peer {unknown[0]}=ADDRESS"
-            if peers and peers.get(unknown[0]):
-                text = f"--peer {unknown[0]}={peers[unknown[0]][0]} is a shared address; give that member's own address"
-            raise FileError(_lines(path, [f"spec.unicast: {text}"]))
+        if config.unicast:
+            _check_peer_addresses(path, config, peers or {})
         if config.quorum == "Witness":
             text = "Witness needs the Kubernetes API, which a file cannot name; use Majority or None"
             raise FileError(_lines(path, [f"spec.quorum: {text}"]))
-        key_set = KeySet(
-            config.uid, (Key(KEY_ID, "send", heartbeat_key.heartbeat_key(manifest.secret, config.cluster)),)
-        )
+        key = Key(KEY_ID, "send", heartbeat_key.heartbeat_key(manifest.secret, config.cluster))
+        key_set = KeySet(config.uid, (key,))
         return configure_request.validate(config, key_set, {}, node)
     except FileError:
         raise
     except (manifest_file.ManifestError, ConfigError, ValueError) as error:
         raise FileError(_lines(path, str(error).splitlines())) from None
+
+
+def _check_peer_addresses(path: Path, config: node_config.NodeConfig, peers: Mapping[str, Sequence[str]]) -> None:
+    """Raise FileError if a peer has no address for unicast heartbeats."""
+    unknown = [member for member in config.members if member != config.node and member not in config.nodes]
+    if not unknown:
+        return
+    peer = unknown[0]
+    if given_ips := peers.get(peer):  # `render` has dropped them
+        text = f"--peer {peer}={given_ips[0]} is a shared address; give that member's own address"
+    else:
+        text = f"where {', '.join(unknown)} can be reached is not known; give --peer {peer}=ADDRESS"
+    raise FileError(_lines(path, [f"spec.unicast: {text}"]))
 
 
 def _lines(path: Path, problems: list[str]) -> str:

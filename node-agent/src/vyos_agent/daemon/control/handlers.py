@@ -1,4 +1,8 @@
-"""Handle the requests on the control socket by calling the daemon."""
+"""Handle the requests on the control socket by calling the daemon (docs/control-socket.md).
+
+The clients are kube-sync and the command line. `server.py` parses each request, and calls its handler. A handler
+returns the reply, or raises RequestError with a message for the client.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         except configure_request.InvalidClusters as error:
             raise RequestError(str(error)) from None
         desired = dataclasses.replace(desired, unlisted_units=request.unlisted_units)
-        return protocol.ConfigureAnswer(tuple(rejected.report for rejected in await daemon.configure(desired)))
+        rejections = await daemon.configure(desired)
+        return protocol.ConfigureAnswer(tuple(rejection.report for rejection in rejections))
 
     async def report(request: protocol.ReportRequest) -> protocol.ReportAnswer:
         return protocol.ReportAnswer(await daemon.report(request.after, request.timeout_ms / 1000))
@@ -41,8 +46,11 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
     async def history(request: protocol.HistoryRequest) -> protocol.HistoryAnswer:
         cluster = request.cluster
         group = request.group
-        histories = tuple(_of_group(c, group) for c in daemon.history(cluster) if group in (None, *c.groups))
-        if not histories and (cluster, group) != (None, None):
+        histories = daemon.history(cluster)
+        if group is not None:
+            histories = tuple(_of_group(history, group) for history in histories if group in history.groups)
+        is_filtered = cluster is not None or group is not None
+        if is_filtered and not histories:
             raise RequestError(_not_a_member(daemon, cluster, group))
         return protocol.HistoryAnswer(daemon.node, histories)
 
@@ -54,7 +62,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         if request.to not in commands:
             raise RequestError(f"to: must be {' or '.join(commands)}")
         command = Force(request.to)
-        if not request.insist:
+        if not request.insist:  # a move to a member that is not in sync would lose connections
             why = await daemon.await_targets(command, request.cluster, request.group, override=request.override)
             if why:
                 raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
@@ -84,14 +92,15 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
     }
 
 
-def _of_group(cluster: protocol.ClusterHistory, group: str | None) -> protocol.ClusterHistory:
-    if group is None:
-        return cluster
+def _of_group(cluster: protocol.ClusterHistory, group: str) -> protocol.ClusterHistory:
     moves = tuple(move for move in cluster.moves if move.group == group)
     return msgspec.structs.replace(cluster, groups=(group,), moves=moves)
 
 
 def _not_a_member(daemon: Daemon, cluster: str | None, group: str | None) -> str:
-    known = ", ".join(f"{c.cluster}/{g}" for c in daemon.history(None) for g in c.groups)
+    known = ", ".join(f"{history.cluster}/{name}" for history in daemon.history(None) for name in history.groups)
     what = "/".join(filter(None, (cluster, group))) or "any group"
-    return f"{daemon.node} is not a member of {what}{f'; its groups are {known}' if known else ''}"
+    message = f"{daemon.node} is not a member of {what}"
+    if known:
+        message += f"; its groups are {known}"
+    return message

@@ -25,7 +25,9 @@ logger = logging.getLogger(__name__)
 CONNECTIONS_MAX = 16
 """Maximum number of concurrent clients (docs/control-socket.md)."""
 PRIVATE = 0o600
+"""The socket's file mode, which is its only access control."""
 GROUP = 0o660
+"""The socket's file mode with --control-gid."""
 
 Handlers = Mapping[type[protocol.Request], Callable[[Any], Awaitable[protocol.Answer]]]
 """The handler function for each type of request."""
@@ -55,6 +57,7 @@ class ControlServer:
         _clear(self._path)
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
         try:
+            # `bind` creates the file. With a later chmod, others could connect in between.
             before = os.umask(0o777 & ~PRIVATE)
             try:
                 sock.bind(str(self._path))
@@ -87,7 +90,8 @@ class ControlServer:
                 await _write(writer, protocol.Failure(f"at most {CONNECTIONS_MAX} connections are served at once"))
                 return
             while (line := await _line(reader)) is not None:
-                await _write(writer, await answer(self._handlers, line))
+                reply = await answer(self._handlers, line)
+                await _write(writer, reply)
         except (ConnectionError, asyncio.CancelledError):
             pass  # the client has disconnected, or the daemon is stopping
         except asyncio.LimitOverrunError:
@@ -110,8 +114,11 @@ async def answer(handlers: Handlers, line: bytes) -> protocol.Answer | protocol.
     op = request.get("op")
     if not isinstance(op, str) or op not in known:
         return protocol.Failure(f"unknown op; known are: {', '.join(sorted(known))}")
+
+    request_type = known[op]
+    handler = handlers[request_type]
     try:
-        return await handlers[known[op]](msgspec.convert(request, known[op]))
+        return await handler(msgspec.convert(request, request_type))
     except msgspec.ValidationError as error:
         return protocol.Failure(protocol.problem(error))
     except RequestError as error:

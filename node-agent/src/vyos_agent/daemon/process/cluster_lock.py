@@ -1,8 +1,11 @@
-"""Allow only one daemon per cluster and network namespace."""
+"""Allow only one daemon per cluster and network namespace.
+
+The lock is a unix socket with an abstract name (unix(7)). Such a name is unique in a network namespace, even among
+containers that share no files, and the kernel frees it when the process dies.
+"""
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import socket
 
@@ -17,8 +20,8 @@ def lock(cluster: str) -> socket.socket:
     try:
         sock.bind(f"\0vyos-cluster/{cluster}")
     except OSError as error:
-        with contextlib.closing(sock):
-            if error.errno != errno.EADDRINUSE:
-                raise
+        sock.close()
+        if error.errno != errno.EADDRINUSE:
+            raise
         raise ClusterLocked("another heartbeat daemon in this network namespace serves this cluster; stop it") from None
     return sock

@@ -2,6 +2,8 @@
 
 All daemons mark their objects in the same way. Without the locks, a starting daemon would mistake the objects of other
 daemons for leftovers of its own previous run, and remove them.
+
+Each lock is a socket from `cluster_lock.lock`. A route or a rule is given as a `KernelObject`, and a macvlan by name.
 """
 
 from __future__ import annotations
@@ -36,14 +38,19 @@ class ObjectLocks:
         """Raise ConfigError if another daemon has locked an object of this configuration."""
         for used in _objects(config):
             if _name(used) not in self._locks and self.is_locked(used):
-                text, hint = (used, "change one virtualMAC") if isinstance(used, str) else (used.text, used.HINT)
+                if isinstance(used, str):
+                    text = used
+                    hint = "change one virtualMAC"
+                else:
+                    text = used.text
+                    hint = used.HINT
                 raise ConfigError(f"groups: {text} belongs to a cluster of another heartbeat daemon here; {hint}")
 
     def is_locked(self, used: KernelObject | str) -> bool:
         """Return whether any daemon has locked a route, a rule, or the macvlan of this name."""
         try:
             with contextlib.suppress(OSError):
-                self._lock(_name(used)).close()
+                self._lock(_name(used)).close()  # test the lock by taking it briefly
         except cluster_lock.ClusterLocked:
             return True
         return _name(used) in self._locks
@@ -55,4 +62,5 @@ def _objects(config: Config) -> list[KernelObject | str]:
 
 def _name(used: KernelObject | str) -> str:
     """Return a name that no cluster can have, and that fits into the address of a unix socket."""
-    return "objects/" + hashlib.sha256(repr(used if isinstance(used, str) else used.key).encode()).hexdigest()
+    identity = used if isinstance(used, str) else used.key
+    return "objects/" + hashlib.sha256(repr(identity).encode()).hexdigest()

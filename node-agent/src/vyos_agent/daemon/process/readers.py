@@ -1,14 +1,22 @@
-"""Read sockets that any host on the LAN can flood. A wake-up costs far more than a packet, so floods are batched."""
+"""Read sockets that any host on the LAN can flood. A wake-up costs far more than a packet, so floods are batched.
+
+Normally, each packet is read at once. The reader counts its wake-ups in windows of 100 ms. After 20 in one window, it
+stops watching the socket for 10 ms whenever it has emptied it, and packets collect in the socket's buffer. A flood of
+10,000 packets a second then causes 100 wake-ups a second, each of which reads 100 packets.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
 
-WAKEUPS_MAX, WINDOW_S = 20, 0.1
-"""A socket that wakes the event loop more often than this is flooded."""
+WINDOW_S = 0.1
+"""The period over which wake-ups are counted."""
+WAKEUPS_MAX = 20
+"""A socket that wakes the event loop more often than this in one window is flooded."""
 PAUSE_S = 0.01
 """The pause after a flooded socket has been emptied. Its buffer has room for 10 ms of 100,000 heartbeats a second."""
+PAUSES_PER_WINDOW = WINDOW_S / PAUSE_S
 
 
 class BatchingReader:
@@ -41,11 +49,15 @@ class BatchingReader:
         has_backlog = self._read()
         now_s = self._loop.time()
         if now_s >= self._window_end_s:
-            # A flood that still fills every pause begins the next window with a pause, too.
-            is_flooded = self._wakeups > WAKEUPS_MAX + WINDOW_S / PAUSE_S / 2 and now_s < self._window_end_s + WINDOW_S
-            self._window_end_s = now_s + WINDOW_S
-            self._wakeups = WAKEUPS_MAX * is_flooded
+            self._begin_window(now_s)
         self._wakeups += 1
         if self._wakeups > WAKEUPS_MAX and not (has_backlog or self._is_closed):
             self._loop.remove_reader(self._descriptor)
             self._pause = self._loop.call_later(PAUSE_S, self._listen)
+
+    def _begin_window(self, now_s: float) -> None:
+        """Reset the count of wake-ups. If a flood continues, the new window pauses from its first wake-up."""
+        was_mostly_paused = self._wakeups > WAKEUPS_MAX + PAUSES_PER_WINDOW / 2
+        follows_directly = now_s < self._window_end_s + WINDOW_S
+        self._window_end_s = now_s + WINDOW_S
+        self._wakeups = WAKEUPS_MAX if was_mostly_paused and follows_directly else 0

@@ -1,5 +1,8 @@
 """Lock memory, request real-time scheduling for every thread, and schedule garbage collection.
 
+A page fault, a busy processor or a long garbage collection delays heartbeats, and peers may then declare this node
+dead. This module reduces all three.
+
 The process uses only what its resource limits allow. The report shows what it got, and how late the event loop has
 been: a daemon that is late on an idle machine will miss its deadlines on a busy one.
 """
@@ -23,19 +26,27 @@ from vyos_api.agent.control_protocol import Process
 
 logger = logging.getLogger(__name__)
 
-MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT = 1, 2, 4
-"""From linux/mman.h. ONFAULT locks pages when they are first used, so unused stacks and libraries take no memory."""
+# The flags of mlockall(2), from linux/mman.h
+MCL_CURRENT = 1
+MCL_FUTURE = 2
+MCL_ONFAULT = 4
+"""Locks pages when they are first used, so unused stacks and libraries take no memory."""
 CAP_IPC_LOCK = 14
-LOOP_PRIORITY, WORKER_PRIORITY = 2, 1
-"""The lowest real-time priorities: above every ordinary process, below other real-time processes."""
+"""The capability to lock memory beyond RLIMIT_MEMLOCK, from linux/capability.h."""
+WORKER_PRIORITY = 1
+"""The lowest real-time priority: above every ordinary process, below other real-time processes."""
+LOOP_PRIORITY = 2
+"""The priority of the event loop, which sends the heartbeats: just above its workers."""
 FILE_WORKERS = 4
 """Threads for `asyncio.to_thread`."""
 LATE_MS = 20
 """The lag at which the event loop counts as late. It matters with a keepalive interval of 30 ms, but not with 1 s."""
 WINDOW = 12
 """The report has the maximum lag of the event loop over this many periods of YOUNG_S: one minute."""
-YOUNG_S, OLD_EVERY = 5.0, 60
-"""The young generations are collected every 5 s, all generations every 5 minutes if the heap has grown."""
+YOUNG_S = 5.0
+"""The interval at which the young generations are collected."""
+OLD_EVERY = 60
+"""After this many periods of YOUNG_S (5 minutes), all generations are collected if the heap has grown."""
 GROWTH = 1.02
 """Growth of the heap that triggers a full garbage collection, which stops the event loop for 0.2 ms per cluster."""
 THRESHOLDS = 1_000, 0, 2**31 - 1
@@ -52,11 +63,15 @@ class ProcessTuning:
         self.late = 0
         """How often the event loop was at least LATE_MS late."""
         self._lags_ms: collections.deque[float] = collections.deque([0.0], maxlen=WINDOW)
+        """The longest lag in each period of YOUNG_S. The current period is last."""
         self._timer: asyncio.TimerHandle | None = None
         self._collections = 0
         self._blocks = 0
+        """The size of the heap, in allocated blocks, from which its growth is measured."""
         self._late_s = 0.0
-        self._gc_began_s = self._worst_gc_ms = 0.0
+        """When a late timer last ran, in monotonic time."""
+        self._gc_began_s = 0.0
+        self._worst_gc_ms = 0.0
         self._thresholds = gc.get_threshold()
 
     def begin(self) -> None:
@@ -66,8 +81,10 @@ class ProcessTuning:
         """
         self.memory_locked = _lock_memory()
         self.real_time = _set_priority(LOOP_PRIORITY, WORKER_PRIORITY)
-        text = f"memory is {'' if self.memory_locked else 'not '}locked, scheduling is "
-        logger.info("%s%s", text, "real-time (round robin)" if self.real_time else "ordinary")
+        memory = "locked" if self.memory_locked else "not locked"
+        scheduling = "real-time (round robin)" if self.real_time else "ordinary"
+        logger.info("memory is %s, scheduling is %s", memory, scheduling)
+
         gc.collect()
         gc.freeze()
         gc.set_threshold(*THRESHOLDS)
@@ -101,7 +118,9 @@ class ProcessTuning:
         self._lags_ms[-1] = max(self._lags_ms[-1], lag_ms)
         if lag_ms >= LATE_MS:
             now_s = time.monotonic()
-            self.late += now_s - lag_ms / 1000 > self._late_s  # one stall delays many timers, but counts once
+            due_s = now_s - lag_ms / 1000
+            if due_s > self._late_s:  # one stall delays many timers, but counts once
+                self.late += 1
             self._late_s = now_s
 
     def _collect(self, due_s: float) -> None:
@@ -130,7 +149,7 @@ class ProcessTuning:
 def _lock_memory() -> bool:
     """Lock all memory, unless a finite limit would make a later allocation fail."""
     soft, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
-    if soft != resource.RLIM_INFINITY and not _has(CAP_IPC_LOCK):
+    if soft != resource.RLIM_INFINITY and not _has_capability(CAP_IPC_LOCK):
         return False
     return bool(ctypes.CDLL(None).mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) == 0)
 
@@ -146,6 +165,7 @@ def worker_pool(name: str, size: int) -> concurrent.futures.ThreadPoolExecutor:
     Starting a thread blocks the caller until the new thread gets a processor, which may take long on a busy machine.
     """
     pool = concurrent.futures.ThreadPoolExecutor(size, name, use_worker_priority)
+    # The pool starts a thread only if none is idle, so each task blocks until all threads exist.
     started = threading.Barrier(size + 1)
     for _ in range(size):
         pool.submit(started.wait)
@@ -171,9 +191,10 @@ def _set_priority(*priorities: int) -> bool:
     return False
 
 
-def _has(capability: int) -> bool:
+def _has_capability(capability: int) -> bool:
     with contextlib.suppress(OSError, ValueError), open("/proc/self/status") as status:
         for line in status:
             if line.startswith("CapEff:"):
-                return bool(int(line.split()[1], 16) >> capability & 1)
+                effective = int(line.removeprefix("CapEff:"), 16)
+                return bool(effective & (1 << capability))
     return False

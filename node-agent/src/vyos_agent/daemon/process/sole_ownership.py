@@ -1,4 +1,10 @@
-"""What a member remembers so that a restart without a living peer is short (docs/protocol.md [ADOPT-8])."""
+"""What a member remembers so that a restart without a living peer is short (docs/protocol.md [ADOPT-8]).
+
+A starting member that hears no peer normally waits for initDeadInterval, because its switch port may still be blocking
+the owner's heartbeats. If it was itself the only living member a moment ago, that wait is an outage. So it saves a
+record, and compares it with a new one at its next start (components/restart.py). If the machine has not rebooted and no
+carrier has changed, it waits only for the dead interval.
+"""
 
 from __future__ import annotations
 
