@@ -1,4 +1,8 @@
-"""The problems in the core's report, each with its groups, its effect on a failover and its message. Pure."""
+"""The problems in the core's report, each with its groups, its effect on a failover and its message. Pure.
+
+The core is the state machine that decides who owns a group. It reports plain facts, such as an unreachable monitor.
+`report` calls `find` to turn them into the problems that conditions, metrics and commands show.
+"""
 
 from __future__ import annotations
 
@@ -50,12 +54,20 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
 
 def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
     """Yield the links that lose frames, the ports that are at fault, and the commands that override such verdicts."""
+    yield from _of_lossy_links(core, report)
+    yield from _of_damaged_ports(core.me, report)
+    yield from _of_overrides_and_ceded_addresses(core.me, report)
+
+
+def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:
     me = core.me
     without_multicast = _heard_by_unicast_only(report)
     senders: dict[tuple[str, LinkProblem], list[str]] = {}
     for (interface, peer), state in sorted(report.link_problems.items()):
-        if state is not LinkProblem.SILENT or peer not in without_multicast:  # that is a problem of its own
-            senders.setdefault((interface, state), []).append(peer)
+        if state is LinkProblem.SILENT and peer in without_multicast:
+            continue  # `_of_multicast` reports this
+        senders.setdefault((interface, state), []).append(peer)
+
     for (interface, state), peers in senders.items():
         names = ", ".join(peers)
         hint = "check the cables, switch ports, VLANs and firewalls at both ends"
@@ -71,6 +83,9 @@ def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
         # Either end may lose heartbeats. But a standby that gets no reply from the owner may reach no client either.
         effect = FailoverEffect.IMPAIRS_SERVICE if state is LinkProblem.UNREACHABLE else FailoverEffect.RISKS_OUTAGE
         yield from _for_users(lossy_link, core, effect)
+
+
+def _of_damaged_ports(me: str, report: NodeReport) -> Iterator[Problem]:
     for group, damaged in report.damaged_ports.items():
         for interface in damaged:
             fault = "rarely or never reaches its neighbors"
@@ -86,6 +101,9 @@ def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
                 effect=FailoverEffect.RANKS_LOWER,
                 message=f"{me} {fault} on {interface}: {hint}",
             )
+
+
+def _of_overrides_and_ceded_addresses(me: str, report: NodeReport) -> Iterator[Problem]:
     for owned in report.groups:
         if owned.overridden and owned.owner == me:
             yield override(owned)

@@ -23,6 +23,7 @@ class TransitionCounter:
 
     def __init__(self) -> None:
         self._moves: collections.Counter[tuple[str, str, str]] = collections.Counter()
+        """The counts by group, new state and reason."""
 
     def decided(self, decision: Decided) -> None:
         """Count one state change of a group."""
@@ -30,8 +31,9 @@ class TransitionCounter:
 
     def moves(self, groups: frozenset[str]) -> tuple[protocol.Transitions, ...]:
         """Return the counts of these groups, sorted; forget those of other groups."""
-        for key in [key for key in self._moves if key[0] not in groups]:
-            del self._moves[key]
+        for group, state, reason in list(self._moves):
+            if group not in groups:
+                del self._moves[group, state, reason]
         return tuple(protocol.Transitions(*key, count) for key, count in sorted(self._moves.items()))
 
 
@@ -44,10 +46,11 @@ def cluster(
 ) -> protocol.ClusterMetrics:
     """Add the counters to the status of a cluster.
 
-    `errors` counts datagrams that could not be sent, by path and error.
+    `errors` counts datagrams that could not be sent, by path and error. `gaps` has the times between each peer's
+    frames. `silences` has the times that a fast takeover has waited for the owner's echo replies.
     """
     groups = tuple(
-        msgspec.structs.replace(g, members=(), resources=(), objects=(), candidates=()) for g in status.groups
+        msgspec.structs.replace(group, members=(), resources=(), objects=(), candidates=()) for group in status.groups
     )
     # Include zeros, so that the first dropped frame of each kind is visible as an increase.
     drops = {drop.value: status.drops.get(drop.value, 0) for drop in Drop}

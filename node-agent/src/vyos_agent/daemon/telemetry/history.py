@@ -2,6 +2,20 @@
 
 The record contains what this daemon did itself, so a move between two other members is not in it. It is lost when the
 daemon ends, and influences no decision.
+
+A decision of the core opens a move, and later events add their steps to it. This is a handover, as both members see it:
+
+    previous owner (Given)                      new owner (Taken)
+    Owner -> Asking         opens the move
+    Asking -> Giving        ready
+                                                Standby -> Owner    opens the move
+                                                `held`              addresses
+                                                `announced`         announced
+    Giving -> Yielding      letGo
+    Yielding -> Standby     removed
+    `verified`              verified
+
+`at_ms` is a time on the daemon's own clock. Only `wall_ms` is a time of day.
 """
 
 from __future__ import annotations
@@ -73,6 +87,7 @@ class MoveRecord:
     wall_ms: int
     addresses: frozenset[Address]
     outcome: Reason | None = None
+    """Why a handover ended. `reason` is why it began."""
     verified: set[Address] = dataclasses.field(default_factory=set)
     steps_ms: dict[Step, int] = dataclasses.field(default_factory=dict)
 
@@ -124,13 +139,13 @@ class History:
         """Record a change of state."""
         if decision.before is decision.after:
             return
-        before = decision.before in OWNING
-        after = decision.after in OWNING
-        if after and not before:
+        owned = decision.before in OWNING
+        owns = decision.after in OWNING
+        if owns and not owned:
             self._taken(decision, context)
-        elif before and not after:
+        elif owned and not owns:
             self._released(decision, context)
-        elif before:
+        elif owned and owns:
             self._handover(decision, context)
         elif decision.before is State.YIELDING:
             self._close(decision.group, Step.REMOVED, context.at_ms)
@@ -138,21 +153,22 @@ class History:
     def held(self, addresses: Iterable[Address], at_ms: int) -> None:
         """Record which of the cluster's addresses the kernel holds."""
         self._since_ms = {address: self._since_ms.get(address, at_ms) for address in addresses}
-        for move in [m for m in self._open.values() if m.kind in _TAKES]:
+        for move in self._open_takes():
             self._complete(move)
 
     def announced(self, addresses: Collection[Address], at_ms: int) -> None:
         """Record that these addresses were announced."""
-        for move in [m for m in self._open.values() if m.kind in _TAKES and not m.addresses.isdisjoint(addresses)]:
-            move.record(Step.ANNOUNCED, at_ms)
-            self._complete(move)
+        for move in self._open_takes():
+            if not move.addresses.isdisjoint(addresses):
+                move.record(Step.ANNOUNCED, at_ms)
+                self._complete(move)
 
     def verified(self, address: Address, owner: str, at_ms: int) -> None:
         """Record that the new owner replies for an address, as a standby found by ARP or NDP.
 
         Only the previous owner records this.
         """
-        move = next((m for m in reversed(self._moves) if address in m.addresses), None)
+        move = next((move for move in reversed(self._moves) if address in move.addresses), None)
         if move is None or move.outcome is not Reason.HANDED_OVER or move.peer != owner:
             return
         move.verified.add(address)
@@ -171,6 +187,9 @@ class History:
         return tuple(move.report() for move in reversed(self._moves))
 
     # -- moves
+
+    def _open_takes(self) -> list[MoveRecord]:
+        return [move for move in self._open.values() if move.kind in _TAKES]
 
     def _taken(self, decision: Decided, context: MoveContext) -> None:
         kind = MoveKind.ADOPTED if decision.reason is Reason.ADOPTED else MoveKind.TAKEN
@@ -206,11 +225,17 @@ class History:
         move.record(Step.LET_GO, context.at_ms)
 
     def _begin(self, kind: MoveKind, decision: Decided, context: MoveContext) -> MoveRecord:
-        group = decision.group
-        when = (context.at_ms, context.wall_ms)
-        addresses = frozenset(context.addresses)
-        move = MoveRecord(group, kind, decision.reason, decision.peer, decision.epoch, *when, addresses)
-        self._open[group] = move
+        move = MoveRecord(
+            group=decision.group,
+            kind=kind,
+            reason=decision.reason,
+            peer=decision.peer,
+            epoch=decision.epoch,
+            at_ms=context.at_ms,
+            wall_ms=context.wall_ms,
+            addresses=frozenset(context.addresses),
+        )
+        self._open[decision.group] = move
         return move
 
     def _close(self, group: str, step: Step, at_ms: int) -> None:

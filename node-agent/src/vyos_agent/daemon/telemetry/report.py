@@ -1,11 +1,14 @@
 """Build the daemon's report of one cluster.
 
 The report lists problems, but only counts healthy items, so that the status of a healthy cluster does not change.
+
+kube-sync writes this report to the VyosCluster's status. Its inputs are the cluster's configuration (`config`), the
+core's form of it (`core`), and the core's own report (`report`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 import msgspec
 
@@ -46,8 +49,11 @@ class ClusterReporter:
         self._exists = exists
         self._clock = clock
         self._calendar = Calendar()
+        """Converts each time to wall-clock time once, so that it is the same in every report."""
         self._used: set[object] = set()
+        """The calendar's keys in the current report. The others are forgotten."""
         self._witness: str | None = None
+        """The WitnessState that was last reported."""
 
     def build(
         self, config: NodeConfig, core: Config, report: NodeReport, problems: Sequence[Problem]
@@ -58,12 +64,13 @@ class ClusterReporter:
         Interface say why a link cannot carry heartbeats.
         """
         self._used = set()
-        forbidden = {(d.group, d.name) for d in problems if d.state == host_units.NOT_ALLOWED}
-        units = {g.name: tuple(u for u in g.units if (g.name, u) not in forbidden) for g in config.groups}
+        forbidden = {(problem.group, problem.name) for problem in problems if problem.state == host_units.NOT_ALLOWED}
+        units: dict[str, tuple[str, ...]] = {}
+        for group in config.groups:
+            units[group.name] = tuple(unit for unit in group.units if (group.name, unit) not in forbidden)
         uplinks = {group.name: self._uplinks(group) for group in config.groups if group.uplinks}
-        links = report.interfaces
-        votes = self._votes(report)
-        alive = sum(p.state is Liveness.ALIVE for p in report.peers)
+        votes = self._votes(report)  # this updates `_witness`, which `_problems` reads
+
         built = protocol.ClusterReport(
             cluster=config.cluster,
             uid=config.uid,
@@ -73,9 +80,9 @@ class ClusterReporter:
                 self._group(g, units.get(g.name, ()), uplinks.get(g.name), _undecided(core, report, g.name))
                 for g in report.groups
             ),
-            peers=protocol.Count(alive, len(report.peers)),
-            monitors=protocol.Count(sum(reached is True for reached in report.monitors.values()), len(report.monitors)),
-            interfaces=protocol.Count(sum(links.values()), len(links)),
+            peers=_count([peer.state is Liveness.ALIVE for peer in report.peers]),
+            monitors=_count(report.monitors.values()),
+            interfaces=_count(report.interfaces.values()),
             checks=_checks(report),
             votes=votes,
             fast_takeover=self._fast_takeover(report.fast_takeover) if report.fast_takeover else None,
@@ -140,6 +147,7 @@ class ClusterReporter:
         return Problem(ProblemKind.PEER, peer.name, peer.state, since_ms=since_ms, effect=FailoverEffect.NONE)
 
     def _wall_ms(self, key: object, at_ms: int | None) -> int:
+        """Return the wall-clock time of the fact that `key` names. Without `at_ms`, that is its first report."""
         self._used.add(key)
         return self._calendar.wall_ms(key, self._clock() if at_ms is None else at_ms)
 
@@ -161,14 +169,19 @@ def _undecided(core: Config, report: NodeReport, name: str) -> tuple[str, ...]:
 def _checks(report: NodeReport) -> protocol.Count | None:
     """Return how many checks pass. Without checks, return None, so that the status omits the count."""
     results = [passes for checks in report.checks.values() for passes in checks.values()]
-    return protocol.Count(sum(passes is True for passes in results), len(results)) if results else None
+    return _count(results) if results else None
+
+
+def _count(results: Collection[bool | None]) -> protocol.Count:
+    """Return how many results are True, and how many there are."""
+    return protocol.Count(list(results).count(True), len(results))
 
 
 def _relevant(me: str, report: NodeReport, of_daemon: Sequence[Problem]) -> Iterator[Problem]:
     """Yield the problems that were observed outside the core, if they matter in its current state."""
     withheld = {address.text for group in report.groups for address in group.withheld}
     of_links = [problem for problem in of_daemon if problem.kind == ProblemKind.INTERFACE]
-    if report.mute:
+    if report.mute:  # no link carries this member's heartbeats
         message = f"{me} cannot send heartbeats: look at the node's firewall and log"
         for problem in of_links or [Problem(ProblemKind.INTERFACE, "", "Refused", message=message)]:
             yield msgspec.structs.replace(

@@ -1,4 +1,8 @@
-"""Count revisions of the report, and let clients wait for the next one."""
+"""Count revisions of the report, and let clients wait for the next one.
+
+This is a long poll: a client of the control socket passes the last revision that it has seen, and gets its reply as
+soon as the report differs.
+"""
 
 from __future__ import annotations
 

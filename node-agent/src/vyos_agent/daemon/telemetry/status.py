@@ -1,6 +1,9 @@
 """Build the snapshot of a cluster for `status` and `metrics`: the report, and everything else about each group.
 
 The snapshot is separate from the report, because it changes with nearly every frame, too often for Kubernetes.
+
+The `force` command uses the snapshot, too: `awaits_target` says whether it should wait, and `lacking_copies` which
+connections it would lose. In their arguments, `me` is this node, and `name` is a group, or None for all groups.
 """
 
 from __future__ import annotations
@@ -15,8 +18,9 @@ from vyos_agent.core.model import LinkName
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.telemetry import core_problems
 from vyos_agent.sync_protocol import GroupState
+from vyos_api import standby_rules
 from vyos_api.agent import control_protocol as protocol
-from vyos_api.agent.node_config import OBJECTS_CHECK, Group, NodeConfig, object_texts
+from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, RankingCriterion
 
 _FAULTS: Mapping[str, str] = {
@@ -38,7 +42,7 @@ def cluster(
     connections: Mapping[str, GroupState],
 ) -> protocol.ClusterStatus:
     """Return the status of one cluster from its report, `reported`, and the core's report."""
-    written = {group.name: group for group in config.groups}
+    configured = {group.name: group for group in config.groups}
     known = {group.name: group for group in report.groups}
     return protocol.ClusterStatus(
         cluster=config.cluster,
@@ -47,14 +51,14 @@ def cluster(
             _group(
                 group,
                 me=config.node,
-                written=written[group.name],
+                configured=configured[group.name],
                 group=known[group.name],
                 report=report,
                 problems=reported.problems,
                 connections=connections.get(group.name),
             )
             for group in reported.groups
-            if group.name in written
+            if group.name in configured
         ),
         peers=tuple(protocol.PeerStatus(p.name, p.state, tuple(map(_link, p.links))) for p in report.peers),
         interfaces=report.interfaces,
@@ -69,24 +73,26 @@ def _group(
     reported: protocol.GroupReport,
     *,
     me: str,
-    written: Group,
+    configured: Group,
     group: CoreGroupReport,
     report: NodeReport,
     problems: Sequence[protocol.Problem],
     connections: GroupState | None,
 ) -> protocol.GroupStatus:
-    errors = {d.name: d.cause for d in problems if (d.kind, d.group) == (ProblemKind.CHECK, group.name)}
-    rejected = (d for d in problems if (d.kind, d.group) == (ProblemKind.ROUTING, group.name))
-    errors[OBJECTS_CHECK] = "; ".join(f"{d.name}: {d.cause}" for d in rejected)
-    owner_checks = (check for check in written.checks if check.periodic and check.when == "Owner")
+    """Merge a group's published report (`reported`), its configuration (`configured`) and the core's view (`group`)."""
+    of_group = [problem for problem in problems if problem.group == group.name]
+    errors = {problem.name: problem.cause for problem in of_group if problem.kind == ProblemKind.CHECK}
+    rejected = (problem for problem in of_group if problem.kind == ProblemKind.ROUTING)
+    errors[OBJECTS_CHECK] = "; ".join(f"{problem.name}: {problem.cause}" for problem in rejected)
+    owner_checks = (check for check in configured.checks if check.periodic and check.when == "Owner")
     peer_problems = {name: text for name, text in connections.peer_problems.items() if text} if connections else {}
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
-        members=written.members,
-        maintenance=written.maintenance,
-        failback_ms=written.failback_delay_ms if written.auto_failback else None,
-        resources=(*(address.text for address in written.addresses), *written.units),
-        monitors={text: report.monitors.get(str(ipaddress.ip_address(text))) for text in written.monitors},
+        members=configured.members,
+        maintenance=configured.maintenance,
+        failback_ms=configured.failback_delay_ms if configured.auto_failback else None,
+        resources=(*(address.text for address in configured.addresses), *configured.units),
+        monitors={text: report.monitors.get(str(ipaddress.ip_address(text))) for text in configured.monitors},
         checks={
             name: protocol.CheckStatus(passes, errors.get(name, ""))
             for name, passes in report.checks.get(group.name, {}).items()
@@ -95,18 +101,23 @@ def _group(
         waits=tuple(_waits(group, report, problems)),
         handover=group.handover,
         candidates=group.candidates,
-        objects=object_texts(written.addresses, written.objects),
+        objects=object_texts(configured.addresses, configured.objects),
         connections=connections.counts if connections else None,
-        owner_forwarding={check.name: group.owner_forwarding.get(check.name) for check in written.forwarding_checks},
-        settle_ms=max((c.fall * max(c.interval_ms, c.timeout_ms) + c.timeout_ms for c in owner_checks), default=0),
+        owner_forwarding={check.name: group.owner_forwarding.get(check.name) for check in configured.forwarding_checks},
+        settle_ms=max(map(_time_to_fail_ms, owner_checks), default=0),
         peer_problems=peer_problems,
         overridden=group.overridden,
-        standby_problems=tuple(_of_standbys(me, written, group, peer_problems)),
+        standby_problems=tuple(_of_standbys(me, configured, group, peer_problems)),
     )
 
 
+def _time_to_fail_ms(check: Check) -> int:
+    """Return how long a check may need to fail `fall` times in a row."""
+    return check.fall * max(check.interval_ms, check.timeout_ms) + check.timeout_ms
+
+
 def _of_standbys(
-    me: str, written: Group, group: CoreGroupReport, sync_problems: Mapping[str, str]
+    me: str, configured: Group, group: CoreGroupReport, sync_problems: Mapping[str, str]
 ) -> Iterator[protocol.Problem]:
     """Yield the problems of the other members, or that there is no standby at all."""
 
@@ -117,13 +128,17 @@ def _of_standbys(
 
     if group.overridden and group.owner not in (None, me):
         yield msgspec.structs.replace(core_problems.override(group), member=group.owner)
-    standbys = [c for c in group.candidates if c.state and c.name not in (group.owner, *written.maintenance)]
-    if not standbys:
+
+    living = {member.name: member for member in group.candidates if member.state}
+    owners = [group.owner] if group.owner else []
+    standbys = standby_rules.standbys(living, owners, configured.maintenance)
+    if danger := standby_rules.no_standby(standbys):
         message = "no standby could take over: start another member, or end its maintenance"
-        yield problem("", FailoverReason.NO_STANDBY, FailoverEffect.RISKS_OUTAGE, message)
+        yield problem("", danger.reason, danger.effect, message)
+
     unhealthy = FailoverReason.STANDBY_UNHEALTHY
-    for standby in standbys:
-        name = standby.name
+    for name in standbys:
+        standby = living[name]
         hint = "vyos-cluster status there has the details"
         if name == me:
             continue
@@ -132,10 +147,9 @@ def _of_standbys(
         elif standby.worse_in in _FAULTS:
             message = f"{name} ranks lower, because {_FAULTS[standby.worse_in]}: {hint}"
             yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, message)
-        if name in sync_problems or standby.in_sync is False:
-            effect = FailoverEffect.LOSES_SOME_CONNECTIONS if standby.in_sync else FailoverEffect.LOSES_CONNECTIONS
+        if danger := standby_rules.not_in_sync(in_sync=standby.in_sync, has_sync_problem=name in sync_problems):
             message = f"connection sync on {name}: {sync_problems.get(name, 'it is not in sync')}"
-            yield problem(name, FailoverReason.NOT_IN_SYNC, effect, message)
+            yield problem(name, danger.reason, danger.effect, message)
 
 
 def _forced_moves(
@@ -144,8 +158,12 @@ def _forced_moves(
     """Yield each group that a command would move, with its possible targets, best first."""
     takes = command is Force.ACTIVE
     for group in status.groups:
-        if name in (None, group.name) and group.owner is not None and (group.owner == me) != takes:
-            yield group, [member for member in group.candidates if (member.name == me) == takes]
+        if name not in (None, group.name) or group.owner is None:
+            continue
+        if takes and group.owner != me:
+            yield group, [member for member in group.candidates if member.name == me]
+        elif not takes and group.owner == me:
+            yield group, [member for member in group.candidates if member.name != me]
 
 
 def awaits_target(status: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> bool:
@@ -189,7 +207,7 @@ def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[protoc
         )
     if report.mute:
         reasons.append("no heartbeat link carries a frame here")
-        reasons += [d.message for d in problems if d.kind == ProblemKind.HEARTBEAT and d.name]
+        reasons += [problem.message for problem in problems if problem.kind == ProblemKind.HEARTBEAT and problem.name]
     return reasons
 
 

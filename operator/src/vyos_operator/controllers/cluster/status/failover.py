@@ -1,4 +1,9 @@
-"""What endangers a failover, for the condition FailoverReady and for rollouts. Pure."""
+"""What endangers a failover, for the condition FailoverReady and for rollouts. Pure.
+
+Members report their own problems, each with its effect on a failover. This module adds what follows from their states:
+that a group has no standby, or that a standby lacks a copy of the owner's conntrack entries. `running` is the
+configuration that the agents run.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +12,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from vyos_api import problems as stated_problems
+from vyos_api import standby_rules
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.models.status import NodeStatus, Status
@@ -27,14 +33,11 @@ def dangers(running: NodeConfig, health: Health, status: Status, observed: Seque
     for group in running.groups:
         members = [entry for entry in living if entry.name in group.members]
         owners = {entry.name for entry in members if entry.state(group.name) in OWNING}
-        resting = set(group.maintenance) - owners
+        in_maintenance = set(group.maintenance) - owners
         for problem in of_group(group, members):
-            if problem.member not in resting or problem.effect == FailoverEffect.RISKS_OUTAGE:
-                unhealthy = FailoverReason.STANDBY_UNHEALTHY
-                if problem.member in owners:
-                    unhealthy = FailoverReason.OWNER_UNHEALTHY
-                reason = problem.reason if problem.reason in _ORDER else unhealthy
-                listed.append(msgspec.structs.replace(problem, reason=reason))
+            # A member in maintenance does not take over, so its problem matters only if the others may have it, too.
+            if problem.member not in in_maintenance or problem.effect == FailoverEffect.RISKS_OUTAGE:
+                listed.append(msgspec.structs.replace(problem, reason=_failover_reason(problem, owners)))
         if set(health.starting).isdisjoint(group.members):
             listed += _of_standbys(group, members, owners)
     return sorted(listed, key=lambda problem: _ORDER.get(problem.reason, len(_ORDER)))
@@ -46,9 +49,10 @@ def of_group(group: Group, entries: Sequence[NodeStatus]) -> Iterator[Problem]:
         reported = [p for p in stated_problems.of_entry(entry) if p.concerns(group.name) and p.endangers_failover]
         yield from reported
         is_explained = any(problem.effect == FailoverEffect.LOSES_CONNECTIONS for problem in reported)
-        if _lacks_copy(entry, group) and not is_explained:
+        danger = _sync_danger(entry, group)
+        if danger and not is_explained:
             message = f"{entry.name} is still syncing conntrack entries"
-            syncing = problems.observed(FailoverReason.NOT_IN_SYNC, message, FailoverEffect.LOSES_CONNECTIONS)
+            syncing = problems.observed(danger.reason, message, danger.effect)
             yield msgspec.structs.replace(syncing, group=group.name, member=entry.name)
 
 
@@ -70,20 +74,33 @@ def unknowns(running: NodeConfig, health: Health, status: Status) -> Iterator[st
             yield f"{wording.names(outdated)} may get no votes with an old configuration: see the Programmed condition."
 
 
+def _failover_reason(problem: Problem, owners: set[str]) -> str:
+    """Return the problem's own reason if FailoverReady has it, and otherwise one that says who has the problem."""
+    if problem.reason in _ORDER:
+        return problem.reason
+    return FailoverReason.OWNER_UNHEALTHY if problem.member in owners else FailoverReason.STANDBY_UNHEALTHY
+
+
 def _of_standbys(group: Group, living: Sequence[NodeStatus], owners: set[str]) -> Iterator[Problem]:
-    standbys = [entry for entry in living if entry.name not in owners and entry.name not in group.maintenance]
-    if not standbys:
-        resting = [entry.name for entry in living if entry.name in group.maintenance]
-        hint = f"end the maintenance of {wording.names(resting)}" if resting else "see the Degraded condition"
+    """Yield that a group has no standby, or that its failback waits for connection sync."""
+    entries = {entry.name: entry for entry in living}
+    standbys = standby_rules.standbys(entries, owners, group.maintenance)
+    if danger := standby_rules.no_standby(standbys):
+        hint = "see the Degraded condition"
+        if in_maintenance := [member for member in entries if member in group.maintenance]:
+            hint = f"end the maintenance of {wording.names(in_maintenance)}"
         message = f"Group {group.name} has no standby that could take over: {hint}"
-        yield problems.observed(FailoverReason.NO_STANDBY, message, FailoverEffect.RISKS_OUTAGE)
-    for entry in standbys:
-        is_preferred = any(group.members.index(entry.name) < group.members.index(owner) for owner in owners)
-        if group.auto_failback and is_preferred and _lacks_copy(entry, group):
-            message = f"The failback of group {group.name} waits until {entry.name} is in sync"
-            yield problems.observed(FailoverReason.NOT_IN_SYNC, message, FailoverEffect.LOSES_CONNECTIONS)
+        yield problems.observed(danger.reason, message, danger.effect)
+
+    for standby in standbys:
+        is_preferred = any(group.members.index(standby) < group.members.index(owner) for owner in owners)
+        danger = _sync_danger(entries[standby], group)
+        if danger and group.auto_failback and is_preferred:
+            message = f"The failback of group {group.name} waits until {standby} is in sync"
+            yield problems.observed(danger.reason, message, danger.effect)
 
 
-def _lacks_copy(entry: NodeStatus, group: Group) -> bool:
-    is_standby = entry.state(group.name) not in OWNING
-    return group.connection_sync is not None and is_standby and not entry.in_sync(group.name)
+def _sync_danger(entry: NodeStatus, group: Group) -> standby_rules.Danger | None:
+    if group.connection_sync is None or entry.state(group.name) in OWNING:
+        return None
+    return standby_rules.not_in_sync(in_sync=bool(entry.in_sync(group.name)))
