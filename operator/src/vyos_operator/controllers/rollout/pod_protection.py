@@ -1,4 +1,8 @@
-"""Reads the agents' pods for `decision`, and plans the pod condition that the admission policy enforces. Pure."""
+"""Reads the agents' pods for `decision`, and plans the pod condition that the admission policy enforces. Pure.
+
+The policy does not let the DaemonSet controller delete a pod that has CONDITION. `decision` chooses these pods for each
+cluster, and `plan` merges the choices into patches. Apart from `trim` itself, all functions take trimmed pods.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +36,11 @@ class Protection(enum.StrEnum):
     """The reason of the pod condition that keeps a rollout from replacing an agent."""
 
     WORKING = "Working"
+    """No fault of another member is known."""
     PEER_FAULTY = "PeerFaulty"
     """Another member has reported a fault. The pod records this, because an upgrade also restarts the operator."""
     PEERS_DIFFER = "PeersDiffer"
-    """Each router has been an owner from which its standby differs. A rollout ends that by moving the groups."""
+    """The rulesets or MTUs differ, and this has counted against each router, so a rollout tolerates it (`faults`)."""
     PEER_UNTESTED = "PeerUntested"
     """Another member has failed a forwarding check, which its new agent cannot repeat as a standby."""
 
@@ -66,7 +71,10 @@ class ProtectionPlan:
 
 
 def trim(pod: Body) -> Body:
-    """Reduce a pod to its metadata, its Node, its half, and its Ready and Protected conditions if they are True."""
+    """Reduce a pod to its metadata, its Node, its half, and its Ready and Protected conditions if they are True.
+
+    "half" is None for the usual pod. If the daemon is in a static pod, it names the part of the agent that a pod runs.
+    """
     listed = (pod.get("status") or {}).get("conditions") or ()
     return {
         "metadata": pod["metadata"],
@@ -108,16 +116,20 @@ def plan(
         unprotected = (name for name in wanted if name in present and not present[name].protection)
         return ProtectionPlan(tuple(_patch(pods[name], wanted[name], now) for name in unprotected))
     changed = [name for name, agent in present.items() if agent.protection != wanted.get(name)]
-    changed.sort(key=lambda name: name not in wanted)
+    changed.sort(key=lambda name: name not in wanted)  # removals come last
+
+    # The DaemonSet controller may have picked a protected pod and backed off, although it could replace another one.
     outdated = {name for name, agent in present.items() if agent.outdated}
+    blocked = outdated & wanted.keys()
+    replaceable = outdated - wanted.keys()
     requeue_s = None
-    if outdated & wanted.keys() and outdated - wanted.keys():
+    if blocked and replaceable:
         idle = all("Ready" in pod["conditions"] and "deletionTimestamp" not in pod["metadata"] for pod in pods.values())
         requeue_s = WAKE_S if idle else WAKE_BUSY_S
-        name = min(outdated & wanted.keys())
+        name = min(blocked)
         woken_ms = milliseconds(pods[name]["conditions"].get(CONDITION, {}).get("lastProbeTime"))
         if not changed and abs(now.timestamp() - woken_ms / 1000) >= requeue_s:
-            changed = [name]
+            changed = [name]  # only its lastProbeTime changes, which wakes the controller
     return ProtectionPlan(tuple(_patch(pods[name], wanted.get(name), now) for name in changed), requeue_s)
 
 
@@ -131,7 +143,9 @@ def label_patches(needed: Collection[frozenset[str] | None], pods: Iterable[Body
         meta = pod["metadata"]
         is_needed = pod["node"] in nodes
         is_labeled = NEEDED in (meta.get("labels") or {})
-        if is_needed != is_labeled and (is_needed or None not in needed) and "deletionTimestamp" not in meta:
+        if is_needed == is_labeled or "deletionTimestamp" in meta:
+            continue
+        if is_needed or None not in needed:
             labels = {NEEDED: "true" if is_needed else None}
             yield {"metadata": {"namespace": meta["namespace"], "name": meta["name"], "labels": labels}}
 
@@ -153,6 +167,7 @@ def _patch(pod: Body, protection: Protection | None, now: datetime.datetime) -> 
 
 
 def _outdated(pod: Body, node: Body, revisions: Collection[Body]) -> bool:
+    """Return whether the DaemonSet has a newer template than this pod, or no longer selects its Node."""
     own = (revision for revision in revisions if _owners(revision) == _owners(pod))
     newest = max(own, key=lambda revision: revision["revision"], default=None)
     if newest is None:
@@ -168,14 +183,18 @@ def _owners(body: Body) -> set[str]:
 
 def _selects(pod_spec: Body, labels: Mapping[str, str]) -> bool:
     """Return whether a Node with these labels should still have the pod. The operators Gt and Lt count as met."""
-    required = (
-        pod_spec.get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution")
-    )
-    return pod_spec.get("nodeSelector", {}).items() <= labels.items() and any(
-        all(
-            Requirement(rule["key"], rule["operator"], tuple(rule.get("values", ()))).is_met(labels)
-            for rule in term.get("matchExpressions", ())
-            if rule["operator"] not in ("Gt", "Lt")
-        )
-        for term in (required["nodeSelectorTerms"] if required else [{}])
+    if not pod_spec.get("nodeSelector", {}).items() <= labels.items():
+        return False
+    affinity = pod_spec.get("affinity", {}).get("nodeAffinity", {})
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
+    if not required:
+        return True
+    return any(_meets(term, labels) for term in required["nodeSelectorTerms"])
+
+
+def _meets(term: Body, labels: Mapping[str, str]) -> bool:
+    return all(
+        Requirement(rule["key"], rule["operator"], tuple(rule.get("values", ()))).is_met(labels)
+        for rule in term.get("matchExpressions", ())
+        if rule["operator"] not in ("Gt", "Lt")
     )
