@@ -81,12 +81,14 @@ async def run(settings: Settings) -> None:
         except OSError as error:
             address = settings.liveness_address
             port = settings.liveness_port
-            name, place = ("LIVENESS_ADDRESS", f"{address} port {port}") if address else ("LIVENESS_PORT", port)
+            name = "LIVENESS_ADDRESS" if address else "LIVENESS_PORT"
+            place = f"{address} port {port}" if address else port
             sys.exit(f"vyos-cluster-operator: {name}: cannot listen on {place}: {error.strerror}")
         try:
             connection = client.ApiClient(await kube_client.configuration())
         except ConfigException as error:
             sys.exit(f"vyos-cluster-operator: found neither a ServiceAccount nor a kubeconfig to log in with: {error}")
+
         election = Election(connection, settings.operator_namespace, settings.instance)
         metrics.follow(lambda: election.leading)
         api = KubeClient(connection, cache, may_write=lambda: election.leading)
@@ -108,6 +110,7 @@ async def _operate(
     manager: Manager,
     metrics: OperatorMetrics,
 ) -> None:
+    """Watch until cancelled. Once the cache is complete, compete for the Lease, and reconcile as the leader."""
     watches = handlers.by_operator(cache.watches, settings.agent_namespace)
     audit = WatchAudit(api, cache, liveness, cache.watches, every_s=settings.audit_s)
 
@@ -132,8 +135,12 @@ async def _operate(
         raise RuntimeError("kopf has stopped watching")
 
     async with asyncio.TaskGroup() as group:
-        for coroutine in (resync(), expire_leases(), audit.run(), *map(watch, watches)):
-            group.create_task(coroutine)
+        group.create_task(resync())
+        group.create_task(expire_leases())
+        group.create_task(audit.run())
+        for namespace in watches:
+            group.create_task(watch(namespace))
+
         # This is not a task of the group, so that it releases the Lease before kopf stops. kopf then cancels all tasks
         # that were created after its start, including the one in which aiohttp sends the body of a request.
         await audit.complete()

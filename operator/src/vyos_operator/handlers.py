@@ -28,7 +28,8 @@ def by_operator(watches: Iterable[ResourceWatch], agent_namespace: str) -> dict[
     """
     grouped: dict[str | None, list[ResourceWatch]] = {}
     for watch in watches:
-        grouped.setdefault(watch.namespace if watch.kind.namespaced else agent_namespace, []).append(watch)
+        namespace = watch.namespace if watch.kind.namespaced else agent_namespace
+        grouped.setdefault(namespace, []).append(watch)
     return grouped
 
 
@@ -55,7 +56,8 @@ def register(cache: Cache, watches: Iterable[ResourceWatch], on_listed: Callable
 
     @kopf.on.login(id="login", registry=registry)
     async def login(**_: Any) -> kopf.AiohttpSession:
-        if next(logins):  # the token has expired, or the API server is starting and cannot check it yet
+        earlier_logins = next(logins)
+        if earlier_logins > 0:  # the token has expired, or the API server is starting and cannot check it yet
             await asyncio.sleep(LOGIN_AGAIN_S)
         return await kopf_support.new_session()
 

@@ -27,7 +27,9 @@ def configure(log_format: str, stream: TextIO | None = None) -> None:
 
 def _shorten(record: logging.LogRecord) -> bool:
     """Log a failed Lease request without a traceback: conflicts between competing operators are normal."""
-    error = record.exc_info[1] if record.exc_info else None
+    if not record.exc_info:
+        return True
+    _, error, _ = record.exc_info
     if isinstance(error, ApiException):
         record.msg = f"{record.msg}: {error.status} {error.reason}"
         record.exc_info = None

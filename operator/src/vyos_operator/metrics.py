@@ -47,7 +47,7 @@ class OperatorMetrics:
         self._leader = Gauge(LEADER, "Whether this operator is the leader.", registry=self._registry)
         self._registry.register(_Conditions(clusters))
         paused = Gauge(PAUSED, "Clusters with spec.paused.", registry=self._registry)
-        paused.set_function(lambda: sum(bool((body.get("spec") or {}).get("paused")) for body in clusters))
+        paused.set_function(lambda: len([body for body in clusters if (body.get("spec") or {}).get("paused")]))
         Gauge(MISLABELED, "Nodes whose owner labels are out of date.", registry=self._registry).set_function(mislabeled)
         self._registry.register(_Services(assignments))
 
@@ -92,8 +92,14 @@ class _Services(Collector):
 
     def collect(self) -> Iterable[Metric]:
         """Return a series for every state, including those without Services."""
-        states = ["Served" if a.addresses else "Refused" if a.rejection else "Pending" for a in self._assignments()]
+        states = [_state(assignment) for assignment in self._assignments()]
         family = GaugeMetricFamily(SERVICES, "Services of type LoadBalancer by state.", labels=("state",))
         for state in ("Served", "Refused", "Pending"):
             family.add_metric((state,), states.count(state))
         return [family]
+
+
+def _state(assignment: Assignment) -> str:
+    if assignment.addresses:
+        return "Served"
+    return "Refused" if assignment.rejection else "Pending"

@@ -1,4 +1,9 @@
-"""Shows in a cluster's status that the API server keeps denying a write of another controller."""
+"""Shows in a cluster's status that the API server keeps denying a write of another controller.
+
+For example, RBAC may not let the operator label a Node. Only the cluster controller writes a VyosCluster's status, so
+the denial would otherwise be only in the log. The manager wraps each reconciliation in `attempt`. After repeated
+denials, this enqueues the affected clusters, whose controller then gets the problem from `_review`.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,8 @@ chart's admission policy rejects new such Services, based on the list of shared 
 
 Watches: the external IPs of Services, the members' ConfigMaps, and the policy's parameters. Plans: `foreign` and
 `plan`. Writes: the policy's parameters.
+
+The parameters are a Secret that the chart creates. This controller lists all shared addresses in an annotation of it.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.cluster.status import problems, wording
 from vyos_operator.controllers.controller import Controller
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Cache, Key
+from vyos_operator.kube.cache import Cache, ObjectKey
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.resources import Body, ResourceWatch
 from vyos_operator.kube.workqueue import WorkQueue
@@ -64,7 +66,7 @@ class ExternalIpController(Controller):
         self._config_maps = cache.table(
             of_agents(resources.CONFIG_MAPS), _Configured.parse, self._config_map_changed, index=lambda row: row.cluster
         )
-        self._services: Mapping[Key, ExternalIps] = {}
+        self._services: Mapping[ObjectKey, ExternalIps] = {}
         if settings.report_external_ips:
             self._services = cache.table(ResourceWatch(resources.SERVICES), of_service, self._service_changed).rows
         clusters.reviewers.append(self._review)
@@ -89,16 +91,17 @@ class ExternalIpController(Controller):
         return {ip for row in self._config_maps.rows.values() for ip in row.shared_ips}
 
     def _review(self, assessment: Assessment) -> Iterable[Problem]:
+        """Return the problems for the status of a cluster that is being reconciled."""
         if not self._services or not any(row.is_gateway for row in self._config_maps.of(assessment.name)):
             return ()
         return foreign(self._services, self._shared_ips() | self._allowed)
 
-    def _config_map_changed(self, key: Key, *_: _Configured | None) -> None:
+    def _config_map_changed(self, key: ObjectKey, *_: _Configured | None) -> None:
         self.enqueue_all()
         if self._services:
             self._enqueue_gateways()
 
-    def _service_changed(self, key: Key, before: ExternalIps | None, after: ExternalIps | None) -> None:
+    def _service_changed(self, key: ObjectKey, before: ExternalIps | None, after: ExternalIps | None) -> None:
         self._clusters.watches.enqueue_holders((*(before or ()), *(after or ())))
         self._enqueue_gateways()
 
@@ -118,7 +121,7 @@ def is_gateway(config: NodeConfig) -> bool:
     return len(interfaces) > 1 or any(group.is_gateway for group in config.groups)
 
 
-def foreign(services: Mapping[Key, ExternalIps], allowed: Collection[str]) -> Iterator[Problem]:
+def foreign(services: Mapping[ObjectKey, ExternalIps], allowed: Collection[str]) -> Iterator[Problem]:
     """Yield a problem if Services have an external IP that is not `allowed`. It names the first one of each."""
     offenders = []
     for (namespace, name), addresses in sorted(services.items()):

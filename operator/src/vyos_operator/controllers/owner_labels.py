@@ -1,7 +1,9 @@
 """Keeps the label of `labelOwner` on the Node of a group's owner.
 
 Watches: the owner labels of Nodes, and the assessment of each cluster. Plans: `wanted` for each cluster, and `changes`
-for all. Writes: the labels of Nodes. A dead owner could not remove its own label, and agents do not use it.
+for all. Writes: the labels of Nodes.
+
+The operator does this, because a dead owner could not remove its own label. No failover depends on the label.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.cluster.status import conditions, problems, wording
 from vyos_operator.controllers.controller import Controller
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Cache, Key
+from vyos_operator.kube.cache import Cache, ObjectKey
 from vyos_operator.kube.kube_client import ApiError, KubeClient, NotFound
 from vyos_operator.kube.resources import Body, ResourceWatch
 from vyos_operator.kube.workqueue import WorkQueue
@@ -33,7 +35,7 @@ ALL = "Labels"
 """The only item of the queue."""
 Labels = Mapping[str, str]
 Patches = dict[str, dict[str, str | None]]
-"""The merge patch of the labels of each Node."""
+"""The merge patch of the labels of each Node. The value None removes a label."""
 
 
 class OwnerLabelController(Controller):
@@ -73,17 +75,18 @@ class OwnerLabelController(Controller):
         return {_cluster(key) for labels in self.plan().values() for key in labels}
 
     def _review(self, assessment: Assessment) -> Iterable[Problem]:
+        """Record the labels that a cluster needs, and return the problems for its status."""
         labels = wanted(assessment)
         if self._decisions.get(assessment.name) != labels:
             self._decisions[assessment.name] = labels
             self.enqueue_all()
         return () if self._may_write else unwritable(assessment, set().union(*self._nodes.rows.values()))
 
-    def _cluster_changed(self, key: Key, *_: str | None) -> None:
-        self._decisions.pop(key[1], None)
+    def _cluster_changed(self, key: ObjectKey, *_: str | None) -> None:
+        self._decisions.pop(key.name, None)
         self.enqueue_all()
 
-    def _node_changed(self, key: Key, before: Labels | None, after: Labels | None) -> None:
+    def _node_changed(self, key: ObjectKey, before: Labels | None, after: Labels | None) -> None:
         self.enqueue_all()
         self._clusters.watches.enqueue(map(_cluster, (*(before or ()), *(after or ()))))
 
@@ -105,11 +108,12 @@ def wanted(assessment: Assessment) -> Labels:
     if running is None or health is None or not assessment.labeled:
         return {}
     recorded = {group.name: group.owner for group in status.groups}
-    return {
-        names.owner_label(running.cluster, group): recorded[group] if owner == conditions.UNKNOWN_OWNER else owner
-        for group, owner in conditions.owner_by_group(running, health, status).items()
-        if group in assessment.labeled and owner != conditions.NO_OWNER
-    }
+    nodes = {}
+    for group, owner in conditions.owner_by_group(running, health, status).items():
+        if group in assessment.labeled and owner != conditions.NO_OWNER:
+            label = names.owner_label(running.cluster, group)
+            nodes[label] = recorded[group] if owner == conditions.UNKNOWN_OWNER else owner
+    return nodes
 
 
 def changes(decisions: Mapping[str, Labels | None], present: Mapping[str, Labels]) -> Patches:
@@ -125,6 +129,7 @@ def changes(decisions: Mapping[str, Labels | None], present: Mapping[str, Labels
         for key in labels:
             if owners.get(key) != node and _cluster(key) not in undecided:
                 patches.setdefault(node, {})[key] = None
+
     misplaced = {key for patch in patches.values() for key in patch}
     for key, node in owners.items():
         if key not in misplaced and node in present and present[node].get(key) != VALUE:
@@ -160,4 +165,6 @@ async def write(patches: Patches, api: KubeClient) -> None:
 
 
 def _cluster(key: str) -> str:
-    return key.removeprefix(names.OWNER_LABEL_PREFIX).partition(".")[0]
+    """Return the cluster that the key of an owner label names."""
+    cluster, _, _ = key.removeprefix(names.OWNER_LABEL_PREFIX).partition(".")
+    return cluster

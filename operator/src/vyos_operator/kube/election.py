@@ -41,6 +41,8 @@ ATTEMPT_S = 3
 
 
 class _Lock(LeaseLock):
+    """The library's access to the Lease, which also notes each successful read."""
+
     _version = ""
     read_s = -math.inf
     """When the Lease could last be read, by the event loop's clock."""
@@ -48,9 +50,11 @@ class _Lock(LeaseLock):
     async def get(self, name: str, namespace: str) -> Any:
         """Read the Lease. It changes every 2 s, so it is the first object that shows a restored etcd."""
         result = await super().get(name, namespace)
-        if result[0]:
-            self.read_s = asyncio.get_running_loop().time()
-        if result[0] and self.lease_reference is not None and self.lease_reference.metadata is not None:
+        was_read, _ = result
+        if not was_read:
+            return result
+        self.read_s = asyncio.get_running_loop().time()
+        if self.lease_reference is not None and self.lease_reference.metadata is not None:
             before = self._version
             self._version = self.lease_reference.metadata.resource_version or ""
             if is_older(self._version, before):
@@ -71,6 +75,7 @@ class Election:
         self._lock = _Lock(LEASE, namespace, identity, api)
         self._rules = LeaderElection(Config(self._lock, LEASE_S, RENEW_S, RETRY_S, _unused, _unused))
         self._until_s = -math.inf
+        """Until when this process may write, by the event loop's clock."""
         self._logged = ""
 
     @property

@@ -49,7 +49,8 @@ class ApiError(Retry):
     """An API error response. The message names the object, and has no secret."""
 
     def __init__(self, what: str, status: int, reason: str, details: str = "") -> None:
-        super().__init__(f"{what}: {status} {reason}{f' ({details})' if details else ''}")
+        message = f"{what}: {status} {reason}"
+        super().__init__(f"{message} ({details})" if details else message)
         self.status = status
 
     @property
@@ -95,6 +96,7 @@ class KubeClient:
         self._api = api
         self._may_write = may_write
         self._sent: dict[str, None] = {}
+        """The names of the Events that were sent, the oldest first."""
 
     async def close(self) -> None:
         """Close the connections."""
@@ -138,9 +140,8 @@ class KubeClient:
         path = kind.path(namespace, name, sub)
         query = {"fieldManager": names.OPERATOR_MANAGER}
         what = f"patch of {kind.name} {'/'.join(filter(None, (namespace, name, sub)))}"
-        self._cache.put(
-            kind, await self.request("PATCH", path, query, body=patch, content_type=content_type, what=what)
-        )
+        response = await self.request("PATCH", path, query, body=patch, content_type=content_type, what=what)
+        self._cache.put(kind, response)
 
     async def cluster_exists(self, name: str, uid: str) -> bool:
         """Return whether the cluster with this uid still exists."""
@@ -158,9 +159,8 @@ class KubeClient:
         path = kind.path(meta["namespace"], meta["name"])
         query = {"fieldManager": names.OPERATOR_MANAGER, "force": "true"}
         what = f"{kind.name} {meta['namespace']}/{meta['name']}"
-        self._cache.put(
-            kind, await self.request("PATCH", path, query, body=body, content_type=APPLY, what=f"apply of {what}")
-        )
+        response = await self.request("PATCH", path, query, body=body, content_type=APPLY, what=f"apply of {what}")
+        self._cache.put(kind, response)
         logger.info("%s: written", what)
 
     async def delete(self, ref: Ref) -> None:
@@ -171,7 +171,10 @@ class KubeClient:
         try:
             response = await self.request("DELETE", path, body=body, what=f"delete of {what}")
         except ApiError as error:
-            if error.status not in (404, 409):  # deleted or replaced; the watch will show it
+            if error.status not in (
+                HTTPStatus.NOT_FOUND,
+                HTTPStatus.CONFLICT,
+            ):  # deleted or replaced; the watch will show it
                 raise
             return
         if response.get("kind") == ref.kind.name:  # a finalizer keeps the object; otherwise, the response is a Status
@@ -208,7 +211,7 @@ class KubeClient:
                 logger.warning("%s", error)
                 return
             except ApiError as error:
-                if error.status != 409:  # 409 means that the Event already exists
+                if error.status != HTTPStatus.CONFLICT:  # a conflict means that the Event already exists
                     logger.warning("%s", error)
             self._sent[name] = None
             if len(self._sent) > SENT_MAX:
@@ -225,7 +228,10 @@ class KubeClient:
         content_type: str = "application/json",
         accept: str = "application/json",
     ) -> dict[str, Any]:
-        """Send a request and return the decoded response. Raises ApiError, Unreachable or NotLeading."""
+        """Send a request and return the decoded response. Raises ApiError, Unreachable or NotLeading.
+
+        `what` describes the request in error messages.
+        """
         if method != "GET" and not self._may_write():  # for example, after the process was paused
             raise NotLeading(f"{what}: this operator is no longer the leader")
         headers = {"Accept": accept, "Content-Type": content_type}
@@ -278,7 +284,8 @@ def _api_error(what: str, status: int, data: bytes, *, may_quote: bool) -> ApiEr
         response = json.loads(data)
         causes = (response.get("details") or {}).get("causes") or ()
         fields = ", ".join(sorted({cause.get("field", "") for cause in causes} - {""}))
-        reason, message = response.get("reason"), str(response.get("message") or "")
+        reason = response.get("reason")
+        message = str(response.get("message") or "")
     except (ValueError, AttributeError):
         reason = None
         message = ""

@@ -17,7 +17,9 @@ class ResourceKind:
     """A Kubernetes resource, with the selectors of its watch."""
 
     api: str
+    """The apiVersion, such as "apps/v1"."""
     name: str
+    """The kind, such as "Pod"."""
     plural: str
     namespaced: bool
     label_selector: str = ""
@@ -26,12 +28,14 @@ class ResourceKind:
     @property
     def group(self) -> str:
         """The API group; empty for core resources."""
-        return self.api.rpartition("/")[0]
+        group, _, _ = self.api.rpartition("/")
+        return group
 
     @property
     def version(self) -> str:
         """The version of the API group."""
-        return self.api.rpartition("/")[2]
+        _, _, version = self.api.rpartition("/")
+        return version
 
     @property
     def type_meta(self) -> dict[str, str]:

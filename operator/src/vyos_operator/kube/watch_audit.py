@@ -59,7 +59,7 @@ def compare(listed: Versions, cached: Versions) -> Difference:
 def lasting(before: Difference, after: Difference) -> Difference:
     """Return the differences that two audits have in common, for objects without a watch event in between."""
     return Difference(
-        missed={n: cached for n, cached in after.missed.items() if n in before.missed and before.missed[n] == cached},
+        missed={name: cached for name, cached in after.missed.items() if (name, cached) in before.missed.items()},
         deleted={name: cached for name, cached in after.deleted.items() if before.deleted.get(name) == cached},
     )
 
@@ -125,26 +125,38 @@ class WatchAudit:
         """Compare one watch with the API server's list, and again after GRACE_S if they differ."""
         topic = f"watch of {watch}"
         try:
-            cached, listed = self._cache.versions(watch), await self._api.versions(watch)
-            for name in (name for name in listed.keys() & cached.keys() if is_older(listed[name][1], cached[name][1])):
-                restore.restart(f"{name} ({watch})")
-            before = compare(listed, self._cache.versions(watch))
-            if before:
-                await asyncio.sleep(GRACE_S)
-                after = compare(await self._api.versions(watch), self._cache.versions(watch))
-                before = lasting(before, after)
+            difference = await self._lasting_difference(watch)
         except Retry as error:
             logger.warning("cannot compare the %s with a list: %s", topic, error)
             if isinstance(error, ApiError) and error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
                 self._denials[watch] = str(error)
             return
         self._denials.pop(watch, None)
-        for name, (uid, _) in before.deleted.items():
+        for name, (uid, _) in difference.deleted.items():
             logger.warning("%s: %s was deleted, but the watch missed the event", topic, name)
             namespace, _, object_name = name.rpartition("/")
             self._cache.drop(watch.kind, namespace or watch.namespace, object_name, uid)
-        if before.missed:
-            examples = ", ".join(sorted(before.missed)[:3])
-            self._liveness.set_problem(topic, f"the watch missed changes to {len(before.missed)} objects ({examples})")
+        if missed := difference.missed:
+            examples = ", ".join(sorted(missed)[:3])
+            self._liveness.set_problem(topic, f"the watch missed changes to {len(missed)} objects ({examples})")
         else:
             self._liveness.clear_problem(topic)
+
+    async def _lasting_difference(self, watch: ResourceWatch) -> Difference:
+        """Return what a watch has missed for GRACE_S. Restarts the process if etcd was restored from a backup."""
+        # Read the cache first. The list can then be older than it only after a restore.
+        cached = self._cache.versions(watch)
+        listed = await self._api.versions(watch)
+        for name in listed.keys() & cached.keys():
+            _, listed_version = listed[name]
+            _, cached_version = cached[name]
+            if is_older(listed_version, cached_version):
+                restore.restart(f"{name} ({watch})")
+
+        before = compare(listed, self._cache.versions(watch))
+        if not before:
+            return before
+        await asyncio.sleep(GRACE_S)
+        listed = await self._api.versions(watch)
+        after = compare(listed, self._cache.versions(watch))
+        return lasting(before, after)

@@ -1,4 +1,14 @@
-"""A work queue as in client-go: it merges duplicates, gives a name to one worker at a time, and retries failures."""
+"""A work queue as in client-go: it merges duplicates, gives a name to one worker at a time, and retries failures.
+
+A name, such as that of a VyosCluster, passes through three stages:
+
+    `enqueue` -> scheduled (`_timers`) -> due (`_due`) -> being reconciled (`_busy`)
+
+If it becomes due again while it is busy, it runs once more afterwards, so no change is lost.
+
+A name that fails backs off exponentially. An `Outage` is different: all names fail together, and a long backoff would
+delay the recovery. They retry at random times instead, and the first response makes all the others due.
+"""
 
 from __future__ import annotations
 
@@ -53,6 +63,7 @@ class WorkQueue:
         self._busy: set[str] = set()
         self._backoffs: dict[str, Backoff] = {}
         self._not_before: dict[str, float] = {}
+        """The earliest retry of each failed name, by the event loop's clock. It applies even after a new change."""
         self._outage: set[str] = set()
         """Names whose last attempt failed with an Outage."""
         self._consecutive_failures = 0
@@ -66,7 +77,7 @@ class WorkQueue:
             return
         if timer is not None:
             timer.cancel()
-        self._timers[name] = loop.call_at(due, self._is_due, name)
+        self._timers[name] = loop.call_at(due, self._mark_due, name)
 
     async def run(self, reconcile: Callable[[str], Awaitable[None]]) -> None:
         """Reconcile enqueued names until cancelled."""
@@ -74,7 +85,7 @@ class WorkQueue:
             for number in range(self._workers):
                 group.create_task(self._work(reconcile), name=f"reconciler {number}")
 
-    def _is_due(self, name: str) -> None:
+    def _mark_due(self, name: str) -> None:
         del self._timers[name]
         if name not in self._due:
             self._due.add(name)
@@ -108,14 +119,17 @@ class WorkQueue:
         self._consecutive_failures = 0
 
     def _failed(self, name: str, error: Exception) -> None:
+        """Schedule and log the retry of a name."""
         backoff = self._backoffs.setdefault(name, Backoff(BACKOFF_FIRST_MS, BACKOFF_MAX_MS))
         wait_s = backoff.failed() / 1000
         if isinstance(error, Outage):
             self._outage.add(name)
             self._consecutive_failures += 1
-            wait_s = random.uniform(OUTAGE_FIRST_S, max(OUTAGE_MAX_S, 2 * len(self._outage) / OUTAGE_TRIES_PER_S))
+            mean_wait_s = len(self._outage) / OUTAGE_TRIES_PER_S
+            wait_s = random.uniform(OUTAGE_FIRST_S, max(OUTAGE_MAX_S, 2 * mean_wait_s))
         else:
             self._record_response(name)
+
         now_s = asyncio.get_running_loop().time()
         self._not_before[name] = now_s + BACKOFF_FIRST_MS / 1000
         if name in self._due or name in self._timers:  # the name was enqueued again during the attempt

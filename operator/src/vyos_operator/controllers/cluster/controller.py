@@ -8,7 +8,6 @@ This controller knows no other. The others register with it, to read its assessm
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import datetime
 import logging
@@ -44,6 +43,7 @@ class ClusterController(Controller):
         self.service_addresses: list[Callable[[str], Iterable[str]]] = []
         """Each returns the addresses that Services use, at least those of the named cluster."""
         self.local_services: Callable[[str], LocalServices] = lambda cluster: {}
+        """Returns the named cluster's Services with externalTrafficPolicy Local."""
         self._cache = cache
 
     def enqueue_all(self) -> None:
@@ -75,6 +75,7 @@ class ClusterController(Controller):
         world = self.world(name, now)
         if world is None:  # deleted: the garbage collector removes its ConfigMaps
             return None
+
         assessment = assess(world)
         problems = self.review(assessment)
         plan = plan_for(assessment, problems)
@@ -83,6 +84,7 @@ class ClusterController(Controller):
             logger.warning("VyosCluster %s was deleted, but the watch missed the event", name)
             self._cache.drop(resources.CLUSTERS, None, name, plan.verify_uid)
             return None
+
         errors = await _write_objects(name, plan, api)
         if denials := [error.denial for error in errors if error.denial]:
             plan = plan_for(assessment, problems, denials)
@@ -95,9 +97,13 @@ class ClusterController(Controller):
         return plan.requeue_s
 
     def _record(self, name: str, plan: Plan) -> None:
+        """Remember what the next plan needs to know of this one, and reserve its addresses."""
         history = self.watches.histories[name]
         history.down = plan.down
-        history.contradicted_since_s = (history.contradicted_since_s or time.monotonic()) if plan.contradicted else None
+        if not plan.contradicted:
+            history.contradicted_since_s = None
+        elif not history.contradicted_since_s:
+            history.contradicted_since_s = time.monotonic()
         if plan.holds is not None:
             self.watches.reserve_addresses(name, plan.holds)
 
@@ -124,8 +130,11 @@ async def _write_objects(name: str, plan: Plan, api: KubeClient) -> list[ApiErro
             # If the write of the witness Lease fails, write no ConfigMap. Otherwise, a member with an outdated list of
             # voters could get the vote (docs/protocol.md [QUORUM-12]).
             is_witness = body["kind"] == resources.LEASES.name and manifests.node_of_lease(body) is None
-            with contextlib.nullcontext() if is_witness else collect(errors):
+            if is_witness:
                 await api.apply(body)
+            else:
+                with collect(errors):
+                    await api.apply(body)
         for ref in plan.delete:
             with collect(errors):
                 await api.delete(ref)

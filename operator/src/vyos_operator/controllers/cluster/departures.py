@@ -29,12 +29,16 @@ def departing(world: World, members: Collection[str], status: Status) -> tuple[s
 
 
 def _holds(entry: NodeStatus) -> bool:
-    rejected = any((d.kind, d.state) == (ProblemKind.CONFIGURATION, "Refused") for d in entry.problems or ())
+    """Return whether a node has a group to hand over. One that rejects its configuration is not waited for."""
+    rejected = any(
+        problem.kind == ProblemKind.CONFIGURATION and problem.state == "Refused" for problem in entry.problems or ()
+    )
     return not rejected and any(group.state in HOLDING for group in entry.groups or ())
 
 
 def _node_of(meta: Mapping[str, Any], world: World) -> str | None:
     """Return the node of a ConfigMap, or None if the ConfigMap's owner does not have this cluster's UID."""
     uid = world.cluster["metadata"].get("uid")
-    is_ours = any(o.get("kind") == names.KIND and o.get("uid") == uid for o in meta.get("ownerReferences") or ())
+    owners = meta.get("ownerReferences") or ()
+    is_ours = any(owner.get("kind") == names.KIND and owner.get("uid") == uid for owner in owners)
     return (meta.get("annotations") or {}).get(names.ANNOTATION_NODE) if is_ours else None

@@ -156,26 +156,23 @@ def _ownership_events(world: World, running: NodeConfig, status: Status) -> Iter
     """Yield an Event for each new owner, identified by its epoch."""
     groups = {group.name for group in running.groups}
     for group in status.groups:
-        if (
-            group.name in groups
-            and group.reason
-            and group.reason not in SAME_OWNER_REASONS
-            and _is_recent(world, group.since)
-        ):
-            yield manifests.event(
-                world,
-                *("owner", group.name, group.owner, str(group.epoch)),
-                action=ACTIONS.get(group.reason, group.reason),
-                reason=group.reason,
-                note=f"{_describe_move(world, group, status)} (epoch {group.epoch}).",
-                warning=group.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER),
-            )
-            if group.connections_lost:
-                identity = ("connections", group.name, group.owner, str(group.epoch))
-                note = (
-                    f"{group.owner} was not in sync when it took over group {group.name}, so connections may be lost."
-                )
-                yield manifests.event(world, *identity, reason=CONNECTIONS_LOST, note=note, warning=True)
+        if group.name not in groups or not _is_recent(world, group.since):
+            continue
+        if not group.reason or group.reason in SAME_OWNER_REASONS:
+            continue
+        identity = ("owner", group.name, group.owner, str(group.epoch))
+        yield manifests.event(
+            world,
+            *identity,
+            action=ACTIONS.get(group.reason, group.reason),
+            reason=group.reason,
+            note=f"{_describe_move(world, group, status)} (epoch {group.epoch}).",
+            warning=group.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER),
+        )
+        if group.connections_lost:
+            identity = ("connections", group.name, group.owner, str(group.epoch))
+            note = f"{group.owner} was not in sync when it took over group {group.name}, so connections may be lost."
+            yield manifests.event(world, *identity, reason=CONNECTIONS_LOST, note=note, warning=True)
 
 
 def _problem_events(world: World, running: NodeConfig, status: Status) -> Iterator[Body]:
@@ -197,17 +194,15 @@ def _describe_move(world: World, group: GroupRecord, status: Status) -> str:
     other = previous if previous and previous != owner else ""
     who = other or "the previous owner"
     took = f"{owner} took over {name}"
-    reported = (problem for entry in status.nodes if entry.name == other for problem in entry.problems or ())
-    failed_object = next((d.name for d in reported if (d.kind, d.group) == (ProblemKind.ROUTING, group.name)), None)
-    failure = f"{who} cannot add the {failed_object}" if failed_object else f"a health check failed on {who}"
-    if other and not failed_object and other not in world.favored.get(group.name, (other,)):
-        failure = f"the Node {other} is not Ready"
-    causes = {
+    failure = _describe_failed_check(world, group.name, other, status)
+    first_claim = f"{name} had no owner, so {owner} claimed it"
+    if other:
         # If the owner had the group before another member was recorded, its claim keeps the original reason
         # ([EPOCH-5]).
-        Reason.FIRST_CLAIM: f"{owner} owned {name} before {other} was recorded as its owner, and keeps it"
-        if other
-        else f"{name} had no owner, so {owner} claimed it",
+        first_claim = f"{owner} owned {name} before {other} was recorded as its owner, and keeps it"
+
+    causes: dict[str, str] = {
+        Reason.FIRST_CLAIM: first_claim,
         Reason.PEER_DEAD: f"{who} sent no heartbeats for the dead interval, so {took}",
         Reason.FAST_TAKEOVER: f"{who} replied to no echo request for fastTakeover.timeout, so {took}",
         Reason.PEER_LEFT: f"{who} left the cluster, so {took}",
@@ -222,8 +217,23 @@ def _describe_move(world: World, group: GroupRecord, status: Status) -> str:
         Reason.FAILBACK: f"{owner} is preferred to {who} and is available again, so it took back {name}",
         Reason.SETTLED: f"{owner} and {who} both owned {name}, so {who} released it and {owner} keeps it",
     }
-    text = {str(reason): text for reason, text in causes.items()}.get(group.reason or "", f"{owner} owns {name}")
-    return text if text.startswith((owner, *([other] if other else []))) else text[0].upper() + text[1:]
+    text = causes.get(group.reason or "", f"{owner} owns {name}")
+    if text.startswith(owner) or (other and text.startswith(other)):
+        return text  # the name of a node is not capitalized
+    return text[0].upper() + text[1:]
+
+
+def _describe_failed_check(world: World, group: str, previous_owner: str, status: Status) -> str:
+    """Return which of its three causes a move with the reason CheckFailed had. `previous_owner` is "" if unknown."""
+    who = previous_owner or "the previous owner"
+    entries = (entry for entry in status.nodes if entry.name == previous_owner)
+    reported = (problem for entry in entries for problem in entry.problems or ())
+    rejected = (problem.name for problem in reported if problem.kind == ProblemKind.ROUTING and problem.group == group)
+    if failed_object := next(rejected, None):
+        return f"{who} cannot add the {failed_object}"
+    if previous_owner and group in world.favored and previous_owner not in world.favored[group]:
+        return f"the Node {previous_owner} is not Ready"
+    return f"a health check failed on {who}"
 
 
 def _is_recent(world: World, since: str | None) -> bool:

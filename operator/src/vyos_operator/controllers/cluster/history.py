@@ -1,4 +1,8 @@
-"""What the operator remembers of a VyosCluster beyond its latest version."""
+"""What the operator remembers of a VyosCluster beyond its latest version.
+
+`watches` keeps one history for each cluster, and copies from it into the input of each plan (`World`). It is only in
+memory, so a restarted operator begins without it.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ class ClusterHistory:
         self.contradicted_since_s: float | None = None
         """The monotonic time since which the members' reports contradict the Available condition."""
         self.down: frozenset[str] = frozenset()
-        """See `World.were_down`."""
+        """The members that a plan has found to be down, and whose return has had no Event yet."""
         self._body = body
         self._owners: dict[str, _Ownership] = {}
 

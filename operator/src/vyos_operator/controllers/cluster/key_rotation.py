@@ -4,6 +4,14 @@ A key is changed in three steps: all members accept the new key, then send with 
 follows from the keys in use, the keys that members report, and the secret in the spec. A restarted operator therefore
 continues with the same step, and another change of the secret waits until the current rotation is complete.
 
+                send with   also accept
+    before      key 1
+    step 1      key 1       key 2
+    step 2      key 2       key 1           once all members report step 1
+    step 3      key 2                       once all members report step 2
+
+Two members that are one step apart accept each other's heartbeats.
+
 No message contains the secret, a part of it or its digest.
 """
 
@@ -104,19 +112,26 @@ def _newest(members: Entries) -> int:
     at the same time, members reject each other's heartbeats until all of them have the new key.
     """
     numbers = {number for entry in members.values() if entry is not None for number in entry.accept_keys or ()}
-    return next((number for number in sorted(numbers) if number % KEY_ID_MAX + 1 not in numbers), FIRST_ID)
+    return next((number for number in sorted(numbers) if _next_id(number) not in numbers), FIRST_ID)
+
+
+def _next_id(key_id: int) -> int:
+    """Return the number of the following key. After KEY_ID_MAX, the numbers begin again with 1."""
+    return key_id % KEY_ID_MAX + 1
 
 
 def _step(running: KeySet, wanted: bytes) -> KeySet:
     """Return the keys for the next step of a rotation, once all live members have confirmed `running`."""
     send = running.send
     others = tuple(key for key in running.keys if key.use == "accept")
-    if send.secret == wanted or (others and all(key.secret != wanted for key in others)):
-        return KeySet(running.uid, (send,))  # no member sends with another key
+    if send.secret == wanted:  # step 3, or nothing to do
+        return KeySet(running.uid, (send,))
+    if not others:  # step 1
+        return KeySet(running.uid, (send, Key(_next_id(send.id), "accept", wanted)))
     new = next((key for key in others if key.secret == wanted), None)
-    if new is None:
-        return KeySet(running.uid, (send, Key(send.id % KEY_ID_MAX + 1, "accept", wanted)))
-    return KeySet(running.uid, (Key(send.id, "accept", send.secret), Key(new.id, "send", wanted)))
+    if new is None:  # the secret has changed again, so first drop the keys with which no member sends
+        return KeySet(running.uid, (send,))
+    return KeySet(running.uid, (Key(send.id, "accept", send.secret), Key(new.id, "send", wanted)))  # step 2
 
 
 def _stage(keys: KeySet, wanted: bytes) -> str:
@@ -128,6 +143,7 @@ def _stage(keys: KeySet, wanted: bytes) -> str:
 
 
 def _missing(keys: KeySet, members: Entries) -> tuple[str, ...]:
+    """Return the members that have not reported exactly these keys."""
     accepted = {key.id for key in keys.keys}
     return tuple(
         sorted(

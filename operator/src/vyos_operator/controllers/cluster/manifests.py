@@ -182,15 +182,18 @@ def with_resource_version(wanted: Body, existing: Body | None) -> Body:
 def has_fields(wanted: Any, existing: Any) -> bool:
     """Return whether an object has all wanted fields. Additional ones are ignored."""
     if isinstance(wanted, Mapping):
-        return isinstance(existing, Mapping) and all(
-            key in existing and has_fields(wanted[key], existing[key]) for key in wanted
-        )
+        if not isinstance(existing, Mapping):
+            return False
+        return all(key in existing and has_fields(wanted[key], existing[key]) for key in wanted)
     if isinstance(wanted, list):  # ownerReferences is the only list
-        return isinstance(existing, list) and all(any(has_fields(w, f) for f in existing) for w in wanted)
+        if not isinstance(existing, list):
+            return False
+        return all(any(has_fields(reference, present) for present in existing) for reference in wanted)
     return bool(wanted == existing)
 
 
 def _child(name: str, namespace: str, cluster: str, uid: str, labels: dict[str, str]) -> dict[str, Any]:
+    """Return the metadata of an object that the garbage collector deletes with its VyosCluster."""
     identity = {"name": cluster, "uid": uid}
     owner = {**resources.CLUSTERS.type_meta, **identity, "controller": True, "blockOwnerDeletion": False}
     return {"name": name, "namespace": namespace, "labels": labels, "ownerReferences": [owner]}

@@ -55,7 +55,9 @@ class AgentPod(NamedTuple):
     node: str
     created: str
     half: str | None
+    """None for the usual pod. If the daemon is in a static pod, the part of the agent that this pod runs."""
     absence: Absence | None
+    """Why the agent does not run or cannot report; None if it works."""
 
     @classmethod
     def parse(cls, body: Body) -> AgentPod | None:
@@ -85,9 +87,11 @@ class NodeFacts:
     """The state of all Nodes, as `World` describes it."""
 
     addresses: Mapping[str, tuple[str, ...]]
+    """The InternalIPs of each Node."""
     nodes: frozenset[str]
     node_uids: Mapping[str, str]
     lost: frozenset[str]
+    """Nodes whose kubelet has stopped reporting."""
     ready: frozenset[str]
     cordoned: frozenset[str]
     used_addresses: UsedAddresses
@@ -126,4 +130,5 @@ def latest_rejection(rejections: Collection[PodRejection], pods: Iterable[AgentP
     if not rejections:
         return ""
     latest = max(rejections)
-    return latest.message if all(pod.created <= latest.at for pod in pods if pod.half is None) else ""
+    admitted_since = any(pod.created > latest.at for pod in pods if pod.half is None)
+    return "" if admitted_since else latest.message

@@ -43,6 +43,7 @@ class World:
     operator_namespace: str
     agent_namespace: str
     instance: str
+    """The name of the operator's pod, for Events."""
     cluster: Body
     nodes: frozenset[str]
     """The names of all Nodes."""
@@ -55,6 +56,7 @@ class World:
     key_secret: Body | None
     """The Secret with the heartbeat keys."""
     created: str
+    """The cluster's creationTimestamp."""
     held: frozenset[AddressOnNode]
     """Addresses that agents may hold for this cluster, according to existing and planned ConfigMaps."""
     other_claims: tuple[AddressRequest, ...]
@@ -86,6 +88,7 @@ class World:
     used_addresses: UsedAddresses = dataclasses.field(default_factory=UsedAddresses)
     """Addresses of Nodes, pods and the API server."""
     local_services: LocalServices = dataclasses.field(default_factory=dict)
+    """The Services with externalTrafficPolicy Local, by group."""
     favored: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
     """The members with a Ready Node, for each group that serves a Service and has a member that is not Ready."""
     rendering: Rendering | None = dataclasses.field(default=None, repr=False, compare=False)

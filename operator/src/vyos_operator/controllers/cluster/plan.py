@@ -1,9 +1,18 @@
-"""Plans the changes that a cluster needs, from the observed state. Pure."""
+"""Plans the changes that a cluster needs, from the observed state. Pure.
+
+The cluster controller calls this in two steps. `assess` validates the spec, and compares the members' reports. The
+other controllers read that assessment, and add their problems. `plan_for` then returns what to write: the cluster's
+*children* (its ConfigMaps, key Secret and witness Lease), its Events and its status.
+
+A spec is *applied* unless it is rejected or paused. Otherwise, the members keep the configuration in their ConfigMaps,
+and the status describes that one.
+"""
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from vyos_api import names
 from vyos_api.agent.control_protocol import Problem
@@ -101,11 +110,23 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
         denials=denials,
         now=conditions.timestamp(world.now),
     )
-    child_missing = bool(status.observed_generation) and any(existing is None for _, existing in children)
+    was_reconciled = bool(status.observed_generation)
+    child_missing = was_reconciled and any(existing is None for _, existing in children)
+
+    # Keep the previous status while the reports of a move may still be arriving.
     contradicted = _is_contradicted(status, fields)
     wait_s = max(0.0, CONTRADICTION_S - world.contradicted_s) if contradicted else 0.0
+    keeps_status = wait_s > 0 or conditions.same(fields, world.cluster.get("status") or {})
+
+    # No watch event marks the end of a grace period, so plan again after it.
     state = assessment.health
-    is_changing = _just_moved(world, status) or _just_left(world, status) or (state is not None and state.starting)
+    is_starting = state is not None and bool(state.starting)
+    requeue_s: float | None = None
+    if wait_s > 0:
+        requeue_s = wait_s
+    elif is_starting or _just_moved(world, status) or _just_left(world, status):
+        requeue_s = REPORTED_S
+
     returned = _returned(world, state, status)
     down = world.were_down.union(state.dead).intersection(state.members) if state is not None else frozenset()
     return Plan(
@@ -118,10 +139,10 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
             *events.of_returns(world, returned),
         ),
         down=down - returned,
-        status=None if wait_s or conditions.same(fields, world.cluster.get("status") or {}) else fields,
+        status=None if keeps_status else fields,
         holds=holds,
         contradicted=contradicted,
-        requeue_s=wait_s or (REPORTED_S if is_changing else None),
+        requeue_s=requeue_s,
     )
 
 
@@ -133,11 +154,11 @@ def _of_nodes(verdict: ValidationResult) -> Iterator[Problem]:
 
 def _is_contradicted(status: Status, fields: Body) -> bool:
     """Return whether Available would turn False because members disagree on an owner, with the spec unchanged."""
-    return (
-        status.observed_generation == fields["observedGeneration"]
-        and any((c.type, c.status) == (ConditionType.AVAILABLE, "True") for c in status.conditions)
-        and any(c["type"] == ConditionType.AVAILABLE and c["reason"] in CONTRADICTIONS for c in fields["conditions"])
-    )
+    if status.observed_generation != fields["observedGeneration"]:
+        return False
+    was_available = any(old.type == ConditionType.AVAILABLE and old.status == "True" for old in status.conditions)
+    new_reasons = (new["reason"] for new in fields["conditions"] if new["type"] == ConditionType.AVAILABLE)
+    return was_available and any(reason in CONTRADICTIONS for reason in new_reasons)
 
 
 def _missing_leases(world: World, status: Status) -> list[Body]:
@@ -149,7 +170,7 @@ def _missing_leases(world: World, status: Status) -> list[Body]:
 
 
 def _expired(world: World, status: Status) -> set[str]:
-    """Return the members that have stopped renewing their Lease."""
+    """Return the members that have stopped renewing their Lease. While that is undecided, the status is believed."""
     states = {entry.name: world.leases.get(entry.name) for entry in status.nodes if entry.renews_lease}
     return {
         member
@@ -175,6 +196,7 @@ def _just_left(world: World, status: Status) -> set[str]:
 
 
 def _health(world: World, running: NodeConfig, status: Status, unreadable: Collection[str]) -> Health:
+    """Assess the members' reports, together with what Kubernetes knows of their Nodes, pods and Leases."""
     absent = agent_pods.absences(running.members, world)
     left = _just_left(world, status)
     # Take the field paths from the spec, because `running` may list the members in a different order.
@@ -231,51 +253,59 @@ def _rotation(world: World, verdict: ValidationResult, status: Status, state: He
     return rotate(verdict.secret, key_rotation.running(world, uid), name, uid, members)
 
 
-def _children(
-    assessment: Assessment, rotation: Rotation | None, sealing: Sealing
-) -> tuple[tuple[Body, Body | None], ...]:
+class _Child(NamedTuple):
+    wanted: Body
+    existing: Body | None
+
+
+def _children(assessment: Assessment, rotation: Rotation | None, sealing: Sealing) -> list[_Child]:
     """Return pairs of desired and existing object, in the order in which the objects must be written.
 
-    The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it. If the spec
-    is not applied, the existing ConfigMaps are kept, except for `last_known.updated` and a restarted agent's keys.
+    The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it.
     """
     world = assessment.world
     verdict = assessment.verdict
-    labeled = assessment.labeled
-    wanted: list[tuple[Body, Body | None]] = []
+    if verdict.rendering is None:
+        return _kept_config_maps(assessment, sealing)
+    assert verdict.rendering.spec is not None, "only a valid spec is applied"
+
+    children = []
     if verdict.configs and verdict.configs[0].quorum == "Witness":
-        wanted.append((manifests.witness_lease(verdict.configs[0], world.agent_namespace), world.witness))
+        children.append(_Child(manifests.witness_lease(verdict.configs[0], world.agent_namespace), world.witness))
     if rotation is not None:
-        name = world.cluster["metadata"]["name"]
-        wanted.append((manifests.key_secret(name, rotation.keys, world.agent_namespace), world.key_secret))
+        secret = manifests.key_secret(assessment.name, rotation.keys, world.agent_namespace)
+        children.append(_Child(secret, world.key_secret))
+
     existing_maps = {body["metadata"]["name"]: body for body in world.config_maps}
-    if verdict.rendering is not None:
-        assert verdict.rendering.spec is not None, "only a valid spec is applied"
-        on_cordon: str = verdict.rendering.spec.on_cordon
-        built = verdict.rendering.config_maps
-        for config in verdict.configs:
-            body = built[config.node] = built.get(config.node) or manifests.config_map(config, world.agent_namespace)
-            existing = existing_maps.get(body["metadata"]["name"])
-            wanted.append((sealing.add(manifests.with_spec_facts(body, labeled, on_cordon), existing), existing))
-        wanted = [(manifests.inherit(body, world.cluster), existing) for body, existing in wanted]
-    else:
-        on_cordon = last_known.on_cordon(world)
-        edited = (manifests.config_map(config, world.agent_namespace) for config in last_known.updated(world))
-        kept = existing_maps | {
-            body["metadata"]["name"]: manifests.inherit(
-                manifests.with_spec_facts(body, labeled, on_cordon), world.cluster
-            )
-            for body in edited
-        }
-        wanted += [
-            (sealing.add(kept[name], existing), existing)
-            for name, existing in existing_maps.items()
-            if _is_managed(existing)
-        ]
-    return tuple(wanted)
+    cached_maps = verdict.rendering.config_maps
+    for config in verdict.configs:
+        if config.node not in cached_maps:
+            cached_maps[config.node] = manifests.config_map(config, world.agent_namespace)
+        body = manifests.with_spec_facts(cached_maps[config.node], assessment.labeled, verdict.rendering.spec.on_cordon)
+        existing = existing_maps.get(body["metadata"]["name"])
+        children.append(_Child(sealing.add(body, existing), existing))
+    return [_Child(manifests.inherit(child.wanted, world.cluster), child.existing) for child in children]
 
 
-def _to_apply(children: Iterable[tuple[Body, Body | None]]) -> tuple[Body, ...]:
+def _kept_config_maps(assessment: Assessment, sealing: Sealing) -> list[_Child]:
+    """Return the ConfigMaps while the spec is not applied. Only `last_known.updated` and new keys change them."""
+    world = assessment.world
+    on_cordon = last_known.on_cordon(world)
+    updated: dict[str, Body] = {}
+    for config in last_known.updated(world):
+        body = manifests.config_map(config, world.agent_namespace)
+        body = manifests.with_spec_facts(body, assessment.labeled, on_cordon)
+        updated[body["metadata"]["name"]] = manifests.inherit(body, world.cluster)
+
+    children = []
+    for existing in world.config_maps:
+        if _is_managed(existing):
+            wanted = updated.get(existing["metadata"]["name"], existing)
+            children.append(_Child(sealing.add(wanted, existing), existing))
+    return children
+
+
+def _to_apply(children: Iterable[_Child]) -> tuple[Body, ...]:
     """Return the wanted objects that are missing or differ from the existing ones."""
     return tuple(
         manifests.with_resource_version(body, existing)

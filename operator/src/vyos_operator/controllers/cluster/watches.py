@@ -1,4 +1,12 @@
-"""What the cluster controller watches, and which clusters each change affects. No API access."""
+"""What the cluster controller watches, and which clusters each change affects. No API access.
+
+Each watched resource has a table in the cache. When a row changes, the cache calls a `_..._changed` method with the row
+before and after, or None if there is none. That method enqueues the affected clusters. A worker later calls `world`
+for everything that the plan of one cluster needs.
+
+A cluster's *claim* is the addresses that its spec requests, and those that its ConfigMaps hold. No two clusters may
+hold an address on the same node, so a changed claim also enqueues the competing clusters.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +27,7 @@ from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNo
 from vyos_operator.controllers.cluster.status import agent_pods
 from vyos_operator.controllers.cluster.status.agent_leases import AgentLeases
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Cache, Key
+from vyos_operator.kube.cache import Cache, ObjectKey
 from vyos_operator.kube.resources import Body, ResourceWatch
 from vyos_operator.settings import Settings
 
@@ -48,6 +56,7 @@ class ClusterWatches:
         self._uplink_ips: dict[str, set[str]] = {}
         """The uplink addresses that the provider has assigned, by cluster."""
         self._agents: dict[str, Absence | None] = {}
+        """For each Node with an agent pod, why that agent does not run or cannot report; None if it can."""
         self._node_facts: NodeFacts | None = None
         """None after a Node has changed."""
 
@@ -65,7 +74,7 @@ class ClusterWatches:
         self._secrets = cache.table(
             ResourceWatch(resources.SECRETS, settings.operator_namespace), _whole, self._secret_changed
         )
-        self._pod_rejections: Mapping[Key, PodRejection] = {}
+        self._pod_rejections: Mapping[ObjectKey, PodRejection] = {}
         if settings.agent_daemon_set:
             parse = functools.partial(PodRejection.parse, daemon_set=settings.agent_daemon_set)
             self._pod_rejections = cache.table(of_agents(resources.POD_REJECTIONS), parse, self._pod_rejected).rows
@@ -161,8 +170,8 @@ class ClusterWatches:
 
     # -- changes
 
-    def _cluster_changed(self, key: Key, before: Body | None, after: Body | None) -> None:
-        _, name = key
+    def _cluster_changed(self, key: ObjectKey, before: Body | None, after: Body | None) -> None:
+        name = key.name
         previous_ips = self._uplink_ips.pop(name, set())
         if uplink_ips := set(node_addresses.of_uplinks(after or {})):
             self._uplink_ips[name] = uplink_ips
@@ -177,11 +186,13 @@ class ClusterWatches:
         if _spec_version(before) != _spec_version(after):
             self._claim(name)
 
-    def _node_changed(self, key: Key, before: Node | None, after: Node | None) -> None:
+    def _node_changed(self, key: ObjectKey, before: Node | None, after: Node | None) -> None:
         self._node_facts = None
-        self._enqueue_with_member(key[1])
+        self._enqueue_with_member(key.name)
         if before and after and (before.addresses, before.pod_networks) == (after.addresses, after.pod_networks):
             return
+
+        # The Node's previous or new addresses may conflict with those of any cluster.
         used = nodes.used_addresses(node for node in (before, after) if node is not None)
         for name, history in self.histories.items():
             spec = history.rendering.spec
@@ -189,22 +200,25 @@ class ClusterWatches:
             if any(used.owner(ip) or ip in used.plugins for ip in shared_ips):
                 self._enqueue(name)
 
-    def _config_map_changed(self, key: Key, before: _ConfigMap | None, after: _ConfigMap | None) -> None:
+    def _config_map_changed(self, key: ObjectKey, before: _ConfigMap | None, after: _ConfigMap | None) -> None:
         clusters = {row.cluster for row in (before, after) if row is not None and row.cluster}
         self.enqueue(clusters)
         for name in clusters:
             self._claim(name)
 
-    def _key_secret_changed(self, key: Key, *_: Body | None) -> None:
-        self.enqueue(cluster for cluster in self.histories if names.key_secret(cluster) == key[1])
+    def _key_secret_changed(self, key: ObjectKey, *_: Body | None) -> None:
+        self.enqueue(cluster for cluster in self.histories if names.key_secret(cluster) == key.name)
 
-    def _secret_changed(self, key: Key, *_: Body | None) -> None:
-        self.enqueue(cluster for cluster, history in self.histories.items() if history.secret == key[1])
+    def _secret_changed(self, key: ObjectKey, *_: Body | None) -> None:
+        self.enqueue(cluster for cluster, history in self.histories.items() if history.secret == key.name)
 
-    def _lease_changed(self, key: Key, before: Body | None, after: Body | None) -> None:
+    def _lease_changed(self, key: ObjectKey, before: Body | None, after: Body | None) -> None:
         if _set_by_operator(before) != _set_by_operator(after):
-            self.enqueue(cluster for cluster in self.histories if names.witness_lease(cluster) == key[1])
-        for node in filter(None, {manifests.node_of_lease(body) for body in (before, after) if body is not None}):
+            self.enqueue(cluster for cluster in self.histories if names.witness_lease(cluster) == key.name)
+
+        # Agents renew their Leases all the time, so only a change of state enqueues a cluster.
+        agent_nodes = {manifests.node_of_lease(body) for body in (before, after) if body is not None}
+        for node in filter(None, agent_nodes):
             state = self.agent_leases.state(node)
             if after is not None and manifests.node_of_lease(after) == node:
                 self.agent_leases.observe(node, (after.get("spec") or {}).get("renewTime"))
@@ -213,7 +227,7 @@ class ClusterWatches:
             if self.agent_leases.state(node) is not state:
                 self._enqueue_reported_by(node)
 
-    def _pod_changed(self, key: Key, before: AgentPod | None, after: AgentPod | None) -> None:
+    def _pod_changed(self, key: ObjectKey, before: AgentPod | None, after: AgentPod | None) -> None:
         had_any = bool(self._agents)
         previous = self._agents
         self._agents = dict(previous)  # a copy, because a World must not change
@@ -223,12 +237,14 @@ class ClusterWatches:
                 self._agents[node] = agent_pods.of_node(agents)
             if previous.get(node, agent_pods.NO_POD) != self._agents.get(node, agent_pods.NO_POD):
                 self._enqueue_with_member(node)
-        if had_any != bool(self._agents):
+
+        if had_any != bool(self._agents):  # the message about a missing pod says whether any Node has one
             self.enqueue(self.histories)
-        elif before is None and self._pod_rejections:
+        elif before is None and self._pod_rejections:  # a new pod may show that the rejections have ended
             self._pod_rejected(key)
 
-    def _pod_rejected(self, key: Key, *_: PodRejection | None) -> None:
+    def _pod_rejected(self, key: ObjectKey, *_: PodRejection | None) -> None:
+        """Enqueue the clusters that have a member without an agent pod."""
         with_pod = set(self._agents)
         self.enqueue(name for name, history in self.histories.items() if set(history.rendering.members) - with_pod)
 
@@ -246,7 +262,8 @@ class ClusterWatches:
             orphans = tuple(sorted(row.body["metadata"]["name"] for row in config_maps))
             claim = AddressRequest(name, "", frozenset(), held, orphans=orphans)
         changed = address_conflicts.held_addresses(self._claims.of(name)) ^ address_conflicts.held_addresses(claim)
-        self.enqueue(self._claims.replace(name, claim))
+        competitors = self._claims.replace(name, claim)
+        self.enqueue(competitors)
         self._enqueue_on_nodes_with(changed)
 
     def _enqueue_on_nodes_with(self, addresses: set[str]) -> None:

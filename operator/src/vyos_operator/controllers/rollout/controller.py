@@ -19,7 +19,7 @@ from vyos_operator.controllers.rollout import decision, pod_protection
 from vyos_operator.controllers.rollout.decision import Decision
 from vyos_operator.controllers.rollout.pod_protection import ObservedAgent
 from vyos_operator.kube import kube_client, resources
-from vyos_operator.kube.cache import Cache, Key
+from vyos_operator.kube.cache import Cache, ObjectKey
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.resources import Body, ResourceWatch
 from vyos_operator.kube.workqueue import WorkQueue
@@ -43,11 +43,13 @@ class RolloutController(Controller):
 
         of_agents = functools.partial(ResourceWatch, namespace=settings.agent_namespace)
         self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, self._cluster_changed)
-        self._nodes = cache.table(ResourceWatch(resources.NODES), _labels_only, lambda key, *_: self._update([key[1]]))
+        self._nodes = cache.table(
+            ResourceWatch(resources.NODES), _labels_only, lambda key, *_: self._update([key.name])
+        )
         self._pods = cache.table(
             of_agents(resources.PODS), pod_protection.trim, self._pod_changed, index=lambda pod: pod["node"]
         )
-        self._revisions: Mapping[Key, Body] = {}
+        self._revisions: Mapping[ObjectKey, Body] = {}
         if self._is_enabled:
             self._revisions = cache.table(of_agents(resources.REVISIONS), dict, self._revision_changed).rows
         clusters.reviewers.append(self._review)
@@ -77,6 +79,7 @@ class RolloutController(Controller):
         return self._decisions.keys()
 
     def _review(self, assessment: Assessment) -> Iterable[Problem]:
+        """Decide for a cluster that is being reconciled, and return why a rollout waits, for its status."""
         before = self._decisions.pop(assessment.name, None)
         others = [other for other in self._decisions.values() if other.needed or other.mismatches]
         decided = decision.decide(assessment, self._agents if self._is_enabled else {}, others)
@@ -102,19 +105,20 @@ class RolloutController(Controller):
         for member in needed.union(mismatch.member for mismatch in mismatches):
             self._clusters.watches.enqueue_configured_on(member)
 
-    def _cluster_changed(self, key: Key, *_: str | None) -> None:
-        self._notify_others(self._decisions.pop(key[1], Decision()), Decision())
+    def _cluster_changed(self, key: ObjectKey, *_: str | None) -> None:
+        self._notify_others(self._decisions.pop(key.name, Decision()), Decision())
         if self._is_enabled:
             self.enqueue_all()
 
-    def _pod_changed(self, key: Key, before: Body | None, after: Body | None) -> None:
+    def _pod_changed(self, key: ObjectKey, before: Body | None, after: Body | None) -> None:
         self._update({pod["node"] for pod in (before, after) if pod is not None and pod["node"]})
         self.enqueue_all()
 
-    def _revision_changed(self, key: Key, *_: Body | None) -> None:
+    def _revision_changed(self, key: ObjectKey, *_: Body | None) -> None:
         self._update(list(self._agents))
 
     def _update(self, nodes: Iterable[str]) -> None:
+        """Read the agents of these Nodes again, and enqueue the clusters of those that have changed."""
         for name in nodes:
             before = self._agents.pop(name, None)
             node = self._nodes.get(name)

@@ -19,7 +19,7 @@ from vyos_operator.controllers.controller import Controller, collect
 from vyos_operator.controllers.services import load_balancer
 from vyos_operator.controllers.services.load_balancer import Assignment, Groups, Service, ServicesPlan
 from vyos_operator.kube import resources
-from vyos_operator.kube.cache import Cache, Key
+from vyos_operator.kube.cache import Cache, ObjectKey
 from vyos_operator.kube.kube_client import ApiError, KubeClient, NotFound
 from vyos_operator.kube.resources import Body, ResourceWatch
 from vyos_operator.kube.workqueue import WorkQueue
@@ -67,8 +67,9 @@ class ServiceController(Controller):
             lambda *_: self.enqueue_all(),
             index=lambda pools: pools.cluster,
         )
+        # The members' configurations depend on the Services, so the cluster controller asks for them.
         clusters.local_services = lambda cluster: load_balancer.local_services(self._of_cluster(cluster))
-        clusters.service_addresses.append(lambda cluster: (ip for a in self._of_cluster(cluster) for ip in a.addresses))
+        clusters.service_addresses.append(self._addresses_in_use)
 
     def enqueue_all(self) -> None:
         """Enqueue the Services."""
@@ -103,6 +104,10 @@ class ServiceController(Controller):
         """Return the clusters of the Services whose status is out of date."""
         return {assignment.service.cluster for assignment in self.plan(now).writes}
 
+    def _addresses_in_use(self, cluster: str) -> Iterable[str]:
+        for assignment in self._of_cluster(cluster):
+            yield from assignment.addresses
+
     def _of_cluster(self, cluster: str) -> Iterable[Assignment]:
         return load_balancer.assign(*self._inputs(self._services.of(cluster)))
 
@@ -121,14 +126,14 @@ class ServiceController(Controller):
         current = [pools for pools in self._pools.of(cluster) if pools.uid == self._uids.get(cluster)]
         return max(current, key=lambda pools: pools.generation).groups if current else None
 
-    def _service_changed(self, key: Key, before: Service | None, after: Service | None) -> None:
+    def _service_changed(self, key: ObjectKey, before: Service | None, after: Service | None) -> None:
         self.enqueue_all()
         self._clusters.watches.enqueue(service.cluster for service in (before, after) if service is not None)
 
-    def _namespace_changed(self, key: Key, *_: Mapping[str, str] | None) -> None:
+    def _namespace_changed(self, key: ObjectKey, *_: Mapping[str, str] | None) -> None:
         self.enqueue_all()
         services = self._services.rows.values()
-        self._clusters.watches.enqueue(service.cluster for service in services if service.namespace == key[1])
+        self._clusters.watches.enqueue(service.cluster for service in services if service.namespace == key.name)
 
 
 def _labels(body: Body) -> Mapping[str, str]:

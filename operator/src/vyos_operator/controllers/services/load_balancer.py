@@ -1,6 +1,8 @@
 """Plans the addresses of Services of type LoadBalancer: which shared addresses each gets, or why it gets none. Pure.
 
 kube-proxy serves the addresses in a Service's status on every node, so the owner of an address forwards its packets.
+
+A Service names a group in an annotation, as CLUSTER/GROUP. Several Services can share an address if their ports differ.
 """
 
 from __future__ import annotations
@@ -71,9 +73,13 @@ class Service:
     @property
     def granted(self) -> set[tuple[str, Port]]:
         """The pairs of address and port in the Service's status, except for ports that were removed from its spec."""
-        ingress_ports = ((entry.get("ip", ""), port) for entry in self.ingress for port in entry.get("ports") or ())
-        pairs = ((ip, Port(port["port"], port["protocol"])) for ip, port in ingress_ports)
-        return {(ip, port) for ip, port in pairs if port in self.ports}
+        pairs = set()
+        for entry in self.ingress:
+            for listed in entry.get("ports") or ():
+                port = Port(listed["port"], listed["protocol"])
+                if port in self.ports:
+                    pairs.add((entry.get("ip", ""), port))
+        return pairs
 
     @property
     def path(self) -> str:
@@ -83,7 +89,8 @@ class Service:
     @property
     def cluster(self) -> str:
         """The VyosCluster that the annotation names."""
-        return self.group.partition("/")[0]
+        cluster, _, _ = self.group.partition("/")
+        return cluster
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -123,12 +130,14 @@ def plan(
 ) -> ServicesPlan:
     """Return the status updates and Events that give each Service the addresses that `assign` chooses."""
     assignments = assign(services, clusters)
-    return ServicesPlan(
-        writes=tuple(
-            sorted((a for a in assignments if a.ingress != a.service.ingress), key=lambda a: bool(a.addresses))
-        ),
-        events=tuple(_event(a.service, a.rejection, now, instance) for a in assignments if a.rejection is not None),
-    )
+    writes = [assignment for assignment in assignments if assignment.ingress != assignment.service.ingress]
+    writes.sort(key=lambda assignment: bool(assignment.addresses))
+    events = [
+        _event(assignment.service, assignment.rejection, now, instance)
+        for assignment in assignments
+        if assignment.rejection is not None
+    ]
+    return ServicesPlan(tuple(writes), tuple(events))
 
 
 def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -> tuple[Assignment, ...]:
@@ -137,13 +146,18 @@ def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -
     `clusters` has the groups of each VyosCluster, or None while its members have no configuration. The conditions and
     Events of the VyosCluster give the reason for that, so it is not a rejection.
     """
-    requests = [(s, _addresses(s, clusters)) for s in sorted(services, key=lambda s: (s.created, s.namespace, s.name))]
-    taken = {
-        pair: service
-        for service, requested in reversed(requests)
-        for pair in service.granted
-        if not isinstance(requested, ServiceRejection) and pair[0] in requested
-    }
+    oldest_first = sorted(services, key=lambda service: (service.created, service.namespace, service.name))
+    requests = [(service, _addresses(service, clusters)) for service in oldest_first]
+
+    # Reserve the ports that are in use, so that an edit of an older Service cannot take them away.
+    taken: dict[tuple[str, Port], Service] = {}
+    for service, requested in requests:
+        if isinstance(requested, ServiceRejection):
+            continue
+        for address, port in service.granted:
+            if address in requested:
+                taken.setdefault((address, port), service)
+
     assignments = []
     for service, requested in requests:
         result = requested
@@ -160,9 +174,11 @@ def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -
 def local_services(assignments: Iterable[Assignment]) -> dict[str, tuple[LocalService, ...]]:
     """Return the Services with addresses and externalTrafficPolicy Local, by the name of their group."""
     by_group: dict[str, tuple[LocalService, ...]] = {}
-    for service, addresses in ((a.service, a.addresses) for a in assignments):
+    for assignment in assignments:
+        service = assignment.service
+        addresses = assignment.addresses
         if service.health_port and addresses:
-            group = service.group.partition("/")[2]
+            _, _, group = service.group.partition("/")
             version = ipaddress.ip_address(addresses[0]).version
             by_group[group] = (*by_group.get(group, ()), LocalService(service.path, service.health_port, version))
     return by_group
@@ -194,15 +210,12 @@ def of_body(body: Body) -> Service | None:
 
 def groups(config: NodeConfig) -> Groups:
     """Return each group's address pool. Link-local addresses are omitted, because remote clients cannot use them."""
-    return {
-        group.name: AddressPool(
-            tuple(
-                dict.fromkeys(str(ip) for a in group.addresses if not (ip := ipaddress.ip_address(a.ip)).is_link_local)
-            ),
-            config.namespaces.get(group.name),
-        )
-        for group in config.groups
-    }
+    pools = {}
+    for group in config.groups:
+        ips = (ipaddress.ip_address(address.ip) for address in group.addresses)
+        usable = dict.fromkeys(str(ip) for ip in ips if not ip.is_link_local)
+        pools[group.name] = AddressPool(tuple(usable), config.namespaces.get(group.name))
+    return pools
 
 
 def _event(service: Service, rejection: ServiceRejection, now: datetime.datetime, instance: str) -> Body:
@@ -215,6 +228,7 @@ def _event(service: Service, rejection: ServiceRejection, now: datetime.datetime
 
 
 def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceRejection:
+    """Return the addresses that a Service asks for and may use, without regard to other Services."""
     field = f"metadata.annotations[{names.ANNOTATION_GROUP}]"
     cluster, _, group = service.group.partition("/")
     if not cluster or not group or "/" in group or len(service.group) > GROUP_TEXT:

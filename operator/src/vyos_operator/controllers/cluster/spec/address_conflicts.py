@@ -5,6 +5,10 @@ it; otherwise the older cluster gets it. Age alone is not enough: an older clust
 that agents already hold for a younger one. Rejected clusters keep running, so both would hold it.
 
 The same applies to virtual MAC addresses, routes and rules, and to a shared address that is a heartbeat target.
+
+A *place* is one such item on one node (`AddressOnNode`). A cluster *requests* the places in its spec, and *holds* those
+in its members' ConfigMaps. Both together are its *claim* (`AddressRequest`). `Claims` finds the clusters that compete
+with one, and `conflicts` decides between them.
 """
 
 from __future__ import annotations
@@ -70,6 +74,7 @@ class Conflict:
     place: AddressOnNode
     winner: str
     held: bool
+    """Whether the winner holds the address. If not, it wins by its age or its name."""
 
 
 def places(config: NodeConfig) -> frozenset[AddressOnNode]:
@@ -135,8 +140,8 @@ class Claims:
         before = self._by_cluster.get(name)
         if claim == before:
             return frozenset()
-        old = _all(before)
-        new = _all(claim)
+        old = _slots(before)
+        new = _slots(claim)
         _reindex(self._by_place, name, old, new)
         _reindex(self.holders, name, held_addresses(before), held_addresses(claim))
         if claim is None:
@@ -151,7 +156,7 @@ class Claims:
 
     def competing(self, name: str) -> tuple[AddressRequest, ...]:
         """Return the claims of other clusters that share an address and node with `name`."""
-        sharing = self._sharing(name, _all(self._by_cluster.get(name)))
+        sharing = self._sharing(name, _slots(self._by_cluster.get(name)))
         return tuple(self._by_cluster[other] for other in sorted(sharing))
 
     def _sharing(self, name: str, wanted: set[tuple[str, str]]) -> frozenset[str]:
@@ -160,14 +165,17 @@ class Claims:
 
 def held_addresses(claim: AddressRequest | None) -> set[str]:
     """Return the shared addresses that a cluster holds on any node."""
-    return {place.address for place in claim.held if not (place.is_target or place.kernel_object)} if claim else set()
+    if claim is None:
+        return set()
+    return {place.address for place in claim.held if not place.is_target and not place.kernel_object}
 
 
-def _all(claim: AddressRequest | None) -> set[tuple[str, str]]:
+def _slots(claim: AddressRequest | None) -> set[tuple[str, str]]:
     return {place.slot for place in claim.requested | claim.held} if claim else set()
 
 
 def _reindex(index: dict[K, set[str]], cluster: str, old: set[K], new: set[K]) -> None:
+    """Move a cluster from the `old` keys of an index to the `new` ones."""
     for key in old - new:
         index[key].discard(cluster)
         if not index[key]:

@@ -40,20 +40,34 @@ def addresses(world: World, members: Collection[str]) -> tuple[Mapping[str, tupl
     own = list(configs(world))
     all_configs = [*own, *filter(None, map(manifests.config_of, world.holders_config_maps))]
     were_shared = {ip for config in own for ip in config.shared_node_addresses or ()}
-    with_uplink = {member for config in own for group in config.groups if group.uplinks for member in group.members}
+    groups = (group for config in own for group in config.groups)
+    with_uplink = {member for group in groups if group.uplinks for member in group.members}
+
     targets: dict[str, tuple[str, ...]] = {}
     shared_ips: set[str] = set()
     for member in members:
         reported = world.addresses.get(member, ())
         shared_ips.update(ip for ip in reported if ip in world.holders or ip in were_shared)
-        candidates = ([ip for ip in config.nodes.get(member, ()) if ip not in world.holders] for config in all_configs)
-        previous = next((ips for ips in candidates if ips), [])
-        if not reported or shared_ips.intersection(reported):
-            reported = (*reported, *(ip for ip in previous if ip not in were_shared or not reported))
+        previous = _previous_addresses(world, all_configs, member)
+        never_shared = [ip for ip in previous if ip not in were_shared]
+        if not reported:
+            kept = previous
+        elif shared_ips.intersection(reported):
+            kept = never_shared
         elif member in with_uplink:
-            reported = (*reported, *[ip for ip in previous if ip not in (*reported, *were_shared)][:PREVIOUS_MAX])
-        targets[member] = tuple(ip for ip in dict.fromkeys(reported) if ip not in world.holders)
+            kept = [ip for ip in never_shared if ip not in reported][:PREVIOUS_MAX]
+        else:
+            kept = []
+        targets[member] = tuple(ip for ip in dict.fromkeys((*reported, *kept)) if ip not in world.holders)
     return targets, tuple(sorted(shared_ips))
+
+
+def _previous_addresses(world: World, known: Collection[NodeConfig], member: str) -> list[str]:
+    """Return a member's addresses from the first configuration that has any, except those that a cluster shares."""
+    for config in known:
+        if ips := [ip for ip in config.nodes.get(member, ()) if ip not in world.holders]:
+            return ips
+    return []
 
 
 def cordoned(world: World, members: Collection[str]) -> frozenset[str]:
@@ -61,7 +75,7 @@ def cordoned(world: World, members: Collection[str]) -> frozenset[str]:
     deleted = set(members) - world.nodes
     if not deleted:
         return world.cordoned
-    return world.cordoned.union(c.node for c in configs(world) if c.standby and c.node in deleted)
+    return world.cordoned.union(config.node for config in configs(world) if config.standby and config.node in deleted)
 
 
 def labeled_groups(world: World) -> list[str]:
@@ -91,12 +105,13 @@ def updated(world: World) -> Iterator[NodeConfig]:
     nodes = [config.node for config in accepted]
     standbys = cordoned(world, nodes) if on_cordon(world) == "Standby" else frozenset()
     targets, shared_ips = addresses(world, nodes)
+
     for config in accepted:
-        groups = tuple(
-            replace(g, maintenance=tuple(member for member in wanted.get(g.name, g.maintenance) if member in g.members))
-            for g in config.groups
-        )
-        current = replace(config, groups=groups, standby=config.node in standbys)
+        groups = []
+        for group in config.groups:
+            maintenance = wanted.get(group.name, group.maintenance)
+            groups.append(replace(group, maintenance=tuple(name for name in maintenance if name in group.members)))
+        current = replace(config, groups=tuple(groups), standby=config.node in standbys)
         if config.unicast:
             known = {node: ips[: limits.NODE_ADDRESSES] for node, ips in targets.items() if ips}
             current = replace(current, nodes={**config.nodes, **known}, shared_node_addresses=shared_ips or UNSET)

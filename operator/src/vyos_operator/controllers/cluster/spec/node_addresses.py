@@ -76,12 +76,14 @@ def of_uplinks(cluster: Mapping[str, Any]) -> dict[str, str]:
     """Return the uplink addresses in a VyosCluster's status, each with the path of its field in the spec."""
     groups = enumerate((cluster.get("spec") or {}).get("groups") or ())
     fields = {group["name"]: f"spec.groups[{i}].uplinks" for i, group in groups if group.get("uplinks")}
-    return {
-        str(ip): fields[entry["name"]]
-        for entry in (cluster.get("status") or {}).get("groups") or ()
-        for text in entry.get("uplinks") or ()
-        if entry["name"] in fields and (ip := cel_rules.parse_ip(text.partition("/")[0])) is not None
-    }
+    paths = {}
+    for entry in (cluster.get("status") or {}).get("groups") or ():
+        for text in entry.get("uplinks") or ():
+            address, _, _ = text.partition("/")
+            ip = cel_rules.parse_ip(address)
+            if entry["name"] in fields and ip is not None:
+                paths[str(ip)] = fields[entry["name"]]
+    return paths
 
 
 def pod_networks(body: Mapping[str, Any]) -> tuple[str, ...]:

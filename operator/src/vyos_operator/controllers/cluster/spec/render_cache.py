@@ -34,9 +34,10 @@ class Rendering:
         except InvalidObject as error:
             self.problem = str(error)
         self._key: object = None
+        """The inputs from which `_configs` were rendered."""
         self._configs: tuple[NodeConfig, ...] = ()
         self.config_maps: dict[str, Mapping[str, Any]] = {}
-        """The ConfigMap built for each member of `configs`."""
+        """The ConfigMap built for each member of `configs`. `plan` fills this, and new configurations clear it."""
 
     @property
     def spec(self) -> Spec | None:
@@ -50,6 +51,7 @@ class Rendering:
 
     @functools.cached_property
     def _ordered(self) -> VyosCluster | None:
+        """The cluster with each group's members in their final order of preference."""
         return placement.ordered(self.cluster) if self.cluster is not None else None
 
     @functools.cached_property
@@ -67,30 +69,43 @@ class Rendering:
         shared_node_addresses: tuple[str, ...] = (),
         favored: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
     ) -> tuple[NodeConfig, ...]:
-        """Return the configurations of the members and then of departing nodes. They are cached until inputs change."""
+        """Return the configurations of the members and then of departing nodes. They are cached until inputs change.
+
+        The arguments are what the spec does not say. `addresses` has the IP addresses of each Node, and
+        `shared_node_addresses` those that Nodes report although a cluster shares them. `departing` nodes have left the
+        spec, but still own a group. `favored` has the members with a Ready Node, for the groups that prefer them.
+        """
         cluster = self._ordered
         if cluster is None:
             return ()
         nodes = (*self.members, *departing)
+        uses_addresses = cluster.spec.unicast or local_services
         key = (
-            tuple(tuple(addresses.get(m, ())) for m in nodes) if cluster.spec.unicast or local_services else (),
+            tuple(tuple(addresses.get(node, ())) for node in nodes) if uses_addresses else (),
             frozenset(member for member in self.members if member in cordoned),
             tuple(departing),
             local_services,
             shared_node_addresses,
             favored,
         )
-        if key != self._key:
-            rendered = [render(cluster, member, addresses, cordoned, departing) for member in nodes]
-            # The groups and nodes of a spec are the same for all members, so the configurations share one copy
-            groups = tuple(msgspec.structs.replace(g, favored=favored.get(g.name, ())) for g in rendered[0].groups)
-            shared_ips = shared_node_addresses or msgspec.UNSET
-            common = {"groups": groups, "nodes": rendered[0].nodes, "shared_node_addresses": shared_ips}
-            shared = (msgspec.structs.replace(config, **common) for config in rendered)
-            self._configs = tuple(
-                service_checks.add(config, local_services, addresses.get(config.node, ())) if local_services else config
-                for config in shared
+        if key == self._key:
+            return self._configs
+
+        rendered = [render(cluster, member, addresses, cordoned, departing) for member in nodes]
+        # The groups and nodes of a spec are the same for all members, so the configurations share one copy.
+        first = rendered[0]
+        groups = tuple(msgspec.structs.replace(group, favored=favored.get(group.name, ())) for group in first.groups)
+        shared_ips = shared_node_addresses or msgspec.UNSET
+        configs = []
+        for of_spec in rendered:
+            config = msgspec.structs.replace(
+                of_spec, groups=groups, nodes=first.nodes, shared_node_addresses=shared_ips
             )
-            self._key = key
-            self.config_maps.clear()
+            if local_services:
+                config = service_checks.add(config, local_services, addresses.get(config.node, ()))
+            configs.append(config)
+
+        self._configs = tuple(configs)
+        self._key = key
+        self.config_maps.clear()
         return self._configs

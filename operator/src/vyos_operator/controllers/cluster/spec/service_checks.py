@@ -17,9 +17,11 @@ from vyos_api.agent.node_config import Check, HttpProbe, NodeConfig
 
 INTERVAL_MS = 1_000
 TIMEOUT_MS = 1_000
-FALL, RISE = 2, 2
-"""With these values, a group moves to a node with a ready pod within 5 s and two keepalive intervals. A pod that
-restarts faster does not move it."""
+FALL = 2
+"""The failures in a row after which a check fails. A group then moves to a node with a ready pod within 5 s and two
+keepalive intervals. A pod that restarts faster does not move it."""
+RISE = 2
+"""The successes in a row after which a check passes again."""
 LOOPBACK = {4: "127.0.0.1", 6: "::1"}
 
 

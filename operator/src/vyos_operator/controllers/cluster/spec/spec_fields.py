@@ -1,4 +1,8 @@
-"""Paths of the fields of a spec that a problem or an objection is about, for messages. Pure."""
+"""Paths of the fields of a spec that a problem or an objection is about, for messages. Pure.
+
+An agent names what has failed, such as the address 192.168.0.1. The user needs the field to edit, such as
+spec.groups[0].services[1].
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,8 @@ def member(groups: Iterable[Sequence[str]], name: str) -> str:
     for number, members in enumerate(groups):
         if name in members:
             place = members.index(name)
-            return f"spec.groups[{number}].{f'secondaries[{place - 1}]' if place else 'primary'}"
+            field = "primary" if place == 0 else f"secondaries[{place - 1}]"
+            return f"spec.groups[{number}].{field}"
     return "spec.groups"
 
 
@@ -36,12 +41,12 @@ def shared_addresses(spec: Spec) -> Iterator[tuple[str, Address]]:
 
 def monitors(spec: Spec) -> dict[str, str]:
     """Return the path of each monitor, by its address."""
-    return {
-        str(ip): f"spec.groups[{i}].monitors[{j}]"
-        for i, group in enumerate(spec.groups)
-        for j, text in enumerate(group.monitors)
-        if (ip := cel_rules.parse_ip(text)) is not None
-    }
+    paths = {}
+    for i, group in enumerate(spec.groups):
+        for j, text in enumerate(group.monitors):
+            if (ip := cel_rules.parse_ip(text)) is not None:
+                paths[str(ip)] = f"spec.groups[{i}].monitors[{j}]"
+    return paths
 
 
 def of_problem(spec: Spec, problem: Problem) -> str:
@@ -51,7 +56,8 @@ def of_problem(spec: Spec, problem: Problem) -> str:
     match problem.kind:
         case ProblemKind.INTERFACE | ProblemKind.HEARTBEAT:
             paths = [f"spec.interfaces[{i}]" for i, text in enumerate(spec.interfaces) if text == name]
-            return wording.names([*paths, *(path for path, a in shared_addresses(spec) if a.interface == name)])
+            paths += [path for path, address in shared_addresses(spec) if address.interface == name]
+            return wording.names(paths)
         case ProblemKind.ADDRESS:
             return _address(spec, name)
         case ProblemKind.MONITOR:
@@ -73,19 +79,18 @@ def _address(spec: Spec, text: str) -> str:
 
 def is_same(address: Address, text: str) -> bool:
     """Return whether `text`, in the form IP[/PREFIX[/INTERFACE]], refers to this shared address."""
-    ip, _, interface = (*text.split("/"), "", "")[:3]
-    local = is_link_local(ip) and interface and address.interface
-    return ip == address.ip and (not local or interface == address.interface)
+    ip, _prefix, interface, *_ = (*text.split("/"), "", "")  # the padding stands in for missing parts
+    if is_link_local(ip) and interface and address.interface:  # each interface can have the same link-local address
+        return ip == address.ip and interface == address.interface
+    return ip == address.ip
 
 
 def _check(spec: Spec, group: str, name: str) -> str:
-    paths = (
-        f"spec.groups[{i}].checks[{j}]"
-        for i, spec_group in enumerate(spec.groups)
-        for j, spec_check in enumerate(spec_group.checks)
-        if (spec_group.name, spec_check.name) == (group, name)
-    )
-    return next(paths, "")
+    for i, spec_group in enumerate(spec.groups):
+        for j, check in enumerate(spec_group.checks):
+            if spec_group.name == group and check.name == name:
+                return f"spec.groups[{i}].checks[{j}]"
+    return ""
 
 
 def _kernel_object(spec: Spec, group: str, text: str) -> str:

@@ -56,6 +56,7 @@ def validate(world: World, status: Status) -> ValidationResult:
     rejection = conflicts_with_nodes(world, cluster.spec) or conflicts_with_clusters(world, rendering, cluster)
     if rejection is not None:
         return ValidationResult(rejection)
+
     note = (
         nodes_with_shared_addresses(world, cluster.spec)
         or unknown_nodes(world, cluster.spec)
@@ -63,10 +64,12 @@ def validate(world: World, status: Status) -> ValidationResult:
     )
     if cluster.spec.paused:
         return ValidationResult(rejection=None, note=note, paused=True)
+
     departing = departures.departing(world, rendering.members, status)
-    addresses, shared_node_addresses = (
-        last_known.addresses(world, (*rendering.members, *departing)) if cluster.spec.unicast else (world.addresses, ())
-    )
+    addresses = world.addresses
+    shared_node_addresses: tuple[str, ...] = ()
+    if cluster.spec.unicast:
+        addresses, shared_node_addresses = last_known.addresses(world, (*rendering.members, *departing))
     return ValidationResult(
         rejection=None,
         note=note,
@@ -94,10 +97,14 @@ def conflicts_with_clusters(world: World, rendering: Rendering, cluster: VyosClu
     conflicts = address_conflicts.conflicts(request, world.other_claims)
     if not conflicts:
         return None
+
+    # One sentence names all nodes on which an address goes to the same cluster.
     by_winner: dict[tuple[str, str, bool], list[str]] = {}
     for conflict in conflicts:
         key = (conflict.place.text, conflict.winner, conflict.held)
         by_winner.setdefault(key, []).append(conflict.place.node)
+
+    # Find the field and the fix for everything that can conflict, by its text.
     fields = {address.scoped: field_ for field_, address in spec_fields.shared_addresses(cluster.spec)}
     for i, group in enumerate(cluster.spec.groups):
         uplinks = group.rendered_uplinks(cluster.metadata.name)
@@ -112,6 +119,7 @@ def conflicts_with_clusters(world: World, rendering: Rendering, cluster: VyosClu
         if any((member, item.text) in lost for member in cluster.spec.groups[i].members):
             fields[item.text] = f"spec.groups[{i}].{kind}[{j}]"
             hints[item.text] = item.HINT
+
     orphans = {claim.cluster: claim.orphans for claim in world.other_claims}
     parts = []
     for (address, winner, held), nodes in by_winner.items():
@@ -134,10 +142,11 @@ def conflicts_with_nodes(world: World, spec: Spec) -> Objection | None:
     parts = []
     for field_, shared in spec_fields.shared_addresses(spec):
         address = shared.ip
-        owner = world.used_addresses.owner(address) if shared.scoped not in held else None
+        is_new = shared.scoped not in held
+        owner = world.used_addresses.owner(address) if is_new else None
         if owner is not None:
             parts.append(f"{field_}: {address} is {owner}: choose an unused address.")
-        elif shared.scoped not in held and (uses := world.used_addresses.plugins.get(address)):
+        elif is_new and (uses := world.used_addresses.plugins.get(address)):
             parts += (f"{field_}: {address} is {use.owner}: use another address, or {use.fix}." for use in sorted(uses))
         elif address in monitors:
             parts.append(f"{field_}: {address} is also {monitors[address]}: monitor an address of another machine.")
@@ -158,13 +167,15 @@ def nodes_with_shared_addresses(world: World, spec: Spec) -> Objection | None:
         for ip, field_ in fields.items()
         for use in sorted(world.used_addresses.plugins.get(ip, ()))
     ]
-    parts += [
-        f"spec.unicast: the InternalIP {ip} of {member} is a shared address of VyosCluster {min(world.holders[ip])}, "
-        "so heartbeats go to its last known address, if there is one: set the kubelet's --node-ip."
-        for member in spec.members
-        for ip in world.addresses.get(member, ())
-        if spec.unicast and ip in world.holders and ip not in fields
-    ]
+    for member in spec.members:
+        for ip in world.addresses.get(member, ()):
+            is_of_other_cluster = ip in world.holders and ip not in fields
+            if spec.unicast and is_of_other_cluster:
+                holder = min(world.holders[ip])
+                parts.append(
+                    f"spec.unicast: the InternalIP {ip} of {member} is a shared address of VyosCluster {holder}, "
+                    "so heartbeats go to its last known address, if there is one: set the kubelet's --node-ip."
+                )
     return Objection(AcceptedReason.NODE_HAS_ADDRESS, wording.sentences(parts)) if parts else None
 
 
@@ -190,6 +201,8 @@ def nodes_without_agent(world: World, spec: Spec, reported: Collection[str]) -> 
     rejection = f", and the API server rejects the pods ({world.pod_rejection})" if world.pod_rejection else ""
     message = (
         f"{spec_fields.members(spec, without_agent)}: there is no agent pod on {wording.names(without_agent)}"
-        f"{rejection}: {absent[without_agent[0]].fix}.{' The other members run the cluster.' if world.agents else ''}"
+        f"{rejection}: {absent[without_agent[0]].fix}."
     )
+    if world.agents:
+        message += " The other members run the cluster."
     return Objection(AcceptedReason.NO_AGENT, message)

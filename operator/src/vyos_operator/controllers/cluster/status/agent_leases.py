@@ -46,7 +46,9 @@ class AgentLeases:
         """Record a version of a Lease. `renew_time` is in RFC 3339, or None if it was never renewed."""
         before = self._leases.get(node)
         if before is None or before.renew_time != renew_time:
-            renewed = before is not None or abs(time.time() - milliseconds(renew_time) / 1000) < AGENT_LEASE_S
+            # A changed time proves a renewal. The first version that this process sees may be of any age.
+            looks_recent = abs(time.time() - milliseconds(renew_time) / 1000) < AGENT_LEASE_S
+            renewed = before is not None or looks_recent
             state = LeaseState.RENEWED if renewed else LeaseState.UNDECIDED
             self._leases[node] = _Lease(renew_time, time.monotonic() + AGENT_LEASE_S, state)
 

@@ -3,6 +3,10 @@
 This adds what agents cannot report: the death of the last agent, and Nodes without an agent. Reports of agents
 (`vyos_api.member_liveness`) take precedence, because Kubernetes notices a power failure only after
 --node-monitor-grace-period (40 s), and because an agent that Kubernetes cannot see may still be running.
+
+An agent is usually one pod with two containers. If the daemon runs in a static pod, kube-sync has a pod of its own, and
+each is a *half* of the agent. Results are an `Absence`, or None if the agent works. An absence is `dead` if the daemon
+cannot be running. Otherwise, the member may still own groups.
 """
 
 from __future__ import annotations
@@ -62,18 +66,24 @@ MISSING_HALF = {
 def half(pod: Body) -> str | None:
     """Return which half of an agent a pod is: HEARTBEAT (a static pod) or KUBE_SYNC; None if it has both containers."""
     containers = [container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()]
-    return next(
-        (name for name in MISSING_HALF if name in containers and not MISSING_HALF.keys() <= set(containers)), None
-    )
+    parts = [name for name in (HEARTBEAT, KUBE_SYNC) if name in containers]
+    return parts[0] if len(parts) == 1 else None
 
 
 def agents(pods: Collection[tuple[str | None, Absence | None]]) -> list[Absence | None]:
-    """Return why each agent on a Node is unavailable, or None. A static pod and its kube-sync are one agent."""
+    """Return why each agent on a Node is unavailable, or None. A static pod and its kube-sync are one agent.
+
+    `pods` has the results of `half` and `of_pod` for each pod on the Node.
+    """
     whole = [absence for part, absence in pods if part is None]
     if len(whole) == len(pods):
         return whole
-    halves = (of_node([a for part, a in pods if part == name] or [missing]) for name, missing in MISSING_HALF.items())
-    return [*whole, next(filter(None, halves), None)]
+    for name, missing in MISSING_HALF.items():
+        of_half = [absence for part, absence in pods if part == name]
+        absence = of_node(of_half) if of_half else missing
+        if absence is not None:
+            return [*whole, absence]
+    return [*whole, None]
 
 
 def of_pod(pod: Body) -> Absence | None:
@@ -84,16 +94,20 @@ def of_pod(pod: Body) -> Absence | None:
     if phase in ("Failed", "Succeeded"):
         why = f"has an agent pod that ended ({status.get('reason') or phase})"
         return Absence(why, CHECK_POD, dead=True) if restarts else RESTARTING
-    containers = {c.get("name"): c for c in status.get("containerStatuses") or ()}
-    for container in [only] if (only := half(pod)) else [HEARTBEAT, KUBE_SYNC]:
+
+    containers = {entry.get("name"): entry for entry in status.get("containerStatuses") or ()}
+    only = half(pod)
+    expected = [only] if only else [HEARTBEAT, KUBE_SYNC]
+    for container in expected:
         container_status = containers.get(container, {})
         state = container_status.get("state") or {}
         if container == KUBE_SYNC and restarts and (end := _crash(container_status)) is not None:
             why = end.get("reason") or f"exit code {end.get('exitCode')}"
             return Absence(f"has an agent whose {container} container crashes ({why})", CHECK_POD, dead=False)
         # A container that has ended is restarted immediately, or is soon reported as waiting.
-        if not ("running" in state or ("terminated" in state and restarts)):
-            why = next((s["reason"] for s in state.values() if s and s.get("reason")), phase)
+        counts_as_running = "running" in state or ("terminated" in state and restarts)
+        if not counts_as_running:
+            why = next((details["reason"] for details in state.values() if details and details.get("reason")), phase)
             if why in STARTING_REASONS or "terminated" in state:
                 return dataclasses.replace(RESTARTING, dead=container == HEARTBEAT)
             text = f"has an agent whose {container} container is not running ({why})"
@@ -103,7 +117,10 @@ def of_pod(pod: Body) -> Absence | None:
 
 def of_node(pods: Collection[Absence | None]) -> Absence | None:
     """Return why a Node's agent is unavailable, or None. Use the healthiest pod, as an old pod may be terminating."""
-    return min(pods, key=lambda absence: 0 if absence is None else 1 + absence.dead, default=NO_POD)
+    absent = [absence for absence in pods if absence is not None]
+    if len(absent) < len(pods):
+        return None
+    return min(absent, key=lambda absence: absence.dead, default=NO_POD)  # False sorts first
 
 
 def absences(members: Iterable[str], world: World) -> dict[str, Absence]:
@@ -139,15 +156,13 @@ def _crash(container: Body) -> Body | None:
     """
     states = (container.get(key) or {} for key in ("state", "lastState"))
     ended = next((state["terminated"] for state in states if state.get("terminated")), None)
-    if (
-        ended is None
-        or not ended.get("exitCode")
-        or ended.get("reason") in NODE_FAILURE_REASONS
-        or container.get("ready")
-    ):
+    if ended is None or container.get("ready"):
+        return None
+    if not ended.get("exitCode") or ended.get("reason") in NODE_FAILURE_REASONS:
         return None
     try:
-        began, ends = (datetime.datetime.fromisoformat(ended.get(at) or "") for at in ("startedAt", "finishedAt"))
+        started = datetime.datetime.fromisoformat(ended.get("startedAt") or "")
+        finished = datetime.datetime.fromisoformat(ended.get("finishedAt") or "")
     except ValueError:
         return None
-    return ended if ends - began < CRASH_LOOP_WINDOW else None
+    return ended if finished - started < CRASH_LOOP_WINDOW else None

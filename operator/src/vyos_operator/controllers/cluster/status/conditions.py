@@ -2,6 +2,9 @@
 
 Agents write the rest (status.groups and status.nodes). A message names the cause first, then the fix. The reasons are
 defined in vyos_api/states_and_reasons.py.
+
+`plan` calls `fields`. Each condition has a function with its name, in which the first cause that applies gives the
+reason. Ready summarizes the others. docs/conditions.md explains them to users.
 """
 
 from __future__ import annotations
@@ -122,9 +125,9 @@ def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
     """Return whether the status on the API server (`raw`) already has these fields."""
     conditions = {c.get("type"): c for c in raw.get("conditions") or () if c.get("type") in list(ConditionType)}
     keys = ("observedGeneration", "members", "unknownMembers", "owners")
-    return all(raw.get(key) == fields_.get(key) for key in keys) and (
-        conditions == {condition["type"]: condition for condition in fields_["conditions"]}
-    )
+    if any(raw.get(key) != fields_.get(key) for key in keys):
+        return False
+    return conditions == {condition["type"]: condition for condition in fields_["conditions"]}
 
 
 def owners(running: NodeConfig, health: Health, status: Status) -> str:
@@ -142,9 +145,11 @@ def owner_by_group(running: NodeConfig, health: Health, status: Status) -> dict[
             return UNKNOWN_OWNER
         if group.name not in health.ownerless or records[group.name] in health.never_reported:
             return records[group.name]
-        return next(
-            (n.name for n in status.nodes if n.name in health.living and n.state(group.name) in OWNING), NO_OWNER
-        )
+        # status.groups is out of date, but a new owner may already have updated its own entry.
+        for entry in status.nodes:
+            if entry.name in health.living and entry.state(group.name) in OWNING:
+                return entry.name
+        return NO_OWNER
 
     return {group.name: owner(group) for group in running.groups if group.name in records}
 
@@ -195,15 +200,16 @@ def programmed(
             "heartbeat keys there: restart the agent pod, which publishes a new one."
         )
         return Result(kind, "False", reasons.PENDING, message)
-    runs = {n.name: n.config_generation for n in status.nodes}
+
+    runs = {entry.name: entry.config_generation for entry in status.nodes}
     if deferred := [problem for problem in reported if runs.get(problem.member) == generation]:
         spec = verdict.rendering.spec if verdict.rendering else None
         return Result(kind, "False", reasons.DEFERRED, _explain(deferred, spec))
-    missing = [
-        f"{m} ({'has not reported' if m in health.never_reported else f'runs generation {runs[m] or 0}'})"
-        for m in running.members
-        if runs.get(m) != generation
-    ]
+    missing = []
+    for member in running.members:
+        if runs.get(member) != generation:
+            state = "has not reported" if member in health.never_reported else f"runs generation {runs[member] or 0}"
+            missing.append(f"{member} ({state})")
     if missing:
         message = (
             f"Waiting for generation {generation} on {wording.names(missing)}. If this lasts, check the agent pods."
@@ -232,22 +238,9 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
     if unreported := [health.ignored[member] for group in running.groups for member in health.possible_owners(group)]:
         message = f"{wording.sentences(unreported)} Until then, the owner is unknown."
         return Result(kind, "Unknown", reasons.NOT_REPORTING, message)
-    ownerless = [group for group in running.groups if group.name in health.ownerless]
-    occupied = _of_addresses(AddressProblem.OCCUPIED, health)
-    for reason, blocked in (
-        (reasons.NO_HEARTBEAT_LINK, {g.name: _reported_by_all(ProblemKind.HEARTBEAT, g, health) for g in ownerless}),
-        (reasons.NO_QUORUM, {g.name: _reported_by_all(ProblemKind.QUORUM, g, health) for g in ownerless}),
-        (reasons.ADDRESS_OCCUPIED, {g.name: [p for p in occupied if p.concerns(g.name)] for g in ownerless}),
-    ):
-        causes = [problem for blockers in blocked.values() for problem in blockers]
-        if causes:
-            groups = wording.names(name for name, blockers in blocked.items() if blockers)
-            message = f"{_explain(causes, spec)} Until then, no member claims group {groups}."
-            return Result(kind, "False", reason, message)
-    if in_maintenance := [text for group in ownerless if (text := _all_in_maintenance(group, health))]:
-        return Result(kind, "False", reasons.NO_OWNER, wording.sentences(in_maintenance))
     if health.ownerless:
-        return Result(kind, "False", reasons.NO_OWNER, f"{wording.sentences(health.ownerless.values())} {IF_IT_LASTS}")
+        reason, message = _why_no_owner(running, health, spec)
+        return Result(kind, "False", reason, message)
     if in_use := _of_addresses(AddressProblem.IN_USE, health):
         return Result(kind, "False", reasons.ADDRESS_OCCUPIED, _explain(in_use, spec))
     if health.disagreements:
@@ -258,6 +251,34 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
         )
         return Result(kind, "False", reasons.DISAGREEMENT, wording.sentences(parts))
     return Result(kind, "True", reasons.AVAILABLE, "Every group has one owner, and all live members agree on it.")
+
+
+def _why_no_owner(running: NodeConfig, health: Health, spec: Spec | None) -> tuple[AvailableReason, str]:
+    """Return the reason and the message for the groups without an owner. They name the cause if it is known."""
+    ownerless = [group for group in running.groups if group.name in health.ownerless]
+    occupied = _of_addresses(AddressProblem.OCCUPIED, health)
+    no_link: dict[str, list[Problem]] = {}
+    no_quorum: dict[str, list[Problem]] = {}
+    no_address: dict[str, list[Problem]] = {}
+    for group in ownerless:
+        no_link[group.name] = _reported_by_all(ProblemKind.HEARTBEAT, group, health)
+        no_quorum[group.name] = _reported_by_all(ProblemKind.QUORUM, group, health)
+        no_address[group.name] = [problem for problem in occupied if problem.concerns(group.name)]
+
+    for reason, by_group in (
+        (AvailableReason.NO_HEARTBEAT_LINK, no_link),
+        (AvailableReason.NO_QUORUM, no_quorum),
+        (AvailableReason.ADDRESS_OCCUPIED, no_address),
+    ):
+        causes = [problem for blockers in by_group.values() for problem in blockers]
+        if causes:
+            groups = wording.names(name for name, blockers in by_group.items() if blockers)
+            return reason, f"{_explain(causes, spec)} Until then, no member claims group {groups}."
+
+    sentences = (_all_in_maintenance(group, health) for group in ownerless)
+    if in_maintenance := [sentence for sentence in sentences if sentence]:
+        return AvailableReason.NO_OWNER, wording.sentences(in_maintenance)
+    return AvailableReason.NO_OWNER, f"{wording.sentences(health.ownerless.values())} {IF_IT_LASTS}"
 
 
 def verified(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
@@ -272,10 +293,13 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
     failures = [problem for problem in health.problems if problem.kind == ProblemKind.ANSWER]
     if failures:
         by_severity = (reasons.TWO_MACS, reasons.WRONG_MAC, reasons.VIRTUAL_MAC_DROPPED, reasons.NO_ANSWER)
-        reason = next((r for r in by_severity if r in {problem.state for problem in failures}), reasons.OTHER)
+        states = {problem.state for problem in failures}
+        reason = next((reason for reason in by_severity if reason in states), reasons.OTHER)
         return Result(kind, "False", reason, _explain(failures, spec))
-    alone = [g.name for g in running.groups if g.addresses and len(health.living.intersection(g.members)) < 2]
-    unowned = [group.name for group in running.groups if group.addresses and group.name in health.ownerless]
+
+    with_addresses = [group for group in running.groups if group.addresses]
+    alone = [group.name for group in with_addresses if len(health.living.intersection(group.members)) < 2]
+    unowned = [group.name for group in with_addresses if group.name in health.ownerless]
     if unowned or alone:
         why = "has no owner" if unowned else "has no other live member"
         message = f"Group {wording.names(unowned or alone)} {why}, so its addresses cannot be checked."
@@ -321,6 +345,8 @@ def degraded(health: Health | None, spec: Spec | None, observed: Sequence[Proble
     for problem in (*_of_members(health), *health.problems, *observed):
         if reason := problems.degraded_reason(problem):
             by_reason.setdefault(reason, []).append(problem)
+
+    # A split brain, which is listed first, gives the reason even among other problems. Next comes a waiting rollout.
     waiting = problems.explain(by_reason.pop(DegradedReason.ROLLOUT_WAITING, ()), spec)
     sentences = problems.explain(itertools.chain(*by_reason.values()), spec)
     if waiting and not health.split:
@@ -362,6 +388,7 @@ def ready(
 def _why_not_ready(
     others: Mapping[ConditionType, Result], running: NodeConfig, health: Health, status: Status, spec: Spec | None
 ) -> Result | None:
+    """Return the result whose status, reason and message Ready takes; None if every group is served."""
     acceptance = others[ConditionType.ACCEPTED]
     programming = others[ConditionType.PROGRAMMED]
     availability = others[ConditionType.AVAILABLE]

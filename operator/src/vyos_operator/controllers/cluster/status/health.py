@@ -1,6 +1,11 @@
 """The health of a cluster, derived from its agents' reports. Pure; `conditions` turns it into messages.
 
 The reports are compared with the configuration that the agents run. After a rejected edit, that is not the spec.
+
+Each agent writes its own *entry* in status.nodes, and each owner its group's *record* in status.groups. A router that
+dies cannot withdraw them. So `assess` first decides which entries to believe, and then compares only those. If r1 loses
+power, its entry still says Owner. r2 reports that r1 is dead, and takes over. r1 is then not `living`, so the two
+claims are no split brain.
 """
 
 from __future__ import annotations
@@ -111,39 +116,54 @@ def assess(
 
     `new` are members that have only just received their first configuration.
     """
+    # Decide whose entries to believe.
     entries = {entry.name: entry for entry in status.nodes if entry.name in config.members and entry.groups is not None}
     absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}
     ignored = agent_pods.ignored(config.members, absent)
     reporters = {name: entry for name, entry in entries.items() if name not in ignored and name not in expired}
     alive = living(reporters, deaths(reporters, absent), config.dead_ms)
     unknown = tuple(sorted(entries.keys() - reporters.keys()))
-    not_reporting = tuple(m for m in unknown if not absent[m].dead and not any(misses(entries[r], m) for r in alive))
+
+    def missed_by(member: str) -> tuple[str, ...]:
+        return tuple(sorted(peer for peer in alive if misses(entries[peer], member)))
+
+    not_reporting = tuple(member for member in unknown if not absent[member].dead and not missed_by(member))
     ignored |= {member: absent[member].sentence(member) for member in not_reporting}
     dead = frozenset(entries) - alive
+
+    # Compare the entries with the record of each group.
     records = {group.name: group for group in status.groups}
     split: dict[str, tuple[str, ...]] = {}
     ownerless: dict[str, str] = {}
     disagreements: list[Disagreement] = []
     for group in config.groups:
-        owning = tuple(sorted(m for m in group.members if m in alive and entries[m].state(group.name) in OWNING))
+        live_entries = [entries[member] for member in group.members if member in alive]
+        owning = tuple(sorted(entry.name for entry in live_entries if entry.state(group.name) in OWNING))
         record = records.get(group.name)
         if len(owning) > 1:
-            if any(misses(entries[a], b) for a, b in itertools.permutations(owning, 2)):
+            if any(misses(entries[owner], rival) for owner, rival in itertools.permutations(owning, 2)):
                 split[group.name] = owning
                 continue
             # Owners that hear each other resolve this immediately, so one of the entries is from before a handover
-            owning = tuple(member for member in owning if record is not None and member == record.owner) or owning[:1]
+            owning = (record.owner,) if record is not None and record.owner in owning else owning[:1]
         if group.name in moved and record is not None and record.owner in alive:
             continue
         why = _ownerless(group.name, record, owning, alive, dead)
         if why:
             ownerless[group.name] = why
         elif record is not None:
-            settled = (m for m in group.members if m in alive and entries[m].state(group.name) != State.LISTENING)
-            seen = {member: entries[member].owner(group.name) for member in settled}
-            disagreements += [
-                Disagreement(group.name, member, s, record.owner) for member, s in seen.items() if s != record.owner
-            ]
+            disagreements += _disagreements(record, live_entries)
+
+    # Collect what the live members say about their peers.
+    unheard: set[str] = set()
+    left: set[str] = set()
+    for member in alive:
+        for problem in entries[member].problems or ():
+            if member not in absent and is_away(problem):
+                unheard.add(problem.name)
+            if problem.state == Liveness.LEFT:
+                left.add(problem.name)
+
     return Health(
         members=config.members,
         ignored=ignored,
@@ -151,18 +171,26 @@ def assess(
         not_reporting=not_reporting,
         living=alive,
         stale={member: absence.sentence(member) for member, absence in absent.items() if member in alive},
-        dead={member: tuple(sorted(r for r in alive if misses(entries[r], member))) for member in sorted(dead)},
+        dead={member: missed_by(member) for member in sorted(dead)},
         never_reported=tuple(member for member in config.members if member not in entries),
         starting=tuple(member for member in new if member not in entries and member not in absent),
         moved=moved,
-        unheard=frozenset(d.name for m in alive - absent.keys() for d in entries[m].problems or () if is_away(d)),
+        unheard=frozenset(unheard),
         ready=frozenset(member for member in alive if _ready(entries[member])),
         split=split,
         ownerless=ownerless,
         disagreements=tuple(disagreements),
-        left=frozenset(p.name for m in alive for p in entries[m].problems or () if p.state == Liveness.LEFT),
+        left=frozenset(left),
         problems=tuple(problem for member in sorted(alive) for problem in _reported(entries[member], alive)),
     )
+
+
+def _disagreements(record: GroupRecord, entries: Collection[NodeStatus]) -> Iterator[Disagreement]:
+    """Yield the members that do not see the recorded owner. One that still listens need not know it yet."""
+    for entry in entries:
+        seen = entry.owner(record.name)
+        if entry.state(record.name) != State.LISTENING and seen != record.owner:
+            yield Disagreement(record.name, entry.name, seen, record.owner)
 
 
 def _reported(entry: NodeStatus, alive: Collection[str]) -> Iterator[Problem]:

@@ -1,4 +1,8 @@
-"""Problems as sentences and as reasons of Degraded and of Events. Their observers have said what they mean. Pure."""
+"""Turns problems into the sentences of conditions, and into the reasons of Degraded and of Events. Pure.
+
+A problem is something wrong that an agent or the operator has observed. It arrives with its own reason and message, so
+this module only decides where it is shown, and adds its groups and its field in the spec.
+"""
 
 from __future__ import annotations
 

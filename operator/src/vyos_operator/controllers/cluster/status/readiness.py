@@ -1,4 +1,8 @@
-"""What keeps the clients from being served with the running configuration, for the condition Ready. Pure."""
+"""What keeps the clients from being served with the running configuration, for the condition Ready. Pure.
+
+`conditions` asks three questions: whether something is broken (`faults`), whether an owner lacks the newest edit
+(`has_outdated_owner`), and whether an owner is still `starting`.
+"""
 
 from __future__ import annotations
 
@@ -48,11 +52,13 @@ def starting(running: NodeConfig, status: Status, excused: Collection[str]) -> I
 
 
 def _is_fault(problem: Problem, owner: str, reported: Collection[Problem]) -> bool:
+    """Return whether a problem keeps `owner` from serving as configured. `reported` are all problems of the group."""
     lacks_edit = problem.kind == ProblemKind.CONFIGURATION and problem.member == owner
     return lacks_edit or stops_service(problem, owner, reported)
 
 
 def _owners(running: NodeConfig, status: Status) -> Iterator[tuple[Group, GroupRecord, NodeStatus]]:
+    """Yield each group with its record in status.groups, and with its owner's entry in status.nodes."""
     records = {record.name: record for record in status.groups}
     entries = {entry.name: entry for entry in status.nodes}
     for group in running.groups:
@@ -62,6 +68,7 @@ def _owners(running: NodeConfig, status: Status) -> Iterator[tuple[Group, GroupR
 
 
 def _awaited(group: Group, record: GroupRecord, entry: NodeStatus) -> Iterator[str]:
+    """Yield the addresses, host services and check results that an owner does not have yet."""
     if record.addresses is not None:
         held = {text.partition("/")[0] for text in record.addresses}
         yield from (address.ip for address in group.addresses if address.ip not in held)

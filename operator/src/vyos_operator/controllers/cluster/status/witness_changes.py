@@ -1,4 +1,7 @@
-"""Changes of `status.nodes[].quorum.witness`, for Events. The status has only the current state, and no time. Pure."""
+"""Changes of `status.nodes[].quorum.witness`, for Events. The status has only the current state, and no time. Pure.
+
+The witness is the Kubernetes API as a tiebreaker in a quorum. A member asks for its vote when too few peers reply.
+"""
 
 from __future__ import annotations
 
@@ -37,10 +40,12 @@ class WitnessChanges:
         """Record the vote changes in a status. A member's first state is skipped, so that restarts repeat no Event."""
         entries = (cluster.get("status") or {}).get("nodes") or ()
         before = self._states
-        self._states = {e["name"]: (e.get("quorum") or {}).get("witness") for e in entries}
+        self._states = {entry["name"]: (entry.get("quorum") or {}).get("witness") for entry in entries}
         self.latest = {key: change for key, change in self.latest.items() if change.member in self._states}
         for member, state in self._states.items():
-            if state not in WITNESS_TEXTS or state in (WitnessState.UNUSED, before.get(member, state)):
+            if member not in before or state == before[member]:
+                continue
+            if state not in WITNESS_TEXTS or state == WitnessState.UNUSED:
                 continue
             lost = before[member] == WitnessState.GRANTED
             reason = "WitnessLost" if lost else f"Witness{state}"

@@ -11,14 +11,21 @@ LISTED_MAX = 8
 def names(texts: Iterable[str]) -> str:
     """Join names: `a`, `a and b`, `a, b and c`, or the first few `and 12 more`."""
     items = list(texts)
-    shown = items[:LISTED_MAX]
-    last = f"{len(items) - LISTED_MAX} more" if len(items) > LISTED_MAX else shown.pop() if len(shown) > 1 else ""
-    return f"{', '.join(shown)} and {last}" if last else "".join(shown)
+    if len(items) > LISTED_MAX:
+        return f"{', '.join(items[:LISTED_MAX])} and {len(items) - LISTED_MAX} more"
+    if len(items) < 2:
+        return "".join(items)
+    *others, last = items
+    return f"{', '.join(others)} and {last}" if last else "".join(others)
 
 
 def sentences(texts: Iterable[str]) -> str:
     """Join sentences without duplicates. If there are many, list only the first few."""
     items = list(dict.fromkeys(texts))
     more = len(items) - LISTED_MAX
-    rest = "There is 1 more problem." if more == 1 else f"There are {more} more problems."
-    return " ".join([*items[:LISTED_MAX], *([rest] if more > 0 else [])])
+    shown = items[:LISTED_MAX]
+    if more == 1:
+        shown.append("There is 1 more problem.")
+    elif more > 1:
+        shown.append(f"There are {more} more problems.")
+    return " ".join(shown)
