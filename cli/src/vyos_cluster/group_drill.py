@@ -280,6 +280,7 @@ class GroupDrill:
             trial.result = DrillOutcome.FAILED
 
         if trial.move_ms is not None:  # a member that has just given the group back has no copy yet
+            # Selecting by the effect, LosesConnections, would also hide lasting faults such as missing NAT rules.
             after = [problem for problem in after if problem.state != FailoverReason.NOT_IN_SYNC]
         problems = {_identity(problem): problem for problem in (*standing, *after)}
         trial.messages += map(problem_line, problems.values())

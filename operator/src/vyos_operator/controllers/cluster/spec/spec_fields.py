@@ -79,7 +79,9 @@ def _address(spec: Spec, text: str) -> str:
 
 def is_same(address: Address, text: str) -> bool:
     """Return whether `text`, in the form IP[/PREFIX[/INTERFACE]], refers to this shared address."""
-    ip, _prefix, interface, *_ = (*text.split("/"), "", "")  # the padding stands in for missing parts
+    ip, _, rest = text.partition("/")
+    _prefix, _, rest = rest.partition("/")
+    interface, _, _ = rest.partition("/")
     if is_link_local(ip) and interface and address.interface:  # each interface can have the same link-local address
         return ip == address.ip and interface == address.interface
     return ip == address.ip
