@@ -10,7 +10,7 @@ import pytest
 
 from testbed.netns import ip, run, veth
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
-from vyos_agent.daemon.kernel.links.link_requests import DOWN_MAX
+from vyos_agent.daemon.kernel.links.link_messages import DOWN_MAX
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans, sweep
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.guardian import process

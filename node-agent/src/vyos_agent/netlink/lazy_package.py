@@ -1,7 +1,7 @@
 """Import submodules of a package without running the package's `__init__`.
 
 `import pyroute2.netlink` first runs `pyroute2/__init__.py`, which loads the whole library: 13 MiB and 0.4 s, in a
-process that needs three kinds of messages. After `defer("pyroute2")` only the submodules named in imports are loaded.
+process that needs a few kinds of messages. After `defer("pyroute2")` only the submodules named in imports are loaded.
 `from pyroute2 import IPRoute` still works anywhere in the process: the first request for a name that is not a submodule
 runs the package's `__init__`.
 """

@@ -1,8 +1,10 @@
 """A blocking netlink socket, and the encoding of its messages.
 
 pyroute2's own sockets are unsuitable: each runs its own asyncio loop, and a batch does not report which of its requests
-were rejected. Its classes take 0.1 to 1 ms for a message, so those of which a move needs hundreds are built with
-`request` and read with `nested`. All others use `encode` and `decoded`.
+were rejected. Its message classes are used through `encode` and `decoded`.
+
+They take about 0.1 ms for a message. That is too slow for what other programs produce by the thousand, such as events
+and conntrack entries. `split`, `nested` and `number` pick single values out of those messages.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pyroute2 import netlink
@@ -76,21 +78,21 @@ def number(value: bytes | None) -> int:
     return int.from_bytes(value or b"", sys.byteorder)
 
 
-def request(kind: int, flags: int, head: bytes, attributes: Mapping[int, bytes | int | None]) -> bytes:
-    """Encode a request with the family's header `head`. Numbers get 32 bits, and None omits an attribute."""
-    body = head
-    for attribute_kind, value in attributes.items():
-        if value is not None:
-            body += attribute(attribute_kind, value.to_bytes(4, sys.byteorder) if isinstance(value, int) else value)
+def request(kind: int, flags: int, body: bytes = b"") -> bytes:
+    """Put the netlink header before a request for which pyroute2 has no message class."""
     return HEADER.pack(HEADER.size + len(body), kind, flags | netlink.NLM_F_REQUEST, 0, 0) + body
 
 
 def encode(
     message: Any, kind: int, flags: int, fields: Mapping[str, int], attributes: Sequence[tuple[object, ...]] = ()
 ) -> bytes:
-    """Encode a request of one of pyroute2's message classes. The sequence number is added when it is sent."""
+    """Encode a request of one of pyroute2's message classes. The sequence number is added when it is sent.
+
+    `message` is a new instance, such as `ifaddrmsg()`. `fields` are those of its fixed header, and default to 0. Each
+    attribute is a name and a value, such as `("IFA_LOCAL", "192.0.2.1")`. It is omitted if its value is None.
+    """
     message.update(fields)
-    message["attrs"] = list(attributes)
+    message["attrs"] = [(name, value, *nla_flags) for name, value, *nla_flags in attributes if value is not None]
     message["header"] = {"type": kind, "flags": flags | netlink.NLM_F_REQUEST}
     message.encode()
     data = bytes(message.data)
@@ -107,6 +109,11 @@ def decoded(message: Any, data: bytes) -> Iterator[Any]:
     _free(message)
 
 
+def attributes_of(message: Any, names: Collection[str]) -> dict[str, Any]:
+    """Return the values of those named attributes that a `decoded` message has. The others are not decoded."""
+    return {slot.name: slot.value for slot in message["attrs"] if slot.name in names}
+
+
 def _free(message: Any) -> None:
     """Break the reference cycles in a pyroute2 message and its attributes.
 
@@ -114,11 +121,16 @@ def _free(message: Any) -> None:
     """
     message.chain = []
     message.parent = None
-    for slot in message.get("attrs", ()):
-        _free(slot.cell[1])
+    for slot in dict.get(message, "attrs", ()):  # pyroute2's own `get` would first search all attributes
+        _, child = slot.cell
+        _free(child)
+    if isinstance(message.value, list):  # an array, such as the next hops of a route
+        for element in message.value:
+            if isinstance(element, netlink.nlmsg_base):
+                _free(element)
 
 
-BARRIER = request(netlink.NLMSG_NOOP, netlink.NLM_F_ACK, b"", {})
+BARRIER = request(netlink.NLMSG_NOOP, netlink.NLM_F_ACK)
 """The last request of each batch. The kernel replies in order, so its acknowledgement follows all errors."""
 
 

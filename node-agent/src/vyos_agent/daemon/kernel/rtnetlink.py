@@ -10,23 +10,30 @@ import dataclasses
 import errno
 import functools
 import ipaddress
+import itertools
 import os
 import socket
 import struct
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
-from pyroute2.netlink.rtnl.ifaddrmsg import IFA_F_DEPRECATED, IFA_F_NODAD, IFA_F_NOPREFIXROUTE, IFA_F_TENTATIVE
+from pyroute2.netlink.rtnl.ifaddrmsg import (
+    IFA_F_DEPRECATED,
+    IFA_F_NODAD,
+    IFA_F_NOPREFIXROUTE,
+    IFA_F_TENTATIVE,
+    ifaddrmsg,
+)
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_NOARP, IFF_RUNNING, IFF_UP
 
-from vyos_agent.daemon.kernel.links import link_requests
-from vyos_agent.daemon.kernel.links.link_requests import IFINFOMSG, IPV4_SETTINGS, LinkAttribute, ipv4_change
+from vyos_agent.daemon.kernel.links import link_messages
+from vyos_agent.daemon.kernel.links.link_messages import IPV4_SETTINGS, ipv4_change
 from vyos_agent.daemon.kernel.routing import routes, rules
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, ObjectKind
-from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, attribute, nested, number, request
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, attributes_of, decoded, encode
 from vyos_api.agent import node_config
-from vyos_api.agent.node_config import NAME_BYTES, Address, KernelObject, Macvlan, Route, is_link_local
+from vyos_api.agent.node_config import Address, KernelObject, Macvlan, Route, is_link_local
 
 KINDS: Mapping[type, ObjectKind] = {node_config.Route: routes, node_config.RoutingRule: rules}
 
@@ -36,17 +43,27 @@ do not store it. There, a restarted daemon cannot recognize the addresses of its
 
 READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
-RTEXT_FILTER_SKIP_STATS = 8
 ARPHRD_ETHER = 1
 ARPHRD_LOOPBACK = 772
-IFADDRMSG = struct.Struct("=BBBBI")
-"""struct ifaddrmsg: family, prefix length, flags, scope, interface index."""
-_PEER_ADDRESS, _LOCAL_ADDRESS, _BROADCAST, _LIFETIMES, _ADDRESS_FLAGS, _ADDRESS_PROTOCOL = 1, 2, 4, 6, 8, 11
-"""IFA_* in linux/if_addr.h."""
-_CACHE_INFO = struct.Struct("=II8x")
-"""struct ifa_cacheinfo: the preferred and the valid lifetime."""
-LOCAL_ROUTE_S, LOCAL_ROUTES_MAX_S, _POLL_S = 0.025, 0.25, 0.001
-"""The longest wait for the local route of one new IPv6 address, and of all: a quarter of the shortest lifetime."""
+_ADDRESS_ORIGIN = struct.Struct("=16xB3xI")
+"""The family and the interface index in a message about an address. They decide whether it is decoded at all."""
+_ADDRESS_ATTRIBUTES = ("IFA_LOCAL", "IFA_ADDRESS", "IFA_BROADCAST", "IFA_CACHEINFO", "IFA_FLAGS", "IFA_PROTO")
+_LINK_ATTRIBUTES = (
+    "IFLA_IFNAME",
+    "IFLA_LINK",
+    "IFLA_MASTER",
+    "IFLA_GROUP",
+    "IFLA_MTU",
+    "IFLA_IFALIAS",
+    "IFLA_CARRIER_CHANGES",
+    "IFLA_LINKINFO",
+    "IFLA_AF_SPEC",
+)
+LOCAL_ROUTE_S = 0.025
+"""The longest wait for the local route of one new IPv6 address."""
+LOCAL_ROUTES_MAX_S = 0.25
+"""The longest wait for the local routes of a batch: a quarter of the shortest lifetime."""
+_POLL_S = 0.001
 
 IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -197,7 +214,7 @@ class Kernel:
     def link(self, name: str | int) -> Link | None:
         """Return the interface with this name, alternative name or index, or None. Raises OSError."""
         try:
-            return _link(self._socket.get(_link_request(name)))
+            return _link(self._socket.get(link_messages.query(name)))
         except OSError as error:
             if error.errno == errno.ENODEV:
                 return None
@@ -205,8 +222,10 @@ class Kernel:
 
     def macvlans(self) -> list[Link]:
         """Return all macvlans, also those of other programs. Raises OSError."""
-        # A kernel that has not loaded the driver returns all interfaces.
-        return [link for reply in self._socket.dump(_MACVLANS_REQUEST) if (link := _link(reply)).details.lower]
+        replies = self._socket.dump(link_messages.macvlans_query())
+        # A kernel that has not loaded the driver returns all interfaces, including those of all pods.
+        links = [_link(reply) for reply in replies if b"macvlan\0" in reply]
+        return [link for link in links if link.details.lower]
 
     def attempt(self, requests: Sequence[bytes]) -> list[OSError | None]:
         """Send encoded requests in one batch. Returns the kernel's error, or None, for each."""
@@ -217,15 +236,25 @@ class Kernel:
         for error in filter(None, self.attempt(requests)):
             raise error
 
-    def addresses(self, index: int = 0) -> list[KernelAddress]:
-        """Return the addresses of one interface, or of all interfaces if `index` is 0. Raises OSError."""
+    def addresses(self, index: int = 0, *, skip: Callable[[int, int], bool] | None = None) -> list[KernelAddress]:
+        """Return the IP addresses of one interface, or of all interfaces if `index` is 0. Raises OSError.
+
+        If `skip(family, index)` is true, the addresses of that family on that interface are left out, and not decoded.
+        """
         try:
-            replies = self._socket.dump(request(rtnl.RTM_GETADDR, NLM_F_DUMP, IFADDRMSG.pack(0, 0, 0, 0, index), {}))
+            replies = self._socket.dump(encode(ifaddrmsg(), rtnl.RTM_GETADDR, NLM_F_DUMP, {"index": index}))
         except OSError as error:
             if error.errno == errno.ENODEV:
                 return []
             raise
-        return [entry for reply in replies if (entry := _entry(reply)) is not None and index in (0, entry.index)]
+
+        entries: list[KernelAddress] = []
+        for (family, link_index), of_link in itertools.groupby(replies, _ADDRESS_ORIGIN.unpack_from):
+            if family not in FAMILIES.values() or index not in (0, link_index):
+                continue
+            if skip is None or not skip(family, link_index):
+                entries.extend(_entry(reply) for reply in of_link)
+        return entries
 
     def route(self, address: str, source: str | None = None) -> Egress | None:
         """Return the path of this node's packets to an address, or None if there is none. Raises OSError."""
@@ -322,42 +351,21 @@ class Kernel:
         self.change([ipv4_change(index, {"promote_secondaries": 1})])
 
 
-_MACVLANS_REQUEST = request(
-    rtnl.RTM_GETLINK,
-    NLM_F_DUMP,
-    IFINFOMSG.pack(0, 0, 0, 0),
-    {
-        LinkAttribute.EXTENSIONS: RTEXT_FILTER_SKIP_STATS,
-        LinkAttribute.LINK_INFO: attribute(link_requests.INFO_KIND, b"macvlan\0"),
-    },
-)
-
-
 @functools.lru_cache(maxsize=4096)
 def ip_address(text: str) -> IpAddress:
     """Parse an IP address. The same few are parsed again and again, and each takes up to 10 µs."""
     return ipaddress.ip_address(text)
 
 
-def _link_request(name: str | int) -> bytes:
-    attributes: dict[int, bytes | int] = {LinkAttribute.EXTENSIONS: RTEXT_FILTER_SKIP_STATS}
-    if isinstance(name, str):
-        encoded = os.fsencode(name)
-        attributes[LinkAttribute.NAME if len(encoded) <= NAME_BYTES else LinkAttribute.ALTERNATIVE_NAME] = (
-            encoded + b"\0"
-        )
-    return request(rtnl.RTM_GETLINK, 0, IFINFOMSG.pack(0, name if isinstance(name, int) else 0, 0, 0), attributes)
-
-
-def _address(kind: int, flags: int, entry: KernelAddress, attributes: Mapping[int, bytes | int]) -> bytes:
-    ip = entry.ip
-    head = IFADDRMSG.pack(FAMILIES[ip.version], entry.prefix, 0, 0, entry.index)
-    return request(kind, flags, head, {_LOCAL_ADDRESS: ip.packed, _PEER_ADDRESS: ip.packed, **attributes})
+def _address_request(kind: int, flags: int, entry: KernelAddress, more: Sequence[tuple[str, object]] = ()) -> bytes:
+    fields = {"family": FAMILIES[entry.ip.version], "prefixlen": entry.prefix, "index": entry.index}
+    attributes = [("IFA_LOCAL", entry.address), ("IFA_ADDRESS", entry.address), *more]
+    return encode(ifaddrmsg(), kind, flags, fields, attributes)
 
 
 def removal(entry: KernelAddress) -> bytes:
     """Encode the request that removes an address."""
-    return _address(rtnl.RTM_DELADDR, 0, entry, {})
+    return _address_request(rtnl.RTM_DELADDR, 0, entry)
 
 
 def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
@@ -367,72 +375,71 @@ def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
 
 def _put(put: Put) -> bytes:
     entry = put.entry
-    attributes: dict[int, bytes | int] = {
-        _LIFETIMES: _CACHE_INFO.pack(0 if put.deprecated else put.life_s, put.life_s),
-        _ADDRESS_PROTOCOL: bytes([MARK]),
-    }
-    if put.broadcast is not None:
-        attributes[_BROADCAST] = socket.inet_aton(put.broadcast)
+    lifetimes_s = {"ifa_preferred": 0 if put.deprecated else put.life_s, "ifa_valid": put.life_s}
+    attributes = [("IFA_CACHEINFO", lifetimes_s), ("IFA_PROTO", MARK), ("IFA_BROADCAST", put.broadcast)]
     if entry.ip.version == 6:
         # No duplicate address detection (RFC 4862) between members: the protocol decides which of them has the address.
-        attributes[_ADDRESS_FLAGS] = IFA_F_NODAD | (IFA_F_NOPREFIXROUTE if entry.prefix == 128 else 0)
-    return _address(rtnl.RTM_NEWADDR, NLM_F_CREATE | (NLM_F_EXCL if put.new else NLM_F_REPLACE), entry, attributes)
-
-
-def link_names(message: bytes) -> list[str]:
-    """Return the name and the alternative names in a message about a link."""
-    attributes = dict(nested(message, HEADER.size + IFINFOMSG.size))
-    alternatives = (name for _, name in nested(attributes.get(LinkAttribute.PROPERTIES, b"")))
-    return [os.fsdecode(name.rstrip(b"\0")) for name in (attributes.get(LinkAttribute.NAME, b""), *alternatives)]
+        address_flags = IFA_F_NODAD
+        if entry.prefix == ipaddress.IPV6LENGTH:
+            address_flags |= IFA_F_NOPREFIXROUTE
+        attributes.append(("IFA_FLAGS", address_flags))
+    if_it_exists = NLM_F_EXCL if put.new else NLM_F_REPLACE
+    return _address_request(rtnl.RTM_NEWADDR, NLM_F_CREATE | if_it_exists, entry, attributes)
 
 
 def _link(reply: bytes) -> Link:
-    kind, index, flags, _ = IFINFOMSG.unpack_from(reply, HEADER.size)
-    attributes = dict(nested(reply, HEADER.size + IFINFOMSG.size))
-    driver = dict(nested(attributes.get(LinkAttribute.LINK_INFO, b"")))
-    families = dict(nested(attributes.get(LinkAttribute.FAMILIES, b"")))
-    settings = memoryview(dict(nested(families.get(socket.AF_INET, b""))).get(link_requests.INET_SETTINGS, b"")).cast(
-        "I"
-    )
-    ipv4 = {name: settings[position - 1] for name, position in IPV4_SETTINGS.items()} if settings else {}
-    is_macvlan = driver.get(link_requests.INFO_KIND) == b"macvlan\0"
-    return Link(
-        index=index,
-        name=os.fsdecode(attributes[LinkAttribute.NAME].rstrip(b"\0")),
-        mac=attributes.get(LinkAttribute.ADDRESS, b"") if kind in (ARPHRD_ETHER, ARPHRD_LOOPBACK) else b"",
-        type=kind,
-        up=flags & READY == READY,
-        promotes=bool(ipv4.get("promote_secondaries")),
-        in_vrf=driver.get(link_requests.INFO_SLAVE_KIND) == b"vrf\0",
-        uses_arp=not flags & IFF_NOARP,
-        details=LinkDetails(
-            enabled=bool(flags & IFF_UP),
-            lower=number(attributes.get(LinkAttribute.LINK)) if is_macvlan else 0,
-            master=number(attributes.get(LinkAttribute.MASTER)),
-            group=number(attributes.get(LinkAttribute.GROUP)),
-            mtu=number(attributes.get(LinkAttribute.MTU)),
-            alias=os.fsdecode(attributes.get(LinkAttribute.ALIAS, b"").rstrip(b"\0")),
-            ipv4=ipv4,
-            carrier_changes=number(attributes.get(LinkAttribute.CARRIER_CHANGES)),
-        ),
-    )
+    """Decode one interface."""
+    with link_messages.decoded_link(reply, (*_LINK_ATTRIBUTES, "IFLA_ADDRESS")) as message:
+        flags = message["flags"]
+        attributes = attributes_of(message, _LINK_ATTRIBUTES)
+
+        mac = ""
+        if message["ifi_type"] in (ARPHRD_ETHER, ARPHRD_LOOPBACK):  # pyroute2 takes any link address for six bytes
+            mac = message.get_attr("IFLA_ADDRESS", "")
+        driver = {}
+        if "IFLA_LINKINFO" in attributes:
+            driver = attributes_of(attributes["IFLA_LINKINFO"], ("IFLA_INFO_KIND", "IFLA_INFO_SLAVE_KIND"))
+        ipv4 = {}
+        if "IFLA_AF_SPEC" in attributes and (settings := attributes["IFLA_AF_SPEC"].get_attr("AF_INET")):
+            ipv4 = {name: settings[name] for name in IPV4_SETTINGS}
+
+        return Link(
+            index=message["index"],
+            name=os.fsdecode(attributes["IFLA_IFNAME"]),  # pyroute2 returns bytes if a text is not UTF-8
+            mac=packed(mac),
+            type=message["ifi_type"],
+            up=flags & READY == READY,
+            promotes=bool(ipv4.get("promote_secondaries")),
+            in_vrf=driver.get("IFLA_INFO_SLAVE_KIND") == "vrf",
+            uses_arp=not flags & IFF_NOARP,
+            details=LinkDetails(
+                enabled=bool(flags & IFF_UP),
+                lower=attributes.get("IFLA_LINK", 0) if driver.get("IFLA_INFO_KIND") == "macvlan" else 0,
+                master=attributes.get("IFLA_MASTER", 0),
+                group=attributes.get("IFLA_GROUP", 0),
+                mtu=attributes.get("IFLA_MTU", 0),
+                alias=os.fsdecode(attributes.get("IFLA_IFALIAS", "")),
+                ipv4=ipv4,
+                carrier_changes=attributes.get("IFLA_CARRIER_CHANGES", 0),
+            ),
+        )
 
 
-def _entry(reply: bytes) -> KernelAddress | None:
-    """Decode one address. Returns None if it is not an IP address."""
-    family, prefix, flags, _, index = IFADDRMSG.unpack_from(reply, HEADER.size)
-    if family not in (socket.AF_INET, socket.AF_INET6):
-        return None
-    attributes = dict(nested(reply, HEADER.size + IFADDRMSG.size))
-    address = attributes.get(_LOCAL_ADDRESS) or attributes[_PEER_ADDRESS]
-    return KernelAddress(
-        index=index,
-        address=socket.inet_ntop(family, address),
-        prefix=prefix,
-        marked=number(attributes.get(_ADDRESS_PROTOCOL)) == MARK,
-        left_s=_CACHE_INFO.unpack(attributes[_LIFETIMES])[1],
-        broadcast=socket.inet_ntoa(attributes[_BROADCAST]) if _BROADCAST in attributes else None,
-        deprecated=bool(flags & IFA_F_DEPRECATED),
-        has_subnet_route=prefix < 8 * len(address) and not number(attributes.get(_ADDRESS_FLAGS)) & IFA_F_NOPREFIXROUTE,
-        tentative=bool(flags & IFA_F_TENTATIVE),
-    )
+def _entry(reply: bytes) -> KernelAddress:
+    """Decode one IP address."""
+    with decoded(ifaddrmsg(), reply) as message:
+        attributes = attributes_of(message, _ADDRESS_ATTRIBUTES)
+        prefix = message["prefixlen"]
+        host_prefix = ipaddress.IPV4LENGTH if message["family"] == socket.AF_INET else ipaddress.IPV6LENGTH
+        return KernelAddress(
+            index=message["index"],
+            # On a point-to-point link, IFA_ADDRESS is the peer. IPv6 has IFA_LOCAL only there.
+            address=attributes.get("IFA_LOCAL") or attributes["IFA_ADDRESS"],
+            prefix=prefix,
+            marked=attributes.get("IFA_PROTO") == MARK,
+            left_s=attributes["IFA_CACHEINFO"]["ifa_valid"],
+            broadcast=attributes.get("IFA_BROADCAST"),
+            deprecated=bool(message["flags"] & IFA_F_DEPRECATED),
+            has_subnet_route=prefix < host_prefix and not attributes.get("IFA_FLAGS", 0) & IFA_F_NOPREFIXROUTE,
+            tentative=bool(message["flags"] & IFA_F_TENTATIVE),
+        )

@@ -67,4 +67,4 @@ def _connections(diag: NetlinkSocket, ips: Collection[IpAddress]) -> Iterator[tu
 
 
 def _request(kind: int, flags: int, family: int, socket_id: bytes) -> bytes:
-    return request(kind, flags, _REQUEST.pack(family, socket.IPPROTO_TCP, _STATE_BITS, socket_id), {})
+    return request(kind, flags, _REQUEST.pack(family, socket.IPPROTO_TCP, _STATE_BITS, socket_id))

@@ -25,7 +25,7 @@ from vyos_agent.core.effects import Objects
 from vyos_agent.core.events import Held
 from vyos_agent.daemon.kernel.addresses import address_diff, subnet_routes
 from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS, AddressDiff, Grant, KernelSnapshot, granted
-from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
+from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
 from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, ObjectErrors
@@ -398,7 +398,7 @@ class AddressWorker(threading.Thread):
         surplus = set(diff.surplus)
         routable = (address for address in diff.absent if address.scoped == address.ip)
         routes = {address: route for address in routable if (route := kernel.route(address.ip))}
-        existing = without_harmless_copies(kernel.addresses()) if any(route.local for route in routes.values()) else []
+        existing = kernel.addresses(skip=has_harmless_copies) if any(route.local for route in routes.values()) else []
         for address, route in routes.items():
             new = diff.absent[address]
             link = snapshot.links[address.interface or ""]

@@ -9,8 +9,6 @@ from __future__ import annotations
 
 import socket
 
-from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
-
 INTERFACE = "kube-ipvs0"
 """kube-proxy's dummy interface. The name cannot be configured."""
 _ARP_IGNORE = "/proc/sys/net/ipv4/conf/all/arp_ignore"
@@ -26,15 +24,17 @@ def is_its_interface(index: int) -> bool:
         return False
 
 
-def without_harmless_copies(entries: list[KernelAddress]) -> list[KernelAddress]:
-    """Return the addresses, except kube-proxy's copies for which this node does not reply on the LAN."""
+def has_harmless_copies(family: int, index: int) -> bool:
+    """Return whether an interface's addresses of one family are copies for which this node does not reply on the LAN.
+
+    This is a `skip` for `Kernel.addresses`. There is a copy for each Service, so there may be thousands.
+    """
     # Not by name: for a missing interface, the kernel would run modprobe, and all threads would wait for it.
-    index = next(filter(is_its_interface, {entry.index for entry in entries}), None)
-    if index is None:  # not in IPVS mode
-        return entries
+    if not is_its_interface(index):
+        return False
     try:
         with open(_ARP_IGNORE, encoding="ascii") as setting:
             strict = setting.read().strip() in _STRICT
     except OSError:
-        return entries
-    return [entry for entry in entries if entry.index != index or (entry.ip.version == 4 and not strict)]
+        return False
+    return strict or family == socket.AF_INET6

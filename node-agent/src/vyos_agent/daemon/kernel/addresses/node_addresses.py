@@ -13,7 +13,7 @@ import socket
 from collections.abc import Callable, Sequence
 
 from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
-from vyos_agent.daemon.kernel.addresses.kube_proxy import without_harmless_copies
+from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, place
 from vyos_api.agent.node_config import Address, is_link_local
@@ -124,7 +124,7 @@ class NodeAddresses:
 
     def _ask(self) -> tuple[KernelAddress, ...]:
         with contextlib.closing(self._open_kernel()) as kernel:
-            return tuple(entry for entry in without_harmless_copies(kernel.addresses()) if not entry.marked)
+            return tuple(entry for entry in kernel.addresses(skip=has_harmless_copies) if not entry.marked)
 
     def _interface(self, entry: KernelAddress) -> str | None:
         try:

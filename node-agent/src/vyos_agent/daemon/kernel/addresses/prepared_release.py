@@ -1,7 +1,11 @@
 """Prepare how the guardian releases one cluster's addresses if this process dies or hangs.
 
-The event loop prepares the frames, and the address worker reports which addresses and other objects the kernel may
-have.
+The guardian is a small process that watches the daemon. It encodes nothing, so its plan consists of finished netlink
+requests, frames for the other members, and calls that stop host services. Two threads contribute to the plan:
+
+* The address worker *covers* what the kernel may have, before it adds it. It also encodes the removal of each address,
+  route and rule, because hundreds of them would delay the event loop's heartbeats.
+* The event loop prepares the frames, and selects what the guardian removes and what it keeps.
 """
 
 from __future__ import annotations
@@ -12,7 +16,7 @@ from collections.abc import Collection, Iterable, Mapping, Set
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.daemon.kernel import rtnetlink
-from vyos_agent.daemon.kernel.links import link_requests
+from vyos_agent.daemon.kernel.links import link_messages
 from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
 from vyos_api.runtime.log_format import ClusterLogger
@@ -32,12 +36,16 @@ class PreparedRelease:
         self._at_begin = self._noticed = self.count
         self._lock = threading.Lock()
         # Protected by the lock:
-        self._entries: frozenset[KernelAddress] = frozenset()
+        self._address_removals: Mapping[KernelAddress, bytes] = {}
         self._kept: frozenset[tuple[str, int]] = frozenset()
         self._objects: Objects = {}
+        self._object_removals: Mapping[str, list[bytes]] = {}
+        """The requests that remove `_objects`, by group."""
         self._groups: Collection[str] = ()
         self._macvlans: Mapping[int, int] = {}
+        self._originals: Mapping[int, Mapping[str, int]] = {}
         self._restorations: Mapping[int, bytes] = {}
+        """The requests that restore `_originals`, by the index of the parent interface."""
         self._kept_uplinks: Set[int] = frozenset()
         self._requests: tuple[bytes, ...] = ()
         self._datagrams: tuple[PreparedDatagram, ...] = ()
@@ -78,7 +86,11 @@ class PreparedRelease:
         with self._lock:
             self._datagrams = tuple(datagrams)
             self._calls = calls
-            self._choose(self._entries, frozenset(kept), self._objects, groups)
+            kept = frozenset(kept)
+            if kept != self._kept or groups != self._groups:
+                self._kept = kept
+                self._groups = groups
+                self._select_requests()
             self._write()
 
     def keep_uplinks(self, indexes: Set[int]) -> None:
@@ -86,7 +98,7 @@ class PreparedRelease:
         with self._lock:
             if indexes != self._kept_uplinks:
                 self._kept_uplinks = indexes
-                self._encode()
+                self._select_requests()
 
     def cancel(self) -> None:
         """Let the guardian do nothing until `prepare` is called again."""
@@ -105,63 +117,70 @@ class PreparedRelease:
 
     def cover(self, entries: Collection[KernelAddress], *, more: bool = False) -> None:
         """Set the addresses that the kernel may have. With `more`, add `entries` to the known addresses instead."""
+        known = self._address_removals  # only this thread changes it
+        removals = dict(known) if more else {}
+        for entry in entries:
+            removals[entry] = known.get(entry) or rtnetlink.removal(entry)
+        if removals == known:
+            return
         with self._lock:
-            entries = self._entries.union(entries) if more else frozenset(entries)
-            if self._choose(entries, self._kept, self._objects, self._groups):
-                self._write()
+            self._address_removals = removals
+            self._select_requests()
+            self._write()
 
     def cover_objects(self, objects: Objects) -> None:
         """Set the routes and rules that the kernel may have."""
+        if objects == self._objects:
+            return
+        removals = {group: rtnetlink.object_removals(of_group) for group, of_group in objects.items()}
         with self._lock:
-            if self._choose(self._entries, self._kept, objects, self._groups):
-                self._write()
+            self._objects = objects
+            self._object_removals = removals
+            self._select_requests()
+            self._write()
 
-    def cover_macvlans(self, parents: Mapping[int, int], restorations: Mapping[int, bytes]) -> None:
+    def cover_macvlans(self, parents: Mapping[int, int], originals: Mapping[int, Mapping[str, int]]) -> None:
         """Set the macvlans that the kernel may have. `parents` maps the index of each to the index of its parent.
 
-        `restorations` has the request that restores a parent's sysctls, by index, unless another cluster needs them.
+        `originals` has the sysctls to restore on each parent, by index, unless another cluster has a macvlan there.
         """
+        if parents == self._macvlans and originals == self._originals:
+            return
+        restorations = {parent: link_messages.ipv4_change(parent, sysctls) for parent, sysctls in originals.items()}
         with self._lock:
-            if (parents, restorations) != (self._macvlans, self._restorations):
-                self._macvlans = parents
-                self._restorations = restorations
-                self._encode()
-                self._write()
+            self._macvlans = parents
+            self._originals = originals
+            self._restorations = restorations
+            self._select_requests()
+            self._write()
 
-    def _choose(
-        self,
-        entries: frozenset[KernelAddress],
-        kept: frozenset[tuple[str, int]],
-        objects: Objects,
-        groups: Collection[str],
-    ) -> bool:
-        """Store the arguments, and encode the removal requests again if they have changed. Returns True if so."""
-        if (entries, kept, objects, groups) == (self._entries, self._kept, self._objects, self._groups):
-            return False
-        self._entries = entries
-        self._kept = kept
-        self._objects = objects
-        self._groups = groups
-        self._encode()
-        return True
+    # -- with the lock held
 
-    def _encode(self) -> None:
-        # The macvlans without a kept address are set down, or deleted if there are more than DOWN_MAX.
-        used = {entry.index for entry in self._entries if entry.place in self._kept}.union(self._kept_uplinks)
-        down = unused = self._macvlans.keys() - used
-        restored: set[int] = set()
-        if len(unused) > link_requests.DOWN_MAX:
-            restored = self._restorations.keys() - {self._macvlans.get(index) for index in used}
-            # One macvlan remains on each other parent, because its alias stores the sysctls that a later run restores.
-            one_by_parent = {self._macvlans[index]: index for index in unused}
-            down = {index for parent, index in one_by_parent.items() if parent not in restored}
-        self._requests = (
-            *rtnetlink.object_removals(obj for group in self._groups for obj in self._objects.get(group, ())),
-            *(rtnetlink.removal(entry) for entry in self._entries if entry.place not in self._kept),
-            *(link_requests.up_or_down(index, up=False) for index in down),
-            *(link_requests.deletion(unused - down) if unused - down else ()),
-            *(self._restorations[parent] for parent in restored),
-        )
+    def _select_requests(self) -> None:
+        requests: list[bytes] = []
+        for group in self._groups:
+            requests += self._object_removals.get(group, ())
+        requests += (removal for entry, removal in self._address_removals.items() if entry.place not in self._kept)
+        requests += self._macvlan_requests()
+        self._requests = tuple(requests)
+
+    def _macvlan_requests(self) -> list[bytes]:
+        """Return the requests that set the macvlans without a kept address down, or delete them if that is faster."""
+        used = {entry.index for entry in self._address_removals if entry.place in self._kept}
+        used.update(self._kept_uplinks)
+        unused = self._macvlans.keys() - used
+        if len(unused) <= link_messages.DOWN_MAX:
+            return [link_messages.up_or_down(index, up=False) for index in unused]
+
+        restored = self._restorations.keys() - {self._macvlans.get(index) for index in used}
+        # One macvlan remains on each other parent, because its alias stores the sysctls that a later run restores.
+        one_by_parent = {self._macvlans[index]: index for index in unused}
+        remaining = {index for parent, index in one_by_parent.items() if parent not in restored}
+        requests = [link_messages.up_or_down(index, up=False) for index in remaining]
+        if deleted := unused - remaining:
+            requests += link_messages.deletion(deleted)
+        requests += (self._restorations[parent] for parent in restored)
+        return requests
 
     def _write(self) -> None:
         if self._number is None or not self._datagrams:

@@ -13,6 +13,7 @@ import contextlib
 import dataclasses
 import errno
 import logging
+import os
 import socket
 import struct
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -21,13 +22,13 @@ from typing import TypeVar
 from pyroute2.netlink import rtnl
 
 from vyos_agent.daemon.kernel.addresses import kube_proxy
-from vyos_agent.daemon.kernel.links.link_requests import INFO_KIND
+from vyos_agent.daemon.kernel.links.link_messages import ATTRIBUTE_TYPES, ATTRIBUTES_AT
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
-from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link, link_names
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
 from vyos_agent.daemon.process import realtime
 from vyos_agent.netlink import socket_buffers, socket_filter
-from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, attribute, split
+from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, attribute, nested, split
 
 logger = logging.getLogger(__name__)
 
@@ -56,7 +57,8 @@ RECEIVE_BUFFER = 1 << 20
 SETTLE_S = 0.02
 """A new link causes several events. Wait for all of them, then request its state once."""
 RETRY_S = 1.0
-_POD_KINDS = [attribute(INFO_KIND, kind) for kind in (b"veth\0", b"netkit\0")]
+_IFLA_INFO_KIND = 1
+_POD_KINDS = [attribute(_IFLA_INFO_KIND, kind) for kind in (b"veth\0", b"netkit\0")]
 """The kinds of pods' interfaces. A route may use any other, such as a tunnel, even if it has no address."""
 
 
@@ -246,7 +248,7 @@ class Links:
         for name in known:
             if (link := self._table.get(name)) is not None:
                 self._set(name, dataclasses.replace(link, up=up))
-        if stale := [*known, *self._wanted.intersection(link_names(message.data))]:
+        if stale := [*known, *self._wanted.intersection(_link_names(message.data))]:
             self._refresh_soon(stale)
         if stale or self._is_routed(index) or not any(kind in message.data for kind in _POD_KINDS):
             self._on_routing()
@@ -309,3 +311,12 @@ class Links:
         self._changed = {}
         if changed:
             self._on_links(changed)
+
+
+def _link_names(event: bytes) -> list[str]:
+    """Pick the name and the alternative names out of an event about a link. Most events are about pods' links."""
+    attributes = dict(nested(event, ATTRIBUTES_AT))
+    primary = attributes.get(ATTRIBUTE_TYPES["IFLA_IFNAME"], b"")
+    properties = attributes.get(ATTRIBUTE_TYPES["IFLA_PROP_LIST"], b"")
+    alternatives = [name for _, name in nested(properties)]
+    return [os.fsdecode(name.rstrip(b"\0")) for name in (primary, *alternatives)]

@@ -14,19 +14,14 @@ import functools
 import ipaddress
 import logging
 import re
-import struct
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from pyroute2.netlink import NLM_F_CREATE, NLM_F_EXCL, rtnl
-
 from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
-from vyos_agent.daemon.kernel.links import link_requests
-from vyos_agent.daemon.kernel.links.link_requests import IFINFOMSG, LinkAttribute
+from vyos_agent.daemon.kernel.links import link_messages
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
-from vyos_agent.netlink.netlink_socket import attribute, request
 from vyos_api.agent.node_config import VRRP_MACS, Address, Macvlan, is_link_local
 from vyos_api.runtime.log_format import ClusterLogger
 
@@ -43,8 +38,6 @@ OURS = ON_PARENT | {"rp_filter": LOOSE}
 ALL = "/proc/sys/net/ipv4/conf/all/{}"
 TOLERATED = {"arp_filter": 0, "arp_ignore": 1}
 """The highest values of net.ipv4.conf.all.* with which a macvlan still replies to the clients' ARP requests."""
-_BRIDGE_MODE = attribute(1, struct.pack("=I", 4))
-"""IFLA_MACVLAN_MODE. Private mode would hide the frames of a second owner from the parent interface."""
 
 _lock = threading.Lock()
 """Protects the sysctls of the parent interfaces, which all clusters and `sweep` change."""
@@ -137,12 +130,12 @@ class Macvlans:
         self._up = {link.index for link in self._links.values() if link.details.enabled}
         marks = {link.index: mark for link in self._links.values() if (mark := _mark(link))}
         shared = {mark.parent for link in existing if link.name not in self._links and (mark := _mark(link))}
-        restorations = {
-            mark.parent: link_requests.ipv4_change(mark.parent, mark.originals(of_all("rp_filter")))
+        originals = {
+            mark.parent: mark.originals(of_all("rp_filter"))
             for mark in set(marks.values())
             if mark.parent not in shared
         }
-        self._release.cover_macvlans({index: mark.parent for index, mark in marks.items()}, restorations)
+        self._release.cover_macvlans({index: mark.parent for index, mark in marks.items()}, originals)
         return devices
 
     def is_down(self, index: int) -> bool:
@@ -154,7 +147,7 @@ class Macvlans:
 
         One batch is much faster during a move: after each system call, this thread waits for the busy event loop.
         """
-        results = kernel.attempt([link_requests.up_or_down(index, up=True) for index in indexes])
+        results = kernel.attempt([link_messages.up_or_down(index, up=True) for index in indexes])
         errors = {index: error for index, error in zip(indexes, results, strict=True) if error}
         self._up.update(indexes - errors.keys())
         return errors
@@ -174,11 +167,11 @@ class Macvlans:
         of_uplinks = (self._links[macvlan.name].index for macvlan in uplinks if macvlan.name in self._links)
         unused = self._up and self._up.difference((entry.index for entry in addresses), of_uplinks)
         self._up = self._up - unused
-        if len(unused) > link_requests.DOWN_MAX and self._remove(kernel, unused):
+        if len(unused) > link_messages.DOWN_MAX and self._remove(kernel, unused):
             return
         for index in unused:
             with contextlib.suppress(OSError):  # the request fails only if the macvlan has been deleted
-                kernel.change([link_requests.up_or_down(index, up=False)])
+                kernel.change([link_messages.up_or_down(index, up=False)])
 
     def remove_unwanted(self, kernel: Kernel) -> None:
         """Delete the macvlans that are down and no longer wanted."""
@@ -240,7 +233,7 @@ class Macvlans:
             on_parent["rp_filter"] = LOOSE  # the route back uses the macvlan if the macvlan has the subnet
         changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
         if link.details.mtu != (mtu := parent.details.mtu):  # the kernel propagates only a lower MTU
-            changes.append(link_requests.change(link.index, {LinkAttribute.MTU: mtu}))
+            changes.append(link_messages.change(link.index, {"IFLA_MTU": mtu}))
         kernel.change(changes)
         return link
 
@@ -260,7 +253,7 @@ def _mark_updates(parents: Iterable[Link], existing: Iterable[Link]) -> list[byt
         for parent in parents
     }
     return [
-        link_requests.change(link.index, {LinkAttribute.ALIAS: updated.alias.encode()})
+        link_messages.change(link.index, {"IFLA_IFALIAS": updated.alias})
         for link in existing
         if (mark := _mark(link)) and (updated := mark._replace(**changed.get(mark.parent, {}))) != mark
     ]
@@ -271,24 +264,17 @@ def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Li
         raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
     first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
     mark = next((other for link in existing if (other := _mark(link)) and other.parent == parent.index), first)
-    name = wanted.name.encode() + b"\0"
-    attributes: dict[int, bytes | int | None] = {
-        LinkAttribute.NAME: name,
-        LinkAttribute.LINK: parent.index,
-        LinkAttribute.ADDRESS: rtnetlink.packed(wanted.mac),
-        LinkAttribute.GROUP: parent.details.group,
-        LinkAttribute.MASTER: parent.details.master if parent.in_vrf else None,
-        LinkAttribute.LINK_INFO: attribute(link_requests.INFO_KIND, b"macvlan\0")
-        + attribute(link_requests.INFO_DATA, _BRIDGE_MODE),
-    }
-    creation = request(rtnl.RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, IFINFOMSG.pack(0, 0, 0, 0), attributes)
-    marking = link_requests.change(0, {LinkAttribute.NAME: name, LinkAttribute.ALIAS: mark.alias.encode()})
+    vrf = parent.details.master if parent.in_vrf else None
+    creation = link_messages.macvlan_creation(
+        wanted.name, wanted.mac, parent=parent.index, group=parent.details.group, vrf=vrf
+    )
+    marking = link_messages.change(0, {"IFLA_IFNAME": wanted.name, "IFLA_IFALIAS": mark.alias})
     kernel.change([creation, marking])  # together, so that a killed daemon leaves no macvlan without its mark
     link = kernel.link(wanted.name)
     if link is None:
         raise OSError(errno.ENODEV, f"another program has removed {wanted.name}")
     with contextlib.suppress(OSError):  # the kernel has no IPv6
-        kernel.change([link_requests.no_link_local(link.index)])
+        kernel.change([link_messages.no_link_local(link.index)])
     return link
 
 
@@ -297,7 +283,7 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     if not links:
         return
     try:
-        kernel.change(link_requests.deletion(link.index for link in links))
+        kernel.change(link_messages.deletion(link.index for link in links))
     except OSError as error:
         if error.errno != errno.ENODEV:  # ENODEV means that one macvlan was already gone; the rest are deleted
             raise
@@ -318,4 +304,4 @@ def _of_all(name: str) -> int:
 def _changes(link: Link, wanted: Mapping[str, int]) -> list[bytes]:
     """Return a request only if sysctls differ, because every request causes an event that triggers `prepare` again."""
     differing = {name: value for name, value in wanted.items() if link.details.ipv4.get(name, value) != value}
-    return [link_requests.ipv4_change(link.index, differing)] if differing else []
+    return [link_messages.ipv4_change(link.index, differing)] if differing else []

@@ -1,4 +1,8 @@
-"""Ask the kernel which route an address takes, and notice when the routes of groups change."""
+"""Ask the kernel which route an address takes, and notice when the routes of groups change.
+
+The sync process uses this to find out where the hosts of a conntrack entry are. A standby asks for each host in the
+stream of entries, so `match` slices bytes like the rest of that stream. The daemon uses `routes.lookup` instead.
+"""
 
 from __future__ import annotations
 
@@ -8,14 +12,22 @@ import socket
 import struct
 from typing import NamedTuple
 
+from pyroute2.netlink import rtnl
+
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.routing.routes import EVENT_GROUPS, PROTOCOL_AT
 from vyos_agent.netlink import socket_filter
-from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, nested, number
 
-_FLAGS_REQUEST, _SIOCGIFFLAGS, _IFF_UP = struct.Struct("16sH22x"), 0x8913, 1
-"""struct ifreq, from netdevice(7)."""
+_LOOKUP_HEADS = {4: routes.lookup_request("0.0.0.0")[:-4], 16: routes.lookup_request("::")[:-16]}
+"""A lookup without the address at its end, by the length of that address."""
+_RTA_GATEWAY = 5
+_RTA_MULTIPATH = 9
+_FLAGS_REQUEST = struct.Struct("16sH22x")
+"""struct ifreq, from netdevice(7): the name and the flags of an interface."""
+_SIOCGIFFLAGS = 0x8913
+_IFF_UP = 1
 
 
 class RouteMatch(NamedTuple):
@@ -34,23 +46,31 @@ class RouteMatch(NamedTuple):
 def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
     """Look up the route to a packed address. A route with several next hops has neither interface nor next hop."""
     try:
-        route = routes.decode(netlink.get(routes.lookup_request(address)))
+        reply = netlink.get(_LOOKUP_HEADS[len(address)] + address)
     except OSError:  # the address is unreachable
         return RouteMatch()
     interface = ""
     next_hop = b""
-    if not route.multipath:
-        next_hop = routes.packed(route.via)
+    attributes = dict(nested(reply, routes.ATTRIBUTES_AT))
+    if _RTA_MULTIPATH not in attributes:
+        next_hop = attributes.get(_RTA_GATEWAY, b"")
         with contextlib.suppress(OSError):  # the interface is gone
-            interface = socket.if_indextoname(route.link_index or 0)
-    return RouteMatch(interface, next_hop, route.prefix > 0, route.is_local, route.protocol == PROTOCOL)
+            interface = socket.if_indextoname(number(attributes.get(routes.RTA_OIF)))
+    return RouteMatch(
+        interface,
+        next_hop,
+        specific=reply[routes.PREFIX_AT] > 0,
+        local=reply[routes.TYPE_AT] == rtnl.rt_type["local"],
+        of_group=reply[PROTOCOL_AT] == PROTOCOL,
+    )
 
 
 def is_up(interface: str) -> bool:
     """Return whether an interface exists, and is administratively up."""
     with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as sock:
         reply = fcntl.ioctl(sock, _SIOCGIFFLAGS, _FLAGS_REQUEST.pack(interface.encode(), 0))
-        return bool(_FLAGS_REQUEST.unpack(reply)[1] & _IFF_UP)
+        _, flags = _FLAGS_REQUEST.unpack(reply)
+        return bool(flags & _IFF_UP)
     return False
 
 

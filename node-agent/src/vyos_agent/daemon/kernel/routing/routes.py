@@ -6,33 +6,38 @@ import enum
 import errno
 import ipaddress
 import socket
-import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
-from pyroute2.netlink.rtnl.rtmsg import RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RTNH_F_ONLINK
+from pyroute2.netlink.rtnl.rtmsg import RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RTNH_F_ONLINK, rtmsg
 
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, PROTOCOL
-from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, nested, number, request
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, attributes_of, decoded, encode, nested, number
 from vyos_agent.netlink.socket_filter import JEQ, JNE, LD_B, LD_H
 from vyos_api.agent.node_config import IPV6_METRIC, MAIN_TABLE, Route
 
-_KIND_AT, _PREFIX_AT, PROTOCOL_AT, _TYPE_AT = 4, 17, 21, 23
-"""The positions of nlmsg_type, rtm_dst_len, rtm_protocol and rtm_type in a message."""
-_ADDED, _REMOVED = (((LD_H, _KIND_AT), (JEQ, socket.htons(kind))) for kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE))
-_NEITHER_DEFAULT_NOR_OURS = ((LD_B, _PREFIX_AT), (JNE, 0), (LD_B, PROTOCOL_AT), (JNE, PROTOCOL))
+# The positions of nlmsg_type and of the fields of struct rtmsg, for code that must not decode each message.
+_KIND_AT = 4
+_FAMILY_AT = 16
+PREFIX_AT = 17
+PROTOCOL_AT = 21
+TYPE_AT = 23
+ATTRIBUTES_AT = 28
+RTA_OIF = 4
+"""The attribute with the outgoing interface (linux/rtnetlink.h)."""
+
+_ADDED = ((LD_H, _KIND_AT), (JEQ, socket.htons(rtnl.RTM_NEWROUTE)))
+_REMOVED = ((LD_H, _KIND_AT), (JEQ, socket.htons(rtnl.RTM_DELROUTE)))
+_NEITHER_DEFAULT_NOR_OURS = ((LD_B, PREFIX_AT), (JNE, 0), (LD_B, PROTOCOL_AT), (JNE, PROTOCOL))
 _KERNEL = rtnl.rt_proto["kernel"]
 _UNICAST = rtnl.rt_type["unicast"]
 _LOCAL = rtnl.rt_type["local"]
-_RTMSG = struct.Struct("=BBBxxBBBI")
-"""struct rtmsg: family, the prefix lengths of destination and source, protocol, scope, type, flags."""
-_TO, _FROM, _INTERFACE, _VIA, _METRIC, _SOURCE, _NEXT_HOPS, _TABLE = 1, 2, 4, 5, 6, 7, 9, 15
-"""RTA_* in linux/rtnetlink.h."""
-_NEXT_HOP = struct.Struct("=HxxI")
-"""struct rtnexthop: length, interface index."""
-RTM_F_LOOKUP_TABLE, RTM_F_FIB_MATCH = 0x1000, 0x2000
-"""With these flags, a lookup returns the matching route and its table (linux/rtnetlink.h)."""
+_ATTRIBUTES = ("RTA_DST", "RTA_TABLE", "RTA_PRIORITY", "RTA_GATEWAY", "RTA_OIF", "RTA_MULTIPATH")
+RTM_F_LOOKUP_TABLE = 0x1000
+"""With this flag, an IPv4 lookup names the table of the route (linux/rtnetlink.h)."""
+RTM_F_FIB_MATCH = 0x2000
+"""With this flag, a lookup returns the matching route, and not the path of one packet."""
 NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
 """The errors of a lookup that finds no route, or an unreachable, prohibit or blackhole route."""
 _ANY_IPV6_HOST = "3fff::1"
@@ -44,7 +49,7 @@ IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...] = (
     (*_ADDED, *_NEITHER_DEFAULT_NOR_OURS),
     (*_REMOVED, *_NEITHER_DEFAULT_NOR_OURS, (JNE, _KERNEL)),
     # Of the kernel's own routes, only those to subnets are restored.
-    (*_REMOVED, (LD_B, PROTOCOL_AT), (JEQ, _KERNEL), (LD_B, _TYPE_AT), (JNE, _UNICAST)),
+    (*_REMOVED, (LD_B, PROTOCOL_AT), (JEQ, _KERNEL), (LD_B, TYPE_AT), (JNE, _UNICAST)),
 )
 
 
@@ -96,7 +101,7 @@ def removal(route: Route) -> bytes:
 
     Without the next hop, the request would also remove next hops that other programs have added to an IPv6 route.
     """
-    return _request(rtnl.RTM_DELROUTE, 0, route, {_VIA: packed(route.via)}, scope=RT_SCOPE_NOWHERE)
+    return _request(rtnl.RTM_DELROUTE, 0, route, {"scope": RT_SCOPE_NOWHERE}, [("RTA_GATEWAY", route.via)])
 
 
 def subnet_addition(subnet: str, index: int, address: str) -> bytes:
@@ -106,8 +111,14 @@ def subnet_addition(subnet: str, index: int, address: str) -> bytes:
 
 
 def subnet_interface(event: bytes) -> int | None:
-    """Return the interface's index if an event is about one of the kernel's own routes."""
-    return decode(event).link_index if event[PROTOCOL_AT] == _KERNEL else None
+    """Return the interface's index if an event is about one of the kernel's own routes.
+
+    The event is not decoded, because the event loop gets one for each pod that ends.
+    """
+    if event[PROTOCOL_AT] != _KERNEL:
+        return None
+    attributes = dict(nested(event, ATTRIBUTES_AT))
+    return number(attributes.get(RTA_OIF)) or None
 
 
 def state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
@@ -166,26 +177,28 @@ def _is_foreign(installed: InstalledRoute, route: Route) -> bool:
 def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
     """Return the route that this node's packets to an address match; None if they are dropped. Raises OSError."""
     try:
-        return decode(netlink.get(lookup_request(packed(address))))
+        return decode(netlink.get(lookup_request(address)))
     except OSError as error:
         if error.errno in NO_ROUTE:
             return None
         raise
 
 
-def lookup_request(address: bytes) -> bytes:
-    """Encode a lookup of the route to a packed address, like `ip route get fibmatch`."""
-    family, flags = (socket.AF_INET, RTM_F_LOOKUP_TABLE) if len(address) == 4 else (socket.AF_INET6, 0)
-    head = _RTMSG.pack(family, 8 * len(address), 0, 0, 0, 0, flags | RTM_F_FIB_MATCH)
-    return request(rtnl.RTM_GETROUTE, 0, head, {_TO: address})
+def lookup_request(address: str) -> bytes:
+    """Encode a lookup of the route to an address, like `ip route get fibmatch`."""
+    family = _family(address)
+    flags = RTM_F_FIB_MATCH
+    if family == socket.AF_INET:
+        flags |= RTM_F_LOOKUP_TABLE
+    fields = {"family": family, "dst_len": _bits(address), "flags": flags}
+    return encode(rtmsg(), rtnl.RTM_GETROUTE, 0, fields, [("RTA_DST", address)])
 
 
 def path_request(address: str, source: str | None, index: int | None = None) -> bytes:
     """Encode a lookup of the path to an address, like `ip route get`."""
-    destination = packed(address)
-    origin = packed(source)
-    head = _RTMSG.pack(_family(address), 8 * len(destination), 8 * len(origin), 0, 0, 0, 0)
-    return request(rtnl.RTM_GETROUTE, 0, head, {_TO: destination, _FROM: origin or None, _INTERFACE: index})
+    fields = {"family": _family(address), "dst_len": _bits(address), "src_len": _bits(source)}
+    attributes = [("RTA_DST", address), ("RTA_SRC", source or None), ("RTA_OIF", index)]
+    return encode(rtmsg(), rtnl.RTM_GETROUTE, 0, fields, attributes)
 
 
 def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
@@ -197,7 +210,7 @@ def is_taken(netlink: NetlinkSocket, route: Route) -> bool:
     if ":" in route.to:
         used = _used_ipv6(netlink, route)
         return used is not None and _is_foreign(used, route) and used.metric == route.metric
-    return _exists(netlink, _request(rtnl.RTM_NEWROUTE, NLM_F_EXCL, route, {}, kind=rtnl.rt_type["blackhole"]))
+    return _exists(netlink, _request(rtnl.RTM_NEWROUTE, NLM_F_EXCL, route, {"type": rtnl.rt_type["blackhole"]}))
 
 
 def listed(netlink: NetlinkSocket) -> Iterator[Route]:
@@ -207,38 +220,42 @@ def listed(netlink: NetlinkSocket) -> Iterator[Route]:
 
 def _ours(netlink: NetlinkSocket, family: int, like: Route | None = None) -> Iterator[InstalledRoute]:
     """Yield our routes, limited to the key of `like` if it is given. The kernel scans all routes to find them."""
-    head = _RTMSG.pack(family, 0, 0, PROTOCOL, 0, 0, 0)
+    fields = {"family": family, "proto": PROTOCOL}
+    table = like.table if like else None
     try:
-        replies = netlink.dump(request(rtnl.RTM_GETROUTE, NLM_F_DUMP, head, {_TABLE: like.table if like else None}))
+        replies = netlink.dump(encode(rtmsg(), rtnl.RTM_GETROUTE, NLM_F_DUMP, fields, [("RTA_TABLE", table)]))
     except FileNotFoundError:  # there is no such table
         return
-    for installed in (
-        decode(reply) for reply in replies if (reply[HEADER.size], reply[PROTOCOL_AT]) == (family, PROTOCOL)
-    ):
+    for reply in replies:
+        if reply[_FAMILY_AT] != family or reply[PROTOCOL_AT] != PROTOCOL:
+            continue
+        installed = decode(reply)
         if like is None or (installed.leads_to(like) and installed.metric == like.metric):
             yield installed
 
 
 def decode(reply: bytes) -> InstalledRoute:
     """Decode the kernel's message about a route."""
-    family, prefix, _, protocol, _, kind, _ = _RTMSG.unpack_from(reply, HEADER.size)
-    attributes = dict(nested(reply, HEADER.size + _RTMSG.size))
-    via = attributes.get(_VIA)
-    index = number(attributes.get(_INTERFACE))
-    if next_hops := attributes.get(_NEXT_HOPS):
-        length, index = _NEXT_HOP.unpack_from(next_hops)
-        via = dict(nested(next_hops[:length], _NEXT_HOP.size)).get(_VIA)
-    return InstalledRoute(
-        destination=attributes.get(_TO) or bytes(4 if family == socket.AF_INET else 16),
-        prefix=prefix,
-        table=number(attributes.get(_TABLE)),
-        metric=number(attributes.get(_METRIC)),
-        via=socket.inet_ntop(family, via) if via else None,
-        protocol=protocol,
-        is_local=kind == _LOCAL,
-        link_index=index or None,
-        multipath=bool(next_hops),
-    )
+    with decoded(rtmsg(), reply) as message:
+        attributes = attributes_of(message, _ATTRIBUTES)
+        via = attributes.get("RTA_GATEWAY")
+        index = attributes.get("RTA_OIF")
+        next_hops = attributes.get("RTA_MULTIPATH")
+        if next_hops:
+            via = next_hops[0].get_attr("RTA_GATEWAY")
+            index = next_hops[0]["oif"]
+        default = "0.0.0.0" if message["family"] == socket.AF_INET else "::"
+        return InstalledRoute(
+            destination=packed(attributes.get("RTA_DST", default)),
+            prefix=message["dst_len"],
+            table=attributes.get("RTA_TABLE", 0),
+            metric=attributes.get("RTA_PRIORITY", 0),
+            via=via,
+            protocol=message["proto"],
+            is_local=message["type"] == _LOCAL,
+            link_index=index or None,
+            multipath=bool(next_hops),
+        )
 
 
 def _exists(netlink: NetlinkSocket, addition: bytes) -> bool:
@@ -255,33 +272,31 @@ def may_divert(route: Route, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) 
 
 
 def _new_route(route: Route, index: int | None, flags: int, protocol: int = PROTOCOL) -> bytes:
-    return _request(
-        rtnl.RTM_NEWROUTE,
-        flags,
-        route,
-        {_VIA: packed(route.via), _INTERFACE: index, _SOURCE: packed(route.source)},
-        protocol=protocol,
-        scope=RT_SCOPE_LINK if route.type == "unicast" and route.via is None else 0,
-        kind=rtnl.rt_type[route.type],
-        on_link=route.on_link,
-    )
+    fields = {"proto": protocol, "type": rtnl.rt_type[route.type]}
+    if route.type == "unicast" and route.via is None:
+        fields["scope"] = RT_SCOPE_LINK
+    if route.on_link:
+        fields["flags"] = RTNH_F_ONLINK
+    attributes = [("RTA_GATEWAY", route.via), ("RTA_OIF", index), ("RTA_PREFSRC", route.source)]
+    return _request(rtnl.RTM_NEWROUTE, flags, route, fields, attributes)
 
 
 def _request(
-    operation: int,
+    kind: int,
     flags: int,
     route: Route,
-    more: Mapping[int, bytes | int | None],
-    *,
-    protocol: int = PROTOCOL,
-    scope: int = 0,
-    kind: int = 0,
-    on_link: bool = False,
+    more_fields: Mapping[str, int],
+    more_attributes: Sequence[tuple[str, object]] = (),
 ) -> bytes:
-    destination, prefix = _destination(route)
-    head = _RTMSG.pack(_family(route.to), prefix, 0, protocol, scope, kind, RTNH_F_ONLINK * on_link)
-    attributes = {_TO: destination, _TABLE: route.table, _METRIC: route.metric, **more}
-    return request(operation, flags, head, {name: value for name, value in attributes.items() if value})
+    """Encode a request with the key of a route. Attributes that are 0 or None are left to the kernel's defaults."""
+    address, _, prefix = route.to.partition("/")
+    fields = {"family": _family(address), "dst_len": int(prefix or _bits(address)), "proto": PROTOCOL, **more_fields}
+    attributes = [("RTA_DST", address), ("RTA_TABLE", route.table), ("RTA_PRIORITY", route.metric), *more_attributes]
+    return encode(rtmsg(), kind, flags, fields, [(name, value) for name, value in attributes if value])
+
+
+def _bits(address: str | None) -> int:
+    return 8 * len(packed(address))
 
 
 def _destination(route: Route) -> tuple[bytes, int]:
