@@ -1,11 +1,35 @@
 """Add, renew and remove the shared addresses that the core holds, in one worker thread for all clusters.
 
-Netlink calls may wait for locks that other processes hold, so they must not run in the event loop. The newest Hold of a
-cluster replaces the previous one, and includes renewals that were not yet written. The core (`gate`) must permit each
-addition and renewal before the call, and again after a slow call. `check` restores addresses that the kernel or another
-program removed, with no more than the rest of their lifetime. Routes and rules are added after the addresses and before
-the result, so a group is announced only with them. A macvlan is set up before its addresses are added, and down before
-the result that they are gone. Whatever clients do not wait for follows the result.
+The problem. A netlink call may wait for a lock that another process holds, so it must not run in the event loop, which
+sends the heartbeats. But while a call waits, the core may want other addresses, or lose the right to hold any.
+
+The idea. There is no queue of commands. The event loop writes what it wants into the cluster's `AddressScope`, where
+the newest `hold` replaces the previous one. The thread copies that, makes one *pass* over the kernel, and sends the
+result (`Held`) back. Each address has a lifetime, so the kernel removes it unless the core keeps granting a new one.
+Three rules make the delay safe:
+
+1. The scope's `gate` must permit each addition and renewal before the call, and again after a slow call
+   (docs/protocol.md [LEASE-5], [LEASE-6]).
+2. The guardian, which releases the addresses if this process dies, learns of an address before the kernel does.
+3. A result is delivered only if the core still wants the same addresses, which is what the `revision` shows.
+
+A timeline, with the addresses A and B:
+
+    event loop                          thread
+    hold({A}): revision 1               RECONCILE: reads the kernel, and waits for the kernel's lock
+    hold({A, B}): revision 2            adds A, and sends the result of revision 1
+    discards that result                RECONCILE: adds B, and sends the result of revision 2
+    on_result: A and B were added
+    hold({A, B}) with new lifetimes     RENEW: writes the lifetimes, reads nothing, and sends no result
+    check(): somebody has removed A     RECONCILE: adds A with the rest of its lifetime
+    on_result: A was added
+
+The order within a pass matters, because the core announces or releases a group when it gets the result. Routes and
+rules are added after the addresses and before the result. A macvlan is set up before its addresses are added, and down
+before the result that they are gone. Whatever clients do not wait for follows the result.
+
+An `Address` is what the configuration says. An *entry* (`KernelAddress`) is the *form* that it has in the kernel: with
+an interface index, a prefix and a broadcast address. An edit can change the form. *Objects* are routes and rules.
 """
 
 from __future__ import annotations
@@ -13,6 +37,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import enum
 import functools
 import logging
 import queue
@@ -46,8 +71,17 @@ adopted, because the core decides 0.4 s before the lifetime ends ([ADOPT-3])."""
 _NONE: Mapping[Any, Any] = types.MappingProxyType({})
 
 
+class _Pass(enum.Enum):
+    """What the thread must do for a cluster."""
+
+    RENEW = enum.auto()
+    """The kernel is known to have exactly what is wanted. Only write the new lifetimes."""
+    RECONCILE = enum.auto()
+    """Something has changed or failed. Read the kernel, remove and add the difference, and send a result."""
+
+
 class AddressScope:
-    """The addresses of one cluster."""
+    """The addresses of one cluster: the state that the event loop and the thread share, and what each remembers."""
 
     def __init__(
         self,
@@ -59,37 +93,50 @@ class AddressScope:
     ) -> None:
         self.log = ClusterLogger(logger, name)
         self.gate = gate
+        """Returns whether this node may hold addresses at a time in ms. The thread calls it."""
         self.on_result = on_result
         self.release = release
         """The guardian's release plan, which always covers all addresses that the kernel may have."""
+
         # Protected by the worker's lock:
         self.named = named
+        """All configured addresses, wanted or not. A killed daemon may have left any of them in the kernel."""
         self.named_macvlans: frozenset[Macvlan] = frozenset()
         self.named_objects: tuple[KernelObject, ...] = ()
         self.wanted: Mapping[Address, Grant] | None = None
+        """None leaves the kernel alone: before the first `hold`, and after `close(keep=True)`."""
         self.wanted_objects: Objects = {}
         self.uplinks: Mapping[Macvlan, bool] = {}
+        """The argument of `hold_uplinks`."""
         self.protected: frozenset[MemberPath] = frozenset()
         """The paths to the other members, which no route or rule may divert."""
         self.revision = 0
         """Increases when the wanted addresses change. Results for an older revision are not delivered."""
         self.verify = True
-        """Whether the cached addresses may be stale, and must be read from the kernel before the next change."""
+        """Whether `placed` may be wrong without a new revision, as after another program has removed an address."""
         self.closed = False
+        """Whether the cluster is gone. A pass that is under way must not deliver its result."""
         self.indexes: frozenset[int] = frozenset()
         """Interfaces that have the cluster's addresses."""
+
         # Used by the event loop only:
         self.reported: Held | None = None
-        self.first = True
+        """The last result that was delivered for this revision. The same result is not delivered twice."""
+        self.awaits_first_result = True
+        """Whether no result has been delivered yet. The core adopts a previous run's addresses from the first one."""
         self.unreported: frozenset[Address] = frozenset()
-        """The added addresses from results that were discarded as outdated. The next result includes them."""
+        """The added addresses from results that were discarded as outdated. The next result includes them.
+        Otherwise, the core would not learn that they had been missing."""
+
         # Used by the worker thread only:
         self.objects = GroupObjects(name, release)
         self.macvlans = Macvlans(name, release)
         self.placed: dict[Address, KernelAddress] = {}
+        """The wanted addresses that the kernel has."""
         self.own: set[KernelAddress] = set()
+        """`placed` and `leftovers` of the last result. Kernels before 5.18 do not store the mark on our addresses."""
         self.host_only: set[Address] = set()
-        """The wanted IPv4 addresses that have had a host prefix."""
+        """The wanted IPv4 addresses that have had a host prefix. See `address_diff.place`."""
         self.added: set[Address] = set()
         """The addresses that were added since the last result."""
         self.leftovers: set[KernelAddress] = set()
@@ -97,6 +144,12 @@ class AddressScope:
         previous forms (prefix, broadcast or interface), which are kept until the new form is added."""
         self.applied: int | None = None
         """The latest revision for which the kernel had exactly the wanted addresses, or None after a failure."""
+
+    def next_pass(self) -> _Pass:
+        """Return what the thread must do. The thread calls this with the worker's lock."""
+        if self.applied == self.revision and not self.verify:
+            return _Pass.RENEW
+        return _Pass.RECONCILE
 
 
 class AddressWorker(threading.Thread):
@@ -119,6 +172,7 @@ class AddressWorker(threading.Thread):
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._scopes: list[AddressScope] = []
         self._dirty: dict[AddressScope, None] = {}
+        """The clusters that wait for a pass, as an ordered set."""
         self._stopping = False
         self.port = 0
         """The port ID in netlink events that this thread caused."""
@@ -139,21 +193,26 @@ class AddressWorker(threading.Thread):
     ) -> None:
         """Set the configured addresses, macvlans, routes and rules, so that leftovers of a killed daemon are found."""
         with self._lock:
-            more = not named <= scope.named or (macvlans, objects) != (scope.named_macvlans, scope.named_objects)
+            has_new_addresses = not named <= scope.named
+            needs_pass = has_new_addresses or macvlans != scope.named_macvlans or objects != scope.named_objects
             scope.named = named
             scope.named_macvlans = macvlans
             scope.named_objects = objects
             scope.verify = True
-            if more:
+            if needs_pass:
                 self._wake(scope)
 
     def hold(
         self, scope: AddressScope, lifetimes_ms: Mapping[Address, int], at_ms: int, objects: Objects = _NONE
     ) -> None:
-        """Set the wanted addresses, routes and rules. `scope.on_result` is called if the result changes."""
+        """Set the wanted addresses, routes and rules. `scope.on_result` is called if the result changes.
+
+        The lifetimes count from `at_ms`. With a lifetime of 0, an address keeps its previous grant, if it has one.
+        """
         with self._lock:
             old = scope.wanted or {}
             same = old.keys() == lifetimes_ms.keys()
+            # An address whose form was edited inherits the grant of its previous form.
             forms = {} if same else {address.scoped: grant for address, grant in old.items()}
             wanted = {
                 address: granted(old.get(address) or forms.get(address.scoped), life_ms, at_ms)
@@ -203,7 +262,8 @@ class AddressWorker(threading.Thread):
         """Remove the cluster, and all its addresses unless `keep`. `on_result` is no longer called."""
         with self._lock:
             self._scopes.remove(scope)
-            scope.closed = scope.verify = True
+            scope.closed = True
+            scope.verify = True
             scope.named_macvlans = frozenset()
             scope.uplinks = {}
             scope.wanted = None if keep else {}
@@ -252,7 +312,10 @@ class AddressWorker(threading.Thread):
     def _undo_if_late(
         self, kernel: Kernel, scope: AddressScope, puts: Iterable[Put], at_ms: int, releases: int
     ) -> bool:
-        """Remove the addresses just written if the lease expired during the call. Returns True if they are removed."""
+        """Remove the addresses just written if the lease expired during the call. Returns True if they are removed.
+
+        `at_ms` and `releases` are the time and the guardian's count of releases from before the call.
+        """
         after_ms = self._clock()
         late = after_ms - at_ms > SLIP_MS or scope.release.count != releases
         if not late or scope.gate(after_ms):
@@ -262,25 +325,26 @@ class AddressWorker(threading.Thread):
         return True
 
     def _serve(self, kernel: Kernel) -> None:
+        """Make one pass for the cluster that has waited longest."""
         with self._lock:
             scope = next(iter(self._dirty))
             del self._dirty[scope]
             wanted = scope.wanted
             named = scope.named
             revision = scope.revision
-            verify = scope.verify
+            this_pass = scope.next_pass()
             objects = scope.wanted_objects
             uplinks = scope.uplinks
             protected = scope.protected
             scope.verify = False
         if wanted is None:
             return
-        renews = scope.applied == revision and not verify
-        if not renews:
+
+        if this_pass is _Pass.RECONCILE:
             scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
         snapshot = None
         try:
-            if renews:
+            if this_pass is _Pass.RENEW:
                 failed = self._write(kernel, scope, wanted)
             else:
                 snapshot = self._read(kernel, scope, wanted, named)
@@ -289,36 +353,56 @@ class AddressWorker(threading.Thread):
             scope.log.error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._verify_next(scope)
+
         scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers), uplinks)
         if uplinks and scope.gate(self._clock()):
-            scope.macvlans.set_uplinks_up(kernel, filter(uplinks.get, uplinks))
-        errors = None if renews else self._add_objects(kernel, scope, wanted, objects, protected)
-        complete = not failed and len(scope.placed) == len(wanted) and (renews or errors is not None)
+            scope.macvlans.set_uplinks_up(kernel, [macvlan for macvlan, up in uplinks.items() if up])
+
+        complete = not failed and len(scope.placed) == len(wanted)
+        object_errors = None
+        if this_pass is _Pass.RECONCILE:
+            object_errors = self._add_objects(kernel, scope, wanted, objects, protected)
+            if object_errors is None:  # the next pass must add them
+                complete = False
         scope.applied = revision if complete else None
-        if renews and complete:
+        if this_pass is _Pass.RENEW and complete:
             return  # the last result is still true
+
+        self._record_entries(scope)
         # An address without a lifetime was only looked up, so its absence is no failure.
         failed = {address: text for address, text in failed.items() if wanted[address].life_ms}
+        held = self._take_result(kernel, scope, failed, object_errors or {})
+        self._call_in_loop(self._deliver, scope, revision, held)
+
+        # Clients do not wait for the rest.
+        if snapshot is not None:
+            restored = self._restore_subnet_routes(kernel, scope, wanted, snapshot)
+            if restored and any(held.refused.values()):  # the next hop of a rejected route may be reachable now
+                object_errors = self._add_objects(kernel, scope, wanted, objects, protected)
+                held = dataclasses.replace(held, refused=object_errors or {}, added=frozenset())
+                self._call_in_loop(self._deliver, scope, revision, held)
+        scope.macvlans.remove_unwanted(kernel)
+
+    def _record_entries(self, scope: AddressScope) -> None:
+        """Record which entries the kernel has now: for the next pass, for the guardian, and for `check`."""
         scope.own = {dataclasses.replace(entry, marked=True) for entry in (*scope.placed.values(), *scope.leftovers)}
         scope.release.cover(scope.own)
         with self._lock:
             scope.indexes = frozenset(entry.index for entry in scope.placed.values())
+
+    def _take_result(
+        self, kernel: Kernel, scope: AddressScope, failed: Mapping[Address, str], object_errors: ObjectErrors
+    ) -> Held:
+        """Return the result of a pass, and empty `scope.added`."""
         left_ms = {
-            address: max(LAST_SECOND_MS, (entry.left_s - 1) * 1000)
+            address: max(LAST_SECOND_MS, (entry.left_s - 1) * 1000)  # the kernel rounds up
             for address, entry in scope.placed.items()
             if entry.marked and entry.left_s
         }
         added = frozenset(scope.added)
         scope.added = set()
         conflicts = scope.objects.conflicts(kernel, scope.named_objects)
-        held = Held(frozenset(scope.placed), failed, left_ms, added, errors or {}, scope.macvlans.errors, conflicts)
-        self._call_in_loop(self._deliver, scope, revision, held)
-        if snapshot and self._restore_subnet_routes(kernel, scope, wanted, snapshot) and any(held.refused.values()):
-            errors = self._add_objects(kernel, scope, wanted, objects, protected)
-            self._call_in_loop(
-                self._deliver, scope, revision, dataclasses.replace(held, refused=errors or {}, added=frozenset())
-            )
-        scope.macvlans.remove_unwanted(kernel)
+        return Held(frozenset(scope.placed), failed, left_ms, added, object_errors, scope.macvlans.errors, conflicts)
 
     def _restore_subnet_routes(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], snapshot: KernelSnapshot
@@ -330,7 +414,10 @@ class AddressWorker(threading.Thread):
                 if subnet_routes.restore(kernel, primary):
                     scope.log.warning("restored the missing route to the subnet %s", primary.network)
             # The renewal of an IPv6 address adds its route again.
-            if renewed := {a for a, entry in scope.placed.items() if entry.ip.version == 6 and entry in primaries}:
+            renewed = {
+                address for address, entry in scope.placed.items() if entry.ip.version == 6 and entry in primaries
+            }
+            if renewed:
                 self._write(kernel, scope, wanted, outdated=renewed)
         except OSError as error:
             scope.log.error("cannot check the routes to the subnets: %s", error.strerror)
@@ -348,7 +435,8 @@ class AddressWorker(threading.Thread):
         """Add the routes and rules. Returns their errors, or None if they must wait for the addresses or the lease."""
         if not objects:
             return {}
-        if not (any(wanted[address].life_ms for address in scope.placed.keys() & wanted) and scope.gate(self._clock())):
+        has_granted_address = any(wanted[address].life_ms for address in scope.placed.keys() & wanted)
+        if not has_granted_address or not scope.gate(self._clock()):
             return None
         try:
             return scope.objects.add(kernel, objects, protected, scope.placed.values())
@@ -370,9 +458,17 @@ class AddressWorker(threading.Thread):
         self._reject_conflicts(kernel, scope, diff, snapshot)
         for index in diff.promote:
             self._promote(kernel, scope, diff, index)
-        replaced = {address: previous for address, previous in diff.replaced.items() if wanted[address].life_ms}
-        swept = [old for address, previous in diff.replaced.items() if address not in replaced for old in previous]
-        self._remove(kernel, scope, [*diff.surplus, *swept])
+
+        # A previous form stays until the new one is added. Without a lifetime, there will be no new one.
+        replaced = {}
+        unwanted = list(diff.surplus)
+        for address, previous in diff.replaced.items():
+            if wanted[address].life_ms:
+                replaced[address] = previous
+            else:
+                unwanted += previous
+        self._remove(kernel, scope, unwanted)
+
         scope.placed = dict(diff.present)
         scope.leftovers = {old for previous in replaced.values() for old in previous}
         down = {address for address, entry in diff.present.items() if scope.macvlans.is_down(entry.index)}
@@ -393,7 +489,11 @@ class AddressWorker(threading.Thread):
     def _reject_conflicts(
         self, kernel: Kernel, scope: AddressScope, diff: AddressDiff, snapshot: KernelSnapshot
     ) -> None:
-        """Move the absent addresses that conflict with another interface to `diff.failed`. Raises OSError."""
+        """Move the absent addresses that conflict with another interface to `diff.failed`. Raises OSError.
+
+        A node may have thousands of addresses, so the route to each new address decides which of them are read: all if
+        the route is local, and otherwise those of the interface that it leads to.
+        """
         entries_of = functools.cache(kernel.addresses)
         surplus = set(diff.surplus)
         routable = (address for address in diff.absent if address.scoped == address.ip)
@@ -414,6 +514,7 @@ class AddressWorker(threading.Thread):
                 del diff.absent[address]
 
     def _promote(self, kernel: Kernel, scope: AddressScope, diff: AddressDiff, index: int) -> None:
+        """Set promote_secondaries. Without it, removing our address could remove others in its subnet."""
         try:
             kernel.promote(index)
         except OSError as error:
@@ -446,26 +547,48 @@ class AddressWorker(threading.Thread):
                 wanted = scope.wanted
         at_ms = self._clock()
         releases = scope.release.count
-        added = []
         puts: dict[Address, Put] = {}
         for address, grant in wanted.items():
             new = address in absent
             entry = absent[address] if new else scope.placed.get(address)
             life_s = grant.seconds(at_ms)
-            if entry is not None and life_s and (grant.due or new or address in outdated):
+            if entry is None or not life_s:
+                continue
+            if grant.due or new or address in outdated:
                 puts[address] = address_diff.put(address, entry, life_s, new=new)
         if not puts or not scope.gate(at_ms):
             return {}
+
         scope.release.cover({put.entry for put in puts.values()}, more=True)
         failed = self._set_macvlans_up(kernel, scope, puts)
         puts = {address: put for address, put in puts.items() if address not in failed}
+
         successors = {old: put.entry for address, put in puts.items() for old in replaced.get(address, ())}
         previous = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
         stand_ins = self._make_room(kernel, scope, puts, blocking) if blocking else []
+        failed |= self._put(kernel, scope, puts)
+        if link_locals := scope.macvlans.link_locals(puts, wanted):
+            kernel.put(link_locals)
+        if previous:
+            self._remove(kernel, scope, [*(previous - blocking), *stand_ins])
+            scope.leftovers -= previous
+
+        if self._undo_if_late(kernel, scope, puts.values(), at_ms, releases):
+            scope.placed = {address: entry for address, entry in scope.placed.items() if address not in puts}
+        if failed or len(scope.placed) < len(wanted):
+            self._verify_next(scope)
+        self._written(scope, wanted, puts)
+        return failed
+
+    def _put(self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put]) -> dict[Address, str]:
+        """Send additions and renewals in one batch, and record what the kernel accepts. Returns its errors."""
+        failed = {}
+        added = []
         for (address, put), error in zip(puts.items(), kernel.put(list(puts.values())), strict=True):
             if error is not None:
-                if scope.placed.pop(address, None) is not None:
+                if address in scope.placed:  # after a rejected renewal, the address stays until it expires
+                    del scope.placed[address]
                     scope.leftovers.add(put.entry)
                 failed[address] = error.strerror or str(error)
                 continue
@@ -475,16 +598,6 @@ class AddressWorker(threading.Thread):
                 device = address.interface if address.macvlan in scope.macvlans.errors else address.device
                 added.append(f"added {address.ip}/{put.entry.prefix} to {device} for {put.life_s} s")
         scope.log.changes(added)
-        if link_locals := scope.macvlans.link_locals(puts, wanted):
-            kernel.put(link_locals)
-        if previous:
-            self._remove(kernel, scope, [*(previous - blocking), *stand_ins])
-            scope.leftovers -= previous
-        if self._undo_if_late(kernel, scope, puts.values(), at_ms, releases):
-            scope.placed = {address: entry for address, entry in scope.placed.items() if address not in puts}
-        if failed or len(scope.placed) < len(wanted):
-            self._verify_next(scope)
-        self._written(scope, wanted, puts)
         return failed
 
     def _set_macvlans_up(self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put]) -> dict[Address, str]:
@@ -524,6 +637,7 @@ class AddressWorker(threading.Thread):
             scope.verify = True
 
     def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], puts: Mapping[Address, Put]) -> None:
+        """Mark the grants of `puts` as written. A newer grant that has arrived during the call stays due."""
         with self._lock:
             if scope.wanted is not None:
                 scope.wanted = {
@@ -535,16 +649,19 @@ class AddressWorker(threading.Thread):
         with contextlib.suppress(RuntimeError):  # the event loop is closed
             self._loop.call_soon_threadsafe(callback, *args)
 
+    # -- back in the event loop
+
     def _deliver(self, scope: AddressScope, revision: int, held: Held) -> None:
+        """Pass a result to the core, unless it is outdated or says nothing new."""
         scope.unreported |= held.added
         if scope.closed or revision != scope.revision:
             return
         # Lifetimes that a previous run has left matter in the first result only.
-        left_ms = held.left_ms if scope.first else {}
+        left_ms = held.left_ms if scope.awaits_first_result else {}
         held = dataclasses.replace(held, left_ms=left_ms, added=scope.unreported & held.addresses)
         if held == scope.reported:
             return
-        scope.first = False
+        scope.awaits_first_result = False
         scope.unreported = frozenset()
         for address, text in held.failed.items():
             if scope.reported is None or scope.reported.failed.get(address) != text:
