@@ -32,8 +32,13 @@ HEADER = struct.Struct("=IHHII")
 ATTRIBUTE = struct.Struct("=HH")
 """struct nlattr: length, type."""
 _ERROR = struct.Struct("=16xi")
-_CAPPED, _HAS_EXPLANATION, _EXPLANATION = 0x100, 0x200, 1
-"""NLM_F_CAPPED, NLM_F_ACK_TLVS and NLMSGERR_ATTR_MSG (linux/netlink.h)."""
+"""The negative errno in NLMSG_ERROR and NLMSG_DONE, after the header."""
+_CAPPED = 0x100
+"""NLM_F_CAPPED (linux/netlink.h): an error quotes only the header of the request."""
+_HAS_EXPLANATION = 0x200
+"""NLM_F_ACK_TLVS: attributes follow the quoted request."""
+_EXPLANATION = 1
+"""NLMSGERR_ATTR_MSG: the attribute with the kernel's text."""
 
 
 class NetlinkMessage(NamedTuple):
@@ -57,7 +62,7 @@ def split(datagram: bytes) -> Iterator[NetlinkMessage]:
             return
         data = datagram[offset : offset + 8] + bytes(8) + datagram[offset + HEADER.size : offset + length]
         yield NetlinkMessage(kind, flags, sequence, port, data)
-        offset += length + (-length % 4)
+        offset += length + (-length % 4)  # netlink pads everything to a multiple of four bytes
 
 
 def attribute(kind: int, value: bytes) -> bytes:
@@ -249,7 +254,9 @@ def _error(reply: NetlinkMessage) -> OSError | None:
     text = ""
     if reply.flags & _HAS_EXPLANATION:
         if reply.kind == netlink.NLMSG_ERROR:  # the request is quoted first
-            quoted = HEADER.size if reply.flags & _CAPPED else HEADER.unpack_from(reply.data, at)[0]
+            quoted, *_ = HEADER.unpack_from(reply.data, at)
+            if reply.flags & _CAPPED:
+                quoted = HEADER.size
             at += quoted + -quoted % 4
         text = dict(nested(reply.data, at)).get(_EXPLANATION, b"").rstrip(b"\0").decode(errors="replace")
     return OSError(-error, text or os.strerror(-error))

@@ -1,6 +1,7 @@
 """Build classic BPF programs for sockets, so that unwanted packets never wake the event loop.
 
-A program is a list of checks. A packet that fails one is dropped.
+A program is a list of checks. A packet that fails one is dropped. Each check loads a value and compares it. For
+example, `program([(LD_B, 21), (JEQ, 118)])` accepts the packets whose byte at offset 21 is 118.
 """
 
 from __future__ import annotations
@@ -12,23 +13,25 @@ from collections.abc import Sequence
 
 SO_ATTACH_FILTER = 26
 """From asm-generic/socket.h."""
-LD_W = 0x20
-LD_H = 0x28
-LD_B = 0x30
-LD_LEN = 0x80
-LD_H_IND = 0x48
-LD_B_IND = 0x50
-LDX_MSH = 0xB1
-JA, JEQ, JGT, JGE, RET = 0x05, 0x15, 0x25, 0x35, 0x06
-"""From linux/bpf_common.h: load a word, half word, byte, the length, a half word or byte relative to X, and an IPv4
-header's length into X; jump always or on a condition; return."""
+
+# The opcodes, from linux/bpf_common.h.
+LD_W = 0x20  # load four bytes
+LD_H = 0x28  # load two bytes
+LD_B = 0x30  # load one byte
+LD_LEN = 0x80  # load the packet's length
+LD_H_IND = 0x48  # load two bytes, at an offset from the register X
+LD_B_IND = 0x50  # load one byte, at an offset from X
+LDX_MSH = 0xB1  # load the length of an IPv4 header into X
+JA = 0x05  # jump always
+JEQ = 0x15  # jump if equal
+JGT = 0x25  # jump if greater
+JGE = 0x35  # jump if greater or equal
+RET = 0x06  # accept this many bytes of the packet
 JNE = 0x1_0000 | JEQ
 """JEQ with its jumps exchanged. The kernel gets the low 16 bits."""
 TAKE_ALL = 0xFFFF
 _PORT_AT = 12
 """The position of the port ID in a netlink message (struct nlmsghdr)."""
-CHECKS = {JEQ: (0, 1), JGE: (0, 1), JGT: (1, 0), JNE: (1, 0)}
-"""For each jump code, whether a true and a false comparison skip the rest of the block (1) or continue (0)."""
 
 Instruction = tuple[int, int]
 """An opcode and its operand. A packet passes JEQ, JNE and JGE if the comparison is true, and JGT if it is false."""
@@ -60,12 +63,18 @@ def _block(checks: Sequence[Instruction]) -> bytes:
     """Assemble checks; the first one that fails jumps to the second instruction after the block."""
     bytecode = b""
     for i, (code, operand) in enumerate(checks):
-        yes, no = ((len(checks) - i) * side for side in CHECKS.get(code, (0, 0)))
-        bytecode += _instruction(code, yes, no, operand)
+        past_block = len(checks) - i
+        if code in (JEQ, JGE):
+            bytecode += _instruction(code, no=past_block, operand=operand)
+        elif code in (JGT, JNE):
+            bytecode += _instruction(code, yes=past_block, operand=operand)
+        else:
+            bytecode += _instruction(code, operand=operand)
     return bytecode
 
 
 def _instruction(code: int, yes: int = 0, no: int = 0, operand: int = 0) -> bytes:
+    """Encode a struct sock_filter. `yes` and `no` are how many instructions a true and a false comparison skip."""
     return struct.pack("=HBBI", code & 0xFFFF, yes, no, operand)
 
 

@@ -2,6 +2,10 @@
 
 The member runs the new generation, but an address or a check keeps its interface, a route keeps its next hop, and a new
 address is left out. The decision does not depend on the member's role, so a standby can still take over.
+
+For example, an edit moves 192.0.2.1 from eth1 to "eht1". `defer` returns the new configuration with that address still
+on eth1, and a problem that says why. A *part* is an address, a route, a rule or an uplink. It is *written* if the spec
+has it, and *in use* if this member runs with it.
 """
 
 from __future__ import annotations
@@ -71,6 +75,7 @@ class _Edit:
         return msgspec.structs.replace(group, objects=tuple(objects), checks=tuple(checks))
 
     def _address(self, group: Group, address: Address) -> Address | None:
+        """Return the address as written, the address on its old interface, or None to leave it out."""
         if address in self._in_use or not (problem := self._interface_problem(address.interface)):
             return address
         waiting = address in self._waiting
@@ -84,7 +89,8 @@ class _Edit:
                 self._report(group, address.text, f"{problem}, so the address stays on {old.interface}")
                 return dataclasses.replace(address, interface=old.interface)
         # A member that lacks the interface of one address would release all addresses of the group.
-        if not self._in_use.isdisjoint(group.addresses) and (waiting or not self._exists(address.interface)):
+        group_is_in_use = not self._in_use.isdisjoint(group.addresses)
+        if group_is_in_use and (waiting or not self._exists(address.interface)):
             self._report(group, address.text, f"{problem}, so the group runs without this address")
             return None
         return address
@@ -103,17 +109,20 @@ class _Edit:
         return previous.uplinks if removed and missing else group.uplinks
 
     def _route(self, group: Group, route: Route, my_groups: list[Group]) -> Route:
+        """Return the route as written, or the route that it replaces if the kernel would reject the new one."""
         if route in self._in_use or route.type != "unicast":
             return route
         removed = (obj for obj in self._removed if isinstance(obj, Route))
         similar = (other for other in removed if (other.to, other.table) == (route.to, route.table))
-        old = min(similar, key=lambda other: other.metric != route.metric, default=None)
+        old = min(similar, key=lambda other: other.metric != route.metric, default=None)  # prefer the same metric
         if old is None:
             return route
         kept = msgspec.structs.replace(old, metric=route.metric, mac=route.mac)
         problem = self._interface_problem(route.interface) if route.interface not in (None, old.interface) else ""
         problem = problem or self._route_problem(route, my_groups)
-        if not problem or (route not in self._waiting and self._route_problem(kept, my_groups)):
+        if not problem:
+            return route
+        if route not in self._waiting and self._route_problem(kept, my_groups):  # the old route is no better
             return route
         self._report(group, route.text, f"{problem}, so the {kept.text} stays")
         return kept
@@ -164,6 +173,8 @@ class _Edit:
             return f"{route.source} is not an address of this member"
         if route.via is None or route.on_link or is_link_local(route.via):
             return ""
+
+        # The next hop must be in the subnet of an own or a shared address, or behind a group's direct route.
         direct = (obj for group in my_groups for obj in group.objects if isinstance(obj, Route) and not obj.via)
         on_link = (address for address in shared if route.interface in (None, address.interface, address.device))
         networks = [str(entry.network) for entry in own if link is None or entry.index == link.index]
@@ -173,7 +184,11 @@ class _Edit:
         for network in (ipaddress.ip_network(text, strict=False) for text in networks):
             if next_hop in network:
                 has_broadcast = network.version == 4 and network.num_addresses > 2
-                return f"{next_hop} is a broadcast address" if has_broadcast and next_hop == network[-1] else ""
+                return (
+                    f"{next_hop} is a broadcast address"
+                    if has_broadcast and next_hop == network.broadcast_address
+                    else ""
+                )
         path = self._kernel.route(route.via)  # a point-to-point peer, or a direct route of another program
         if path is not None and path.gateway is None and (link is None or path.index == link.index):
             return ""

@@ -15,10 +15,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pyroute2.netlink import NLM_F_DUMP, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, rtnl
+from pyroute2.netlink import NLM_F_DUMP, NLMSG_DONE, NLMSG_ERROR, rtnl
+from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 from pyroute2.netlink.rtnl.marshal import MarshalRtnl
 
-from vyos_agent.netlink.netlink_socket import HEADER
+from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, encode
 
 OBJECTS_MAX = 2_000
 """The limit for each kind of object: links, addresses, routes and rules."""
@@ -43,21 +44,24 @@ SYSCTLS = (
 def _dump(kind: int) -> Iterator[dict[str, Any]]:
     """Yield the scalar attributes of each object. Nested attributes are omitted, as they may contain tunnel keys."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as sock:
-        sock.send(HEADER.pack(32, kind, NLM_F_REQUEST | NLM_F_DUMP, 1, 0) + bytes(16))
+        sock.send(encode(ifinfmsg(), kind, NLM_F_DUMP, {}))  # all zeros, which means "all families" in each dump
         while True:
-            for message in MarshalRtnl().parse(sock.recv(1 << 16)):
+            for message in MarshalRtnl().parse(sock.recv(RECEIVE_BYTES)):
                 if message["header"]["type"] in (NLMSG_DONE, NLMSG_ERROR):
                     return
-                fields = (*message.items(), *((attribute[0], attribute[1]) for attribute in message["attrs"]))
+                attributes = [(attribute.name, attribute.value) for attribute in message["attrs"]]
+                fields = [*message.items(), *attributes]
                 yield {name: value for name, value in fields if isinstance(value, int | str) and name != "UNKNOWN"}
 
 
 def _sysctls() -> Iterator[tuple[str, str]]:
-    for path in (path for pattern in SYSCTLS for path in sorted(Path("/proc/sys/net").glob(pattern))):
-        try:
-            yield ".".join(path.parts[3:]), path.read_text().strip()
-        except OSError as error:
-            yield ".".join(path.parts[3:]), f"({error.strerror})"
+    for pattern in SYSCTLS:
+        for path in sorted(Path("/proc/sys/net").glob(pattern)):
+            name = ".".join(path.relative_to("/proc/sys").parts)
+            try:
+                yield name, path.read_text().strip()
+            except OSError as error:
+                yield name, f"({error.strerror})"
 
 
 def main() -> None:

@@ -1,4 +1,13 @@
-"""Compute remaining lifetimes, and the difference between wanted and existing addresses. Pure."""
+"""Compute remaining lifetimes, and the difference between wanted and existing addresses. Pure.
+
+The address worker calls `place` with what it has read from the kernel, and carries out the result. An `Address` is what
+the configuration says. An *entry* is its *form* in the kernel: with an interface, a prefix and a broadcast address.
+
+Two rules limit every change. First, only addresses with our mark, or added by this run of the daemon, are changed.
+Second, removing one of them must not remove another program's address. When the primary address of a subnet is
+removed, the kernel also removes the secondary ones, unless the interface has promote_secondaries. A shared address
+therefore gets the prefix of its subnet only on interfaces with that setting.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +42,9 @@ class Grant:
             return 0
         if not self.due:
             return (self.life_ms - late_ms) // 1000
-        return max(1, (self.life_ms - (late_ms if late_ms > SLIP_MS else 0)) // 1000)
+        if late_ms <= SLIP_MS:  # rounding down would turn this short delay into a whole second
+            late_ms = 0
+        return max(1, (self.life_ms - late_ms) // 1000)
 
 
 def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
@@ -43,10 +54,6 @@ def granted(old: Grant | None, life_ms: int, at_ms: int) -> Grant:
     return Grant(life_ms, at_ms, due=life_ms > 0)
 
 
-# Two rules limit every change. First, only addresses with our mark, or added by this run of the daemon, are changed.
-# Second, removing one of them must not remove another program's address. When the primary address of a subnet is
-# removed, the kernel also removes the secondary ones, unless the interface has promote_secondaries. A shared address
-# therefore gets the prefix of its subnet only on interfaces with that setting.
 @dataclasses.dataclass(frozen=True, slots=True)
 class KernelSnapshot:
     """The kernel's interfaces by configured name (None if missing), and their addresses by interface index."""
@@ -96,43 +103,49 @@ def place(
     existing = [entry for entries in snapshot.entries.values() for entry in entries]
     foreign = _by(lambda entry: entry.index, (entry for entry in existing if not _ours(entry, own)))
     forms = _by(lambda entry: (entry.index, entry.address), existing)
+
+    # Each wanted address is present, absent or failed. With a virtual MAC, `link` is a macvlan on `parent`.
     for address in wanted:
         link = snapshot.links.get(address.device or "")
-        real = snapshot.links.get(address.interface or "")
-        if link is None or real is None:
+        parent = snapshot.links.get(address.interface or "")
+        if link is None or parent is None:
             failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
             continue
         same = forms[link.index, address.ip]
         others = foreign[link.index]
         ours = [entry for entry in same if _ours(entry, own)]
         # A subnet route stays on the parent interface, but each interface needs its own for link-local addresses.
-        beside = others if is_link_local(address.ip) else foreign[real.index]
+        beside = others if is_link_local(address.ip) else foreign[parent.index]
         new = KernelAddress(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
         allowed = (entry for entry in ours if address not in host_only or entry.prefix == new.prefix)
         fit = next((entry for entry in allowed if _fits(entry, address, new)), None)
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
             present[address] = dataclasses.replace(fit, deprecated=new.deprecated)
-            outdated.update([address] if fit.deprecated != new.deprecated else [])
+            if fit.deprecated != new.deprecated:
+                outdated.add(address)
             kept.add(fit)
         elif same and not ours:
             failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
         else:
             absent[address] = new
+
+    # This cluster's other entries must go: after their new form is added, or at once if there is none.
     named = ((address, name) for address in {*scope, *wanted} for name in (address.interface, address.device))
     places = {rtnetlink.place(address, snapshot.links.get(name or "")) for address, name in named}
     places |= {entry.place for entry in own}
     unwanted = [entry for entry in existing if _ours(entry, own) and entry.place in places and entry not in kept]
     previous = _by(lambda entry: entry.place, unwanted)
-    replaced = {address: tuple(previous[new.place]) for address, new in absent.items()}
+    replaced = {address: tuple(previous[new.place]) for address, new in absent.items() if previous[new.place]}
     later = {entry for entries in replaced.values() for entry in entries}
     surplus = tuple(entry for entry in unwanted if entry not in later)
+
+    # Adding or removing an IPv4 address with a subnet needs promote_secondaries.
     with_subnet = [
         entry
         for entry in (*unwanted, *absent.values())
         if entry.ip.version == 4 and entry.prefix < entry.ip.max_prefixlen
     ]
     promoting = {link.index for link in snapshot.links.values() if link is not None and link.promotes}
-    replaced = {address: entries for address, entries in replaced.items() if entries}
     promote = frozenset(entry.index for entry in with_subnet) - promoting
     return AddressDiff(present, absent, surplus, replaced, promote, failed, frozenset(outdated))
 
@@ -176,7 +189,7 @@ def put(address: Address, entry: KernelAddress, life_s: int, *, new: bool) -> Pu
 
 
 def _broadcast(address: Address, entry: KernelAddress) -> str | None:
-    has_broadcast = entry.ip.version == 4 and entry.prefix < 31
+    has_broadcast = entry.ip.version == 4 and entry.prefix < 31  # a /31 has none (RFC 3021)
     return address.broadcast or (str(entry.network.broadcast_address) if has_broadcast else None)
 
 

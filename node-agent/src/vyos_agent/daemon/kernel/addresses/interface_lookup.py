@@ -51,12 +51,15 @@ class InterfaceFinder:
         for address in desired.unlocated:
             key = (desired.config.cluster, address)
             if interface := find(address, subnets, desired.config.interfaces) or self._interfaces.get(key):
-                interfaces[address] = self._interfaces[key] = interface
+                interfaces[address] = interface
+                self._interfaces[key] = interface
         return dataclasses.replace(desired, core=_with_interfaces(desired.core, interfaces))
 
     def keep(self, clusters: Collection[str]) -> None:
         """Forget all clusters except these."""
-        self._interfaces = {key: name for key, name in self._interfaces.items() if key[0] in clusters}
+        self._interfaces = {
+            (cluster, address): name for (cluster, address), name in self._interfaces.items() if cluster in clusters
+        }
 
 
 def _with_interfaces(core: Config, interfaces: Mapping[str, str | None]) -> Config:

@@ -23,6 +23,7 @@ logger = logging.getLogger(__name__)
 PERMANENT_S = 60
 """An unmarked address with a longer lifetime counts as permanent. This daemon only sets shorter lifetimes."""
 SETTLE_S = 0.05
+"""How long a read waits for further changes."""
 RETRY_S = 1.0
 
 
@@ -43,6 +44,7 @@ class NodeAddresses:
         self._timer: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self._stale = False
+        """Whether an address has changed since the last read began, so that another read must follow."""
         self._closed = False
 
     async def read(self) -> None:
@@ -57,7 +59,8 @@ class NodeAddresses:
             return
         before = self._entries
         self._entries = entries
-        self._by_index, self._ips = {}, frozenset(entry.address for entry in entries)
+        self._by_index = {}
+        self._ips = frozenset(entry.address for entry in entries)
         for entry in entries:
             self._by_index.setdefault(entry.index, []).append(entry)
         if _comparable(before) != _comparable(entries):

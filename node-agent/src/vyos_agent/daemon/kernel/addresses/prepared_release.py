@@ -31,13 +31,18 @@ class PreparedRelease:
         self._plans = plans
         self._name = name
         self._number = plans.open()
+        """The number of this cluster's plan; None if no plan was free, or after `close`."""
         if self._number is None:
             self._warn("this node serves too many clusters")
-        self._at_begin = self._noticed = self.count
+        self._noticed = self.count
+        """The number of releases that the core has processed."""
+        self._at_begin = self._noticed
+        """`count` at the beginning of the core's turn. A release during a turn is left for the next turn."""
         self._lock = threading.Lock()
         # Protected by the lock:
         self._address_removals: Mapping[KernelAddress, bytes] = {}
         self._kept: frozenset[tuple[str, int]] = frozenset()
+        """The `KernelAddress.place` of each address that the guardian leaves in the kernel."""
         self._objects: Objects = {}
         self._object_removals: Mapping[str, list[bytes]] = {}
         """The requests that remove `_objects`, by group."""

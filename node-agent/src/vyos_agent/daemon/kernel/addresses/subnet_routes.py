@@ -28,6 +28,7 @@ def missing(kernel: Kernel, addresses: Iterable[Address], snapshot: KernelSnapsh
             link = snapshot.links.get(name or "")
             if link is not None and link.up and not link.in_vrf and not is_link_local(address.ip):
                 by_index.setdefault(link.index, []).append(KernelAddress(link.index, address.ip, address.prefix))
+
     lost: list[KernelAddress] = []
     for index, shared in by_index.items():
         # The kernel lists the primary address of a subnet first.
@@ -47,7 +48,8 @@ def restore(kernel: Kernel, primary: KernelAddress) -> bool:
     """
     if primary.ip.version == 6 and primary.left_s != FOREVER_S:
         return False
-    return kernel.attempt([routes.subnet_addition(str(primary.network), primary.index, primary.address)]) == [None]
+    (error,) = kernel.attempt([routes.subnet_addition(str(primary.network), primary.index, primary.address)])
+    return error is None
 
 
 def _lacks_route(kernel: Kernel, primary: KernelAddress) -> bool:
@@ -55,5 +57,8 @@ def _lacks_route(kernel: Kernel, primary: KernelAddress) -> bool:
     if is_link_local(primary.address):
         return False
     subnet = primary.network
-    prefixes = (kernel.matching_prefix(str(subnet[at])) for at in (subnet.num_addresses // 2, 1, -2))
-    return next((prefix < primary.prefix for prefix in prefixes if prefix <= primary.prefix), False)
+    for position in (subnet.num_addresses // 2, 1, -2):  # the middle, the first host and the last host
+        prefix = kernel.matching_prefix(str(subnet[position]))
+        if prefix <= primary.prefix:
+            return prefix < primary.prefix
+    return False

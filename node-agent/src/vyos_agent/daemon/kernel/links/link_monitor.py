@@ -1,8 +1,8 @@
 """Track the interfaces that configurations name, and whether they have a carrier.
 
-The event loop reads only the fixed header of each netlink event: its flags show a lost carrier immediately. Everything
-else about a link is requested in a worker thread, which may wait for the kernel's RTNL lock. Events about addresses,
-routes and rules are passed on as hints, unless they concern only other programs, such as the interfaces of pods.
+The event loop decodes no netlink event. It picks out a few values, such as the flags that show a lost carrier at once.
+Everything else about a link is requested in a worker thread, which may wait for the kernel's RTNL lock. Events about
+addresses, routes and rules are passed on as hints, unless they concern only other programs, such as pods' interfaces.
 """
 
 from __future__ import annotations
@@ -224,7 +224,7 @@ class Links:
             scope, index = ADDRESS.unpack_from(data)
             is_renewal = kind == rtnl.RTM_NEWADDR and data.endswith(MARKED)
             if not is_renewal and (scope != SCOPE_LINK or self._matters(index)):
-                if index in self._names or not kube_proxy.is_its_interface(index):  # no route leads over that
+                if index in self._names or not kube_proxy.is_its_interface(index):  # no route uses kube-ipvs0
                     self._on_routing()
                 self._on_address(index, message.port)
         elif kind in (RTM_NEWNETCONF, RTM_DELNETCONF):
@@ -250,7 +250,8 @@ class Links:
                 self._set(name, dataclasses.replace(link, up=up))
         if stale := [*known, *self._wanted.intersection(_link_names(message.data))]:
             self._refresh_soon(stale)
-        if stale or self._is_routed(index) or not any(kind in message.data for kind in _POD_KINDS):
+        may_be_of_pod = any(kind in message.data for kind in _POD_KINDS)
+        if stale or self._is_routed(index) or not may_be_of_pod:
             self._on_routing()
 
     def _refresh_soon(self, names: Iterable[str]) -> None:
@@ -278,7 +279,9 @@ class Links:
         self._stale.difference_update(names)
         links = await asyncio.get_running_loop().run_in_executor(self._worker, self._ask, names)
         for name, link in links.items():
-            if name not in self._wanted or (name in self._stale and name in self._table):
+            if name not in self._wanted:
+                continue
+            if name in self._stale and name in self._table:  # an event may be newer than this reply
                 continue
             is_new = link is not None and name in self._table and name not in self._names.get(link.index, ())
             self._set(name, link)

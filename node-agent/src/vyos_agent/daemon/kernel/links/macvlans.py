@@ -3,6 +3,10 @@
 Every member has the macvlans, so that its firewall and daemons can name them, and a takeover need not create them. A
 macvlan is up only while it has shared addresses. Otherwise, it would still forward, and its frames would make the
 switches send the owner's traffic to this node. An uplink's macvlan is up while this member owns the group.
+
+A macvlan needs other sysctls on its parent interface, which must be restored when the last macvlan goes, even after a
+crash. Their previous values are therefore stored in the kernel, in each macvlan's alias. That alias is the *mark* by
+which a daemon recognizes its macvlans.
 """
 
 from __future__ import annotations
@@ -31,7 +35,8 @@ ON_PARENT = {"arp_ignore": 1, "arp_announce": 2}
 """Sysctls that keep the parent interface from using shared addresses in ARP, which would reveal its MAC address."""
 ON_MACVLAN = {"arp_ignore": 1, "rp_filter": 2, "arpfilter": 0, "promote_secondaries": 1}
 """The sysctls of a macvlan. Reverse-path filtering is loose, because the route to a client may use the parent."""
-STRICT, LOOSE = 1, 2
+STRICT = 1
+LOOSE = 2
 """Values of rp_filter. The kernel uses the maximum of the interface's value and net.ipv4.conf.all.rp_filter."""
 OURS = ON_PARENT | {"rp_filter": LOOSE}
 """The only sysctl values that this daemon sets on a parent interface. Any other value comes from the administrator."""
@@ -100,26 +105,33 @@ class Macvlans:
             if renamed := [link for link in existing if link.index in self.indexes and link.name not in self._links]:
                 _delete(kernel, renamed)
                 existing = kernel.macvlans()
-            names = {macvlan.interface for macvlan in wanted}
-            parents = {name: known[name] if name in known else kernel.link(name) for name in names}
+
+            parent_names = {macvlan.interface for macvlan in wanted}
+            parents = {name: known[name] if name in known else kernel.link(name) for name in parent_names}
             if updates := _mark_updates(filter(None, parents.values()), existing):
                 kernel.attempt(updates)
                 existing = kernel.macvlans()
-            names = self._wanted | self._links.keys()
-            self._links = {link.name: link for link in existing if link.name in names and _mark(link)}
+
+            our_names = self._wanted | self._links.keys()
+            self._links = {link.name: link for link in existing if link.name in our_names and _mark(link)}
+            before = dict(self._links)
             on_device = collections.defaultdict[int, list[Link]](list)
             for link in existing:
                 on_device[link.details.lower].append(link)
-            of_all, before = functools.cache(_of_all), dict(self._links)
+
+            of_all = functools.cache(_of_all)
             for macvlan in sorted(wanted):
-                parent = devices[macvlan.name] = parents[macvlan.interface]
+                parent = parents[macvlan.interface]
+                devices[macvlan.name] = parent
                 if parent is None or (macvlan.of_uplink and parent.type != rtnetlink.ARPHRD_ETHER):
                     continue
                 try:
+                    # If the parent is a macvlan itself, the kernel attaches ours to the device below it.
                     siblings = on_device[parent.details.lower or parent.index]
                     devices[macvlan.name] = self._prepare(kernel, macvlan, parent, siblings, of_all)
                 except OSError as error:
                     self.errors[macvlan] = error.strerror or str(error)
+
         created = (
             macvlan
             for macvlan in sorted(wanted)
@@ -128,6 +140,11 @@ class Macvlans:
         self._log.changes([f"created the {macvlan.text}" for macvlan in created])
         self.indexes = frozenset(link.index for link in self._links.values())
         self._up = {link.index for link in self._links.values() if link.details.enabled}
+        self._cover(existing, of_all)
+        return devices
+
+    def _cover(self, existing: Iterable[Link], of_all: Callable[[str], int]) -> None:
+        """Pass our macvlans to the guardian, with the sysctls of the parents that no other cluster shares."""
         marks = {link.index: mark for link in self._links.values() if (mark := _mark(link))}
         shared = {mark.parent for link in existing if link.name not in self._links and (mark := _mark(link))}
         originals = {
@@ -136,7 +153,6 @@ class Macvlans:
             if mark.parent not in shared
         }
         self._release.cover_macvlans({index: mark.parent for index, mark in marks.items()}, originals)
-        return devices
 
     def is_down(self, index: int) -> bool:
         """Return whether an interface is a macvlan of this cluster that is down."""
@@ -156,7 +172,9 @@ class Macvlans:
         """Set these macvlans up if they exist. Errors are added to `errors`."""
         existing = {link.index: macvlan for macvlan in uplinks if (link := self._links.get(macvlan.name))}
         down = set(filter(self.is_down, existing))
-        for index, error in self.set_up(kernel, down).items() if down else ():
+        if not down:
+            return
+        for index, error in self.set_up(kernel, down).items():
             self.errors = self.errors | {existing[index]: error.strerror or str(error)}
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[KernelAddress], uplinks: Iterable[Macvlan]) -> None:
@@ -164,11 +182,15 @@ class Macvlans:
 
         If that affects more than DOWN_MAX macvlans, they are deleted, which is faster. `prepare` creates them again.
         """
-        of_uplinks = (self._links[macvlan.name].index for macvlan in uplinks if macvlan.name in self._links)
-        unused = self._up and self._up.difference((entry.index for entry in addresses), of_uplinks)
-        self._up = self._up - unused
-        if len(unused) > link_messages.DOWN_MAX and self._remove(kernel, unused):
+        if not self._up:
             return
+        of_uplinks = (self._links[macvlan.name].index for macvlan in uplinks if macvlan.name in self._links)
+        unused = self._up.difference((entry.index for entry in addresses), of_uplinks)
+        self._up = self._up - unused
+        if len(unused) > link_messages.DOWN_MAX:
+            deleted = self._remove(kernel, unused)
+            if deleted:
+                return
         for index in unused:
             with contextlib.suppress(OSError):  # the request fails only if the macvlan has been deleted
                 kernel.change([link_messages.up_or_down(index, up=False)])
@@ -189,9 +211,10 @@ class Macvlans:
         by_link: dict[str, Put] = {}
         for address, put in puts.items():
             link = self._links.get(address.device or "")
-            if link is not None and link.index == put.entry.index and ":" in address.ip and link.name not in provided:
-                own = bytes([link.mac[0] ^ 2]) + link.mac[1:3] + b"\xff\xfe" + link.mac[3:]
-                entry = KernelAddress(link.index, str(ipaddress.IPv6Address(b"\xfe\x80" + bytes(6) + own)), 64)
+            if link is None or link.index != put.entry.index:  # the address is not on a macvlan
+                continue
+            if ":" in address.ip and link.name not in provided:
+                entry = KernelAddress(link.index, _link_local(link.mac), 64)
                 by_link[link.name] = Put(entry, put.life_s, new=False)
         return list(by_link.values())
 
@@ -204,31 +227,41 @@ class Macvlans:
         except OSError as error:
             self._log.error("cannot remove macvlans: %s", error.strerror)
             return False
-        self._log.changes([f"removed {self._links.pop(link.name).name}" for link in links])
+        for link in links:
+            del self._links[link.name]
+        self._log.changes([f"removed {link.name}" for link in links])
         self.indexes = self.indexes.difference(indexes)
         return True
 
     def _prepare(
         self, kernel: Kernel, wanted: Macvlan, parent: Link, siblings: list[Link], of_all: Callable[[str], int]
     ) -> Link:
+        """Create or correct one macvlan. `siblings` are the macvlans on the same device. Raises OSError."""
         mac = rtnetlink.packed(wanted.mac)
         link = self._links.get(wanted.name)
-        for other in (parent, *(other for other in siblings if other.details.enabled and other.name != wanted.name)):
+        active_siblings = [other for other in siblings if other.details.enabled and other.name != wanted.name]
+        for other in (parent, *active_siblings):
             if other.mac == mac and _mark(other) is None:
                 problem = f"{other.name} has this MAC address, and does not belong to VyosCluster"
                 raise OSError(errno.EADDRINUSE, problem)
-        for name, maximum in TOLERATED.items():
-            if not wanted.mac.startswith(VRRP_MACS[6]) and (value := of_all(name)) > maximum:
-                raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {maximum}")
+        if not wanted.mac.startswith(VRRP_MACS[6]):  # a macvlan for IPv6 needs no ARP
+            for name, maximum in TOLERATED.items():
+                if (value := of_all(name)) > maximum:
+                    raise OSError(errno.EINVAL, f"net.ipv4.conf.all.{name} is {value}: set it to {maximum}")
+
         if link is not None and (link.mac != mac or link not in siblings):
             _delete(kernel, [self._links.pop(link.name)])
             link = None
         if link is None:
-            link = self._links[wanted.name] = _create(kernel, wanted, parent, siblings)
+            link = _create(kernel, wanted, parent, siblings)
+            self._links[wanted.name] = link
             siblings.append(link)
+
         # Check the sysctls on every call, because udev overwrites them shortly after an interface is created.
         forwarding = {"forwarding": parent.details.ipv4.get("forwarding", 0)}
-        on_parent = ON_PARENT | ({"arp_ignore": 2} if parent.details.ipv4.get("arp_ignore") == 2 else {})  # stricter
+        on_parent = dict(ON_PARENT)
+        if parent.details.ipv4.get("arp_ignore") == 2:  # stricter than ours, so it stays
+            on_parent["arp_ignore"] = 2
         if max(of_all("rp_filter"), parent.details.ipv4.get("rp_filter", 0)) == STRICT:
             on_parent["rp_filter"] = LOOSE  # the route back uses the macvlan if the macvlan has the subnet
         changes = [*_changes(link, ON_MACVLAN | forwarding), *_changes(parent, on_parent)]
@@ -246,23 +279,36 @@ def sweep(kernel: Kernel, is_used: Callable[[str], bool]) -> list[str]:
     return [link.name for link in leftovers]
 
 
+def _link_local(mac: bytes) -> str:
+    """Return the modified EUI-64 address: invert the MAC's universal/local bit, and insert ff:fe in the middle."""
+    interface_id = bytes([mac[0] ^ 0x02]) + mac[1:3] + b"\xff\xfe" + mac[3:]
+    return str(ipaddress.IPv6Address(b"\xfe\x80" + bytes(6) + interface_id))
+
+
 def _mark_updates(parents: Iterable[Link], existing: Iterable[Link]) -> list[bytes]:
     """Return the requests that save the administrator's changes of the parents' sysctls in the macvlans' aliases."""
     changed = {
         parent.index: {name: value for name, value in parent.details.ipv4.items() if value != OURS.get(name, value)}
         for parent in parents
     }
-    return [
-        link_messages.change(link.index, {"IFLA_IFALIAS": updated.alias})
-        for link in existing
-        if (mark := _mark(link)) and (updated := mark._replace(**changed.get(mark.parent, {}))) != mark
-    ]
+    requests = []
+    for link in existing:
+        if mark := _mark(link):
+            updated = mark._replace(**changed.get(mark.parent, {}))
+            if updated != mark:
+                requests.append(link_messages.change(link.index, {"IFLA_IFALIAS": updated.alias}))
+    return requests
 
 
 def _create(kernel: Kernel, wanted: Macvlan, parent: Link, existing: Iterable[Link]) -> Link:
     if kernel.link(wanted.name) is not None:
         raise OSError(errno.EEXIST, f"{wanted.name} exists, and does not belong to VyosCluster")
-    first = Mark(parent.index, *(parent.details.ipv4.get(name, 0) for name in Mark._fields[1:]))
+
+    # Only the first macvlan on a parent sees the parent's original sysctls. The others copy its mark.
+    sysctls = parent.details.ipv4
+    first = Mark(
+        parent.index, sysctls.get("arp_ignore", 0), sysctls.get("arp_announce", 0), sysctls.get("rp_filter", 0)
+    )
     mark = next((other for link in existing if (other := _mark(link)) and other.parent == parent.index), first)
     vrf = parent.details.master if parent.in_vrf else None
     creation = link_messages.macvlan_creation(

@@ -1,4 +1,12 @@
-"""The rules of the fence, as text for the nft program. `daemon.components.fence` explains and loads them. Pure."""
+"""The rules of the fence, as text for the nft program. `daemon.components.fence` explains and loads them. Pure.
+
+The fence makes shared addresses unreachable when the daemon stops renewing them. Each address is in a set `fenced`.
+It is also in a set `live`, but only until a timeout. The ingress chain drops packets to an address that is fenced and
+not live. The daemon sends renewal packets, for which the egress chain restarts the timeout, and which it then drops.
+
+`@nh,OFFSET,LENGTH` selects bits, counted from the IPv6 header: the next header is at 48, the destination at 192, and
+the target of a neighbor solicitation at 384.
+"""
 
 from __future__ import annotations
 
@@ -68,20 +76,24 @@ def unquotable(wanted: FenceTable | None) -> str:
     return "" if invalid is None else f"the interface name {invalid!r} is not supported: rename the interface"
 
 
-def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life: int) -> str:
+def _sets(zones: Mapping[str, Sequence[Address]], left_ms: Mapping[Address, int], life_ms: int) -> str:
     sets: list[str] = []
     for zone, addresses in zones.items():
-        kind = zone.partition("_")[0]
+        kind, _, _ = zone.partition("_")
         key = KEYS[kind]
         elements = {address: str(address.mac) if kind == "mac" else _element(address) for address in addresses}
         fenced = ", ".join(dict.fromkeys(elements.values()))
         ends_ms = {element: left_ms[address] for address, element in elements.items() if address in left_ms}
         # Each element gets the full timeout, because nft cannot load a listing in which `expires` exceeds `timeout`.
-        alive = ", ".join(f"{element} timeout {life}ms expires {ms}ms" for element, ms in ends_ms.items())
-        sets.append(f"set fenced{zone} {{ {key}; {f'elements = {{ {fenced} }};' if fenced else ''} }}")
-        flags = f"size 65535; flags dynamic,timeout; timeout {life}ms;"
-        sets.append(f"set live{zone} {{ {key}; {flags} {f'elements = {{ {alive} }};' if alive else ''} }}")
+        alive = ", ".join(f"{element} timeout {life_ms}ms expires {ms}ms" for element, ms in ends_ms.items())
+        sets.append(f"set fenced{zone} {{ {key}; {_elements_clause(fenced)} }}")
+        flags = f"size 65535; flags dynamic,timeout; timeout {life_ms}ms;"
+        sets.append(f"set live{zone} {{ {key}; {flags} {_elements_clause(alive)} }}")
     return "; ".join(sets) + ";"
+
+
+def _elements_clause(elements: str) -> str:
+    return f"elements = {{ {elements} }};" if elements else ""
 
 
 def _element(address: Address) -> str:
@@ -89,13 +101,13 @@ def _element(address: Address) -> str:
     return str(ip) if ip.version == 4 else f"0x{int(ip):032x}"
 
 
-def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -> str:
+def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life_ms: int) -> str:
     ours = f"meta mark {MARK:#x}"
     local = "fib daddr . iif type local"  # a router that forwards packets to the owner must not drop them
     egress = [
-        f"{ours} ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life}ms }} drop",
+        f"{ours} ip protocol {PROTOCOL} ip daddr @fenced4 update @live4 {{ ip daddr timeout {life_ms}ms }} drop",
         f"{ours} {IS_IPV6} @nh,48,8 {PROTOCOL} @nh,192,128 @fenced6 "
-        f"update @live6 {{ @nh,192,128 timeout {life}ms }} drop",
+        f"update @live6 {{ @nh,192,128 timeout {life_ms}ms }} drop",
     ]
     ingress = [
         f"ip daddr @fenced4 ip daddr != @live4 {local} drop",
@@ -107,19 +119,20 @@ def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life: int) -
     for number, (index, name) in enumerate(links):
         for hook, rules in (("egress", egress), ("ingress", ingress)):
             head = f'type filter hook {hook} device "{name}" priority -300;'
-            link_local = [re.sub("@(fenced6|live6)", rf"@\1_{index}", rule) for rule in rules if "@fenced6" in rule]
-            chain = [*rules, *(link_local if f"6_{index}" in zones else ())]
+            chain = list(rules)
+            if f"6_{index}" in zones:  # repeat the IPv6 rules with the sets of this interface's link-local addresses
+                chain += [re.sub("@(fenced6|live6)", rf"@\1_{index}", rule) for rule in rules if "@fenced6" in rule]
             if f"mac_{index}" in zones:
-                chain = [*_mac_rules(hook, index, life), *chain]
+                chain = [*_mac_rules(hook, index, life_ms), *chain]
             text += f"chain {hook}{number} {{ {head} {'; '.join(chain)}; }} ; "
     return text
 
 
-def _mac_rules(hook: str, index: int, life: int) -> list[str]:
+def _mac_rules(hook: str, index: int, life_ms: int) -> list[str]:
     field = "ether saddr" if hook == "egress" else "ether daddr"
     fenced = f"@fencedmac_{index}"
     live = f"@livemac_{index}"
-    renewal = f"meta mark {MARK:#x} {field} {fenced} update {live} {{ {field} timeout {life}ms }}"
+    renewal = f"meta mark {MARK:#x} {field} {fenced} update {live} {{ {field} timeout {life_ms}ms }}"
     # Another group may have the same MAC address in a VLAN, whose frames pass this interface with a tag.
     drop = f"ether type {{ ip, ip6, arp }} {field} {fenced} {field} != {live} drop"
     return [renewal, drop] if hook == "egress" else [drop]

@@ -59,6 +59,8 @@ _EQUAL = 0
 _UNEQUAL = 1
 _NAME = 1
 _HANDLE = 4
+_UDP_PORT_AT = 2
+_UDP_PAYLOAD_AT = 8
 
 
 class TableState(NamedTuple):
@@ -173,7 +175,8 @@ class Ruleset:
         return tables
 
     def _commit(self, requests: list[bytes]) -> None:
-        begin, end = (message(kind, 0, family=0, subsystem=nft.NFTABLES) for kind in (_BATCH_BEGIN, _BATCH_END))
+        begin = message(_BATCH_BEGIN, 0, family=0, subsystem=nft.NFTABLES)
+        end = message(_BATCH_END, 0, family=0, subsystem=nft.NFTABLES)
         if error := next(filter(None, self._netlink().change([begin, *requests, end])), None):
             raise error
 
@@ -191,17 +194,22 @@ def _table(port: int) -> str:
 
 
 def _removal(port: int) -> list[bytes]:
+    """Return the requests that delete a table. It is added first, because deleting a missing table would fail."""
     return [message(nft.NEW_TABLE, NLM_F_CREATE, {1: _table(port)}), message(nft.DELETE_TABLE, 0, {1: _table(port)})]
 
 
 def _creation(port: int) -> list[bytes]:
-    """Return the requests for the table in this module's description."""
+    """Return the requests for the table in this module's description.
+
+    A rule is a list of expressions: one loads a value into a register, and the next compares it. The keys of each
+    dictionary are the numbers of that object's NFTA_* attributes, such as 3 for NFTA_CHAIN_NAME.
+    """
     heartbeat = [
         ("meta", {1: _REGISTER, 2: _L4PROTO}),
         _compare(_EQUAL, bytes([socket.IPPROTO_UDP])),
-        ("payload", {1: _REGISTER, 2: _TRANSPORT_HEADER, 3: 2, 4: 2}),
+        _load(_UDP_PORT_AT, 2),
         _compare(_EQUAL, port.to_bytes(2)),
-        ("payload", {1: _REGISTER, 2: _TRANSPORT_HEADER, 3: 8, 4: len(MAGIC)}),
+        _load(_UDP_PAYLOAD_AT, len(MAGIC)),
         _compare(_EQUAL, MAGIC),
     ]
     # Forwarded datagrams stay tracked. Otherwise, a stranger could pass a firewall that accepts untracked packets.
@@ -218,6 +226,10 @@ def _creation(port: int) -> list[bytes]:
         )
         requests.append(message(nft.NEW_RULE, NLM_F_CREATE, {1: table, 2: chain, 4: rule}))
     return requests
+
+
+def _load(offset: int, length: int) -> tuple[str, dict[int, Any]]:
+    return "payload", {1: _REGISTER, 2: _TRANSPORT_HEADER, 3: offset, 4: length}
 
 
 def _compare(operator: int, value: bytes) -> tuple[str, dict[int, Any]]:

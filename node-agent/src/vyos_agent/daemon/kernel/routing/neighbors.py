@@ -47,7 +47,8 @@ def on_interfaces(indexes: Iterable[int]) -> list[Neighbor]:
     with contextlib.closing(NetlinkSocket()) as netlink:
         for index in indexes:
             for reply in netlink.dump(encode(ndmsg(), RTM_GETNEIGH, NLM_F_DUMP, {}, [("NDA_IFINDEX", index)])):
-                (state,), attributes = _STATE.unpack_from(reply), dict(nested(reply, _STATE.size))
+                (state,) = _STATE.unpack_from(reply)
+                attributes = dict(nested(reply, _STATE.size))
                 if not state & NUD_NOARP:
                     active = bool(state & (NUD_REACHABLE | NUD_DELAY | NUD_PROBE))
                     entries.append(Neighbor(attributes[_NDA_DST], attributes.get(_NDA_LLADDR, b""), active))
@@ -65,12 +66,15 @@ def is_unresolved(address: IpAddress, index: int | None, *, in_doubt: bool) -> b
             index = route.link_index
         if index is None:
             return False
-        fields, attributes = {"family": FAMILIES[address.version], "ifindex": index}, [("NDA_DST", str(address))]
+
+        fields = {"family": FAMILIES[address.version], "ifindex": index}
+        attributes = [("NDA_DST", str(address))]
         try:
             with decoded(ndmsg(), netlink.get(encode(ndmsg(), RTM_GETNEIGH, 0, fields, attributes))) as entry:
                 state = entry["state"]
         except FileNotFoundError:
             state = 0
+
         if in_doubt and state & NUD_REACHABLE:  # traffic still passes while the kernel probes
             netlink.change([encode(ndmsg(), RTM_NEWNEIGH, NLM_F_REPLACE, fields | {"state": NUD_PROBE}, attributes)])
         elif not state & (NUD_PERMANENT | NUD_NOARP):  # NTF_USE would make such an entry dynamic

@@ -3,6 +3,9 @@
 A takeover does not read the routing tables, which is slow with a full BGP table. It adds each object, and the kernel
 rejects duplicates. The same requests restore objects that another program has removed. An existing route that differs
 from the wanted route is corrected if this daemon added it, and only reported if another program did.
+
+An object must not divert the heartbeats. The path to each other member is therefore looked up before and after an
+addition that could affect it, and the object is removed again if that path has changed.
 """
 
 from __future__ import annotations
@@ -47,7 +50,9 @@ class GroupObjects:
         self._overridden: set[object] = set()
         """The keys of our routes that another program's route overrides."""
         self._added: list[KernelObject] = []
+        """What the current call of `add` has added, for the log."""
         self._first = True
+        """Whether the kernel must still be searched for the objects of a previous run."""
         self._protected: frozenset[MemberPath] = frozenset()
 
     def remove_unwanted(self, kernel: Kernel, wanted: Objects, named: Iterable[KernelObject]) -> None:
@@ -81,10 +86,11 @@ class GroupObjects:
         self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
         subnets = SharedSubnets(shared)
         self._added = []
-        errors = {
-            group: {obj: error for obj in objects if (error := self._add(kernel, obj, protected, subnets))}
-            for group, objects in wanted.items()
-        }
+        errors: dict[str, dict[KernelObject, str]] = {group: {} for group in wanted}
+        for group, objects in wanted.items():
+            for obj in objects:
+                if error := self._add(kernel, obj, protected, subnets):
+                    errors[group][obj] = error
         self._log.changes([f"added {obj.text}" for obj in self._added])
         return errors
 
@@ -117,6 +123,7 @@ class GroupObjects:
                 error = kernel.add_object(obj, shared, replace=True)
         if error is not None:  # the previous version of the object stays, because it may still work
             return _conflict(obj) if error.errno == errno.EEXIST else error.strerror or str(error)
+
         self._present[obj.key] = obj
         for peer, path in before.items():
             if path is not None and kernel.route(peer.address, peer.source) != path:
@@ -131,7 +138,8 @@ class GroupObjects:
         for error in kernel.remove_objects(objects):
             if error.errno not in GONE:
                 raise error
-        self._log.changes([f"removed {self._forget(obj).text}" for obj in objects])
+        removed = [self._forget(obj) for obj in objects]
+        self._log.changes([f"removed {obj.text}" for obj in removed])
 
     def _forget(self, gone: KernelObject) -> KernelObject:
         self._overridden.discard(gone.key)

@@ -1,4 +1,9 @@
-"""Routes as kernel objects of a group (`object_kind.ObjectKind`)."""
+"""Routes as kernel objects of a group (`object_kind.ObjectKind`).
+
+`rtnetlink.Kernel` calls these functions in worker threads. A route is *ours* if it has our routing protocol number. Its
+*key* is its destination, table and metric. A router may have a full BGP table, so the tables are dumped only as a last
+resort. Most questions are answered by a lookup, or by the kernel's error for a request that changes nothing.
+"""
 
 from __future__ import annotations
 
@@ -123,7 +128,9 @@ def subnet_interface(event: bytes) -> int | None:
 
 def state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
     """Compare a route on interface `index` (if given) with the kernel's route of the same key. Raises OSError."""
-    return (_ipv6_state if ":" in route.to else _ipv4_state)(netlink, route, index)
+    if ":" in route.to:
+        return _ipv6_state(netlink, route, index)
+    return _ipv4_state(netlink, route, index)
 
 
 def _ipv4_state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
@@ -150,15 +157,12 @@ def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
         index = subnet.link_index if subnet.protocol == _KERNEL else None
     if ours.via != route.via or index not in (None, ours.link_index):
         return RouteState.OUTDATED
+
+    if used is None or not _is_foreign(used, route) or used.link_index == ours.link_index:
+        return RouteState.CURRENT
     # Routes from router advertisements are never merged with ours, and often have less than the default metric.
     # A route with a configured metric, or one that drops packets, may be meant as a fallback.
-    if (
-        used
-        and _is_foreign(used, route)
-        and used.link_index != ours.link_index
-        and route.type == "unicast"
-        and route.metric in (used.metric, IPV6_METRIC)
-    ):
+    if route.type == "unicast" and route.metric in (used.metric, IPV6_METRIC):
         return RouteState.OVERRIDDEN
     return RouteState.CURRENT
 
@@ -166,8 +170,11 @@ def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
 def _used_ipv6(netlink: NetlinkSocket, route: Route) -> InstalledRoute | None:
     """Return the route that this node's own packets to the destination of an IPv6 route use."""
     destination, prefix = _destination(route)
-    last = int.from_bytes(destination) | (1 << 128 - prefix) - 1
-    return lookup(netlink, socket.inet_ntop(socket.AF_INET6, last.to_bytes(16)) if prefix else _ANY_IPV6_HOST)
+    if prefix == 0:
+        return lookup(netlink, _ANY_IPV6_HOST)
+    host_mask = (1 << (ipaddress.IPV6LENGTH - prefix)) - 1
+    last_address = int.from_bytes(destination) | host_mask
+    return lookup(netlink, socket.inet_ntop(socket.AF_INET6, last_address.to_bytes(16)))
 
 
 def _is_foreign(installed: InstalledRoute, route: Route) -> bool:

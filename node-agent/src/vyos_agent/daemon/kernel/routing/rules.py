@@ -34,12 +34,12 @@ def listed(netlink: NetlinkSocket) -> Iterator[RoutingRule]:
     for reply in netlink.dump(encode(fibmsg(), rtnl.RTM_GETRULE, NLM_F_DUMP, {"family": socket.AF_UNSPEC})):
         with decoded(fibmsg(), reply) as rule:
             if rule["family"] in versions and rule.get_attr("FRA_PROTOCOL") == PROTOCOL:
-                source, to = (
-                    network_text(rule["family"], rule.get_attr(name), rule[prefix]) if rule[prefix] else None
-                    for name, prefix in (("FRA_SRC", "src_len"), ("FRA_DST", "dst_len"))
-                )
-                table, priority = rule.get_attr("FRA_TABLE"), rule.get_attr("FRA_PRIORITY")
-                yield RoutingRule(versions[rule["family"]], table, priority, source, to, rule.get_attr("FRA_FWMARK"))
+                family = rule["family"]
+                source = network_text(family, rule.get_attr("FRA_SRC"), rule["src_len"]) if rule["src_len"] else None
+                to = network_text(family, rule.get_attr("FRA_DST"), rule["dst_len"]) if rule["dst_len"] else None
+                table = rule.get_attr("FRA_TABLE")
+                priority = rule.get_attr("FRA_PRIORITY")
+                yield RoutingRule(versions[family], table, priority, source, to, rule.get_attr("FRA_FWMARK"))
 
 
 def may_divert(rule: RoutingRule, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
@@ -51,8 +51,12 @@ def may_divert(rule: RoutingRule, ip: ipaddress.IPv4Address | ipaddress.IPv6Addr
 @functools.lru_cache(maxsize=1024)
 def _request(kind: int, flags: int, rule: RoutingRule) -> bytes:
     fields = {"family": FAMILIES[rule.version], "action": FR_ACT_TO_TBL}
-    attributes: list[tuple[str, object]] = [("FRA_TABLE", rule.table), ("FRA_PRIORITY", rule.priority)]
-    attributes += [("FRA_PROTOCOL", PROTOCOL), *([("FRA_FWMARK", rule.mark)] if rule.mark else [])]
+    attributes: list[tuple[str, object]] = [
+        ("FRA_TABLE", rule.table),
+        ("FRA_PRIORITY", rule.priority),
+        ("FRA_PROTOCOL", PROTOCOL),
+        ("FRA_FWMARK", rule.mark or None),
+    ]
     for name, prefix, text in (("FRA_SRC", "src_len", rule.source), ("FRA_DST", "dst_len", rule.to)):
         if text is not None:
             network = ipaddress.ip_network(text)
