@@ -36,7 +36,7 @@ from vyos_operator.controllers.cluster.spec import last_known, spec_fields, vali
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import agent_pods, conditions, health, problems
 from vyos_operator.controllers.cluster.status.agent_leases import LeaseState
-from vyos_operator.controllers.cluster.status.health import Health
+from vyos_operator.controllers.cluster.status.health import ClusterHealth
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body, Ref
 
@@ -58,7 +58,7 @@ class Assessment:
     """The groups with labelOwner, in the last spec that was applied."""
     running: NodeConfig | None = None
     """The configuration that the agents run. None if there is none, or if the cluster is being deleted."""
-    health: Health | None = None
+    health: ClusterHealth | None = None
 
     @property
     def name(self) -> str:
@@ -195,7 +195,7 @@ def _just_left(world: World, status: Status) -> set[str]:
     return {problem.name for problem in reported if problem.state == Liveness.LEFT and _is_recent(world, problem.since)}
 
 
-def _health(world: World, running: NodeConfig, status: Status, unreadable: Collection[str]) -> Health:
+def _health(world: World, running: NodeConfig, status: Status, unreadable: Collection[str]) -> ClusterHealth:
     """Assess the members' reports, together with what Kubernetes knows of their Nodes, pods and Leases."""
     absent = agent_pods.absences(running.members, world)
     left = _just_left(world, status)
@@ -228,7 +228,7 @@ def _just_configured(world: World, running: NodeConfig) -> Iterator[str]:
             yield member
 
 
-def _returned(world: World, state: Health | None, status: Status) -> frozenset[str]:
+def _returned(world: World, state: ClusterHealth | None, status: Status) -> frozenset[str]:
     """Return the members that were down, and are heard again.
 
     A dead member's entry also seems alive while no peer can report it: if none runs, or the peer still listens.
@@ -241,7 +241,7 @@ def _returned(world: World, state: Health | None, status: Status) -> frozenset[s
     return world.were_down.intersection(state.living).difference(state.stale, state.unheard)
 
 
-def _rotation(world: World, verdict: ValidationResult, status: Status, state: Health | None) -> Rotation | None:
+def _rotation(world: World, verdict: ValidationResult, status: Status, state: ClusterHealth | None) -> Rotation | None:
     """Return the keys that the members should use now; None while the spec is not applied."""
     if not verdict.applied or state is None:
         return None

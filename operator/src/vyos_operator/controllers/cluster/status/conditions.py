@@ -38,7 +38,7 @@ from vyos_api.states_and_reasons import (
 from vyos_operator.controllers.cluster.key_rotation import Rotation
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import failover, fast_takeover, problems, readiness, wording
-from vyos_operator.controllers.cluster.status.health import Health
+from vyos_operator.controllers.cluster.status.health import ClusterHealth
 
 UNKNOWN_OWNER = "<unknown>"
 NO_OWNER = "<none>"
@@ -71,7 +71,7 @@ def fields(
     rotation: Rotation | None,
     unusable_keys: Sequence[str],
     running: NodeConfig | None,
-    health: Health | None,
+    health: ClusterHealth | None,
     status: Status,
     spec: Spec | None,
     observed: Sequence[Problem],
@@ -130,13 +130,13 @@ def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
     return conditions == {condition["type"]: condition for condition in fields_["conditions"]}
 
 
-def owners(running: NodeConfig, health: Health, status: Status) -> str:
+def owners(running: NodeConfig, health: ClusterHealth, status: Status) -> str:
     """Return group=owner pairs for `kubectl get`."""
     text = ",".join(f"{group}={owner}" for group, owner in owner_by_group(running, health, status).items())
     return text if len(text) <= limits.OWNERS_TEXT else text[: limits.OWNERS_TEXT - 3] + "..."
 
 
-def owner_by_group(running: NodeConfig, health: Health, status: Status) -> dict[str, str]:
+def owner_by_group(running: NodeConfig, health: ClusterHealth, status: Status) -> dict[str, str]:
     """Return a member, UNKNOWN_OWNER or NO_OWNER for each running group that is in status.groups."""
     records = {group.name: group.owner for group in status.groups}
 
@@ -170,7 +170,7 @@ def programmed(
     unusable_keys: Sequence[str],
     denials: Sequence[str],
     running: NodeConfig | None,
-    health: Health | None,
+    health: ClusterHealth | None,
     status: Status,
 ) -> Result:
     """Return the condition Programmed: whether all members run the newest generation."""
@@ -222,7 +222,7 @@ def programmed(
     return Result(kind, "True", reasons.PROGRAMMED, f"All members run generation {generation}.")
 
 
-def available(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
+def available(running: NodeConfig | None, health: ClusterHealth | None, spec: Spec | None) -> Result:
     """Return the condition Available: whether every group has exactly one owner, seen by every live member."""
     kind = ConditionType.AVAILABLE
     reasons = AvailableReason
@@ -253,7 +253,7 @@ def available(running: NodeConfig | None, health: Health | None, spec: Spec | No
     return Result(kind, "True", reasons.AVAILABLE, "Every group has one owner, and all live members agree on it.")
 
 
-def _why_no_owner(running: NodeConfig, health: Health, spec: Spec | None) -> tuple[AvailableReason, str]:
+def _why_no_owner(running: NodeConfig, health: ClusterHealth, spec: Spec | None) -> tuple[AvailableReason, str]:
     """Return the reason and the message for the groups without an owner. They name the cause if it is known."""
     ownerless = [group for group in running.groups if group.name in health.ownerless]
     occupied = _of_addresses(AddressProblem.OCCUPIED, health)
@@ -281,7 +281,7 @@ def _why_no_owner(running: NodeConfig, health: Health, spec: Spec | None) -> tup
     return AvailableReason.NO_OWNER, f"{wording.sentences(health.ownerless.values())} {IF_IT_LASTS}"
 
 
-def verified(running: NodeConfig | None, health: Health | None, spec: Spec | None) -> Result:
+def verified(running: NodeConfig | None, health: ClusterHealth | None, spec: Spec | None) -> Result:
     """Return the condition Verified: whether the owner, and no other host, replies for each address.
 
     Agents check this every 30 seconds.
@@ -309,7 +309,7 @@ def verified(running: NodeConfig | None, health: Health | None, spec: Spec | Non
 
 def failover_ready(
     running: NodeConfig | None,
-    health: Health | None,
+    health: ClusterHealth | None,
     status: Status,
     *,
     spec: Spec | None = None,
@@ -336,7 +336,7 @@ def failover_ready(
     return Result(kind, "True", FailoverReason.READY, message)
 
 
-def degraded(health: Health | None, spec: Spec | None, observed: Sequence[Problem]) -> Result:
+def degraded(health: ClusterHealth | None, spec: Spec | None, observed: Sequence[Problem]) -> Result:
     """Return the condition Degraded: whether there is a problem, even if the addresses are served."""
     kind = ConditionType.DEGRADED
     if health is None:
@@ -364,7 +364,7 @@ def degraded(health: Health | None, spec: Spec | None, observed: Sequence[Proble
 def ready(
     others: Mapping[ConditionType, Result],
     running: NodeConfig | None,
-    health: Health | None,
+    health: ClusterHealth | None,
     status: Status,
     spec: Spec | None,
 ) -> Result:
@@ -386,7 +386,11 @@ def ready(
 
 
 def _why_not_ready(
-    others: Mapping[ConditionType, Result], running: NodeConfig, health: Health, status: Status, spec: Spec | None
+    others: Mapping[ConditionType, Result],
+    running: NodeConfig,
+    health: ClusterHealth,
+    status: Status,
+    spec: Spec | None,
 ) -> Result | None:
     """Return the result whose status, reason and message Ready takes; None if every group is served."""
     acceptance = others[ConditionType.ACCEPTED]
@@ -415,7 +419,7 @@ def _why_not_ready(
     return None
 
 
-def _warnings(others: Mapping[ConditionType, Result], health: Health, spec: Spec | None) -> Iterator[Result]:
+def _warnings(others: Mapping[ConditionType, Result], health: ClusterHealth, spec: Spec | None) -> Iterator[Result]:
     """Yield what needs attention in a cluster that serves its clients, the most important first."""
     programming = others[ConditionType.PROGRAMMED]
     redundancy = others[ConditionType.FAILOVER_READY]
@@ -457,7 +461,7 @@ def timestamp(now: datetime.datetime) -> str:
     return now.astimezone(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def _all_in_maintenance(group: Group, health: Health) -> str:
+def _all_in_maintenance(group: Group, health: ClusterHealth) -> str:
     """Return the sentence for a group whose live members are all in maintenance; otherwise ""."""
     living = [member for member in group.members if member in health.living]
     if not living or not set(living) <= set(group.maintenance):
@@ -472,17 +476,17 @@ def _explain(listed: Iterable[Problem], spec: Spec | None) -> str:
     return wording.sentences(problems.explain(listed, spec))
 
 
-def _reported_by_all(kind: ProblemKind, group: Group, health: Health) -> list[Problem]:
+def _reported_by_all(kind: ProblemKind, group: Group, health: ClusterHealth) -> list[Problem]:
     """Return the problems of a kind if all live members of a group report one; nothing otherwise."""
     reported = [problem for problem in health.problems if problem.kind == kind and problem.member in group.members]
     return reported if health.living.intersection(group.members) <= {problem.member for problem in reported} else []
 
 
-def _of_addresses(state: AddressProblem, health: Health) -> list[Problem]:
+def _of_addresses(state: AddressProblem, health: ClusterHealth) -> list[Problem]:
     return [problem for problem in health.problems if (problem.kind, problem.state) == (ProblemKind.ADDRESS, state)]
 
 
-def _of_members(health: Health) -> list[Problem]:
+def _of_members(health: ClusterHealth) -> list[Problem]:
     """Return a split brain, the members that are down or may be unable to report, and their outdated entries."""
     sentences = [health.why_down(member) for member in health.dead if member not in health.ignored]
     sentences += health.ignored.values()
@@ -499,7 +503,7 @@ def _of_members(health: Health) -> list[Problem]:
     return [problems.observed(DegradedReason.SPLIT_BRAIN, _split(health)), *down] if health.split else down
 
 
-def _split(health: Health) -> str:
+def _split(health: ClusterHealth) -> str:
     return wording.sentences(
         f"{wording.names(owners)} do not receive each other's heartbeats, so each of them owns group {group}: restore "
         "the network between them."

@@ -18,12 +18,14 @@ from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.states_and_reasons import OWNING, FailoverEffect, FailoverReason, Quorum, State
 from vyos_operator.controllers.cluster.status import problems, wording
-from vyos_operator.controllers.cluster.status.health import Health
+from vyos_operator.controllers.cluster.status.health import ClusterHealth
 
 _ORDER = {reason.value: position for position, reason in enumerate(FailoverReason)}
 
 
-def dangers(running: NodeConfig, health: Health, status: Status, observed: Sequence[Problem] = ()) -> list[Problem]:
+def dangers(
+    running: NodeConfig, health: ClusterHealth, status: Status, observed: Sequence[Problem] = ()
+) -> list[Problem]:
     """Return the problems that cut clients off, or would in a failover, in the order of their FailoverReason.
 
     `observed` are the operator's own problems of the whole cluster.
@@ -56,7 +58,7 @@ def of_group(group: Group, entries: Sequence[NodeStatus]) -> Iterator[Problem]:
             yield msgspec.structs.replace(syncing, group=group.name, member=entry.name)
 
 
-def unknowns(running: NodeConfig, health: Health, status: Status) -> Iterator[str]:
+def unknowns(running: NodeConfig, health: ClusterHealth, status: Status) -> Iterator[str]:
     """Yield a sentence for each group whose owner, standbys or checks are not established yet."""
     for group in running.groups:
         living = (entry for entry in status.nodes if entry.name in health.living and entry.name in group.members)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
 from vyos_api.states_and_reasons import Arming
-from vyos_operator.controllers.cluster.status.health import Health
+from vyos_operator.controllers.cluster.status.health import ClusterHealth
 
 
-def arming(running: NodeConfig, health: Health, status: Status) -> tuple[str, Arming, str]:
+def arming(running: NodeConfig, health: ClusterHealth, status: Status) -> tuple[str, Arming, str]:
     """Return the status, reason and message of FastTakeoverArmed. With two groups, both members may be standbys."""
     living = (entry for entry in status.nodes if entry.name in health.living and entry.name in running.members)
     states = {entry.name: entry.fast_takeover.state if entry.fast_takeover else Arming.NOT_ENABLED for entry in living}

@@ -40,7 +40,7 @@ class Disagreement:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Health:
+class ClusterHealth:
     """Facts about the members and groups of a cluster."""
 
     members: tuple[str, ...]
@@ -105,7 +105,7 @@ def assess(
     moved: Collection[str] = (),
     expired: Collection[str] = (),
     new: Collection[str] = (),
-) -> Health:
+) -> ClusterHealth:
     """Assess the members and groups of `config`; status entries of others are ignored.
 
     `absent` are members whose agent does not run, or cannot report, according to Kubernetes.
@@ -164,7 +164,7 @@ def assess(
             if problem.state == Liveness.LEFT:
                 left.add(problem.name)
 
-    return Health(
+    return ClusterHealth(
         members=config.members,
         ignored=ignored,
         unknown=unknown,

@@ -14,10 +14,10 @@ from vyos_api.models.status import GroupRecord, NodeStatus, Status
 from vyos_api.problems import causes_first, stops_service
 from vyos_api.states_and_reasons import FailoverEffect, ProblemKind
 from vyos_operator.controllers.cluster.status import wording
-from vyos_operator.controllers.cluster.status.health import Health
+from vyos_operator.controllers.cluster.status.health import ClusterHealth
 
 
-def faults(running: NodeConfig, health: Health, status: Status) -> list[Problem]:
+def faults(running: NodeConfig, health: ClusterHealth, status: Status) -> list[Problem]:
     """Return the reported problems that explain why a group is not served, or not as configured; the cause first."""
     owners = {record.name: record.owner for record in status.groups}
     listed: list[Problem] = []
