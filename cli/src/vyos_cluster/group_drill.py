@@ -7,7 +7,8 @@ runs one *trial* for each standby. With the owner r1 and the standby r2:
 2. Move the group to r2.
 3. Wait until r2 serves the group and passes its checks, or until a check fails.
 4. Move the group back to r1, also after a failure or Ctrl-C.
-5. Fail the trial if a problem from step 1 endangers a failover, unless the moves have disproved it.
+5. Fail the trial if a problem from step 1 endangers a failover, unless the moves have disproved it. For example, a
+   host service that had failed on r2 has now started there.
 
 Over Kubernetes, each standby is asked to take the group, and reports its own checks. A socket reaches only one daemon.
 That daemon can hand the group only to the best other member, whose state it knows only from heartbeats.
@@ -184,7 +185,7 @@ class GroupDrill:
         for _ in _polls(MOVE_S):
             try:
                 group = self._status(member)
-                # The epoch also shows a move that was undone between two polls.
+                # The epoch also shows a move that was undone between two polls. In other states, it is under way.
                 if (group.epoch or 0) > epoch and group.state in (State.OWNER, State.STANDBY):
                     return
                 if not requested:
@@ -279,7 +280,7 @@ class GroupDrill:
         if any(problem.endangers_failover for problem in standing):
             trial.result = DrillOutcome.FAILED
 
-        if trial.move_ms is not None:  # a member that has just given the group back has no copy yet
+        if trial.move_ms is not None:  # a member that has just given the group back is not in sync yet
             # Selecting by the effect, LosesConnections, would also hide lasting faults such as missing NAT rules.
             after = [problem for problem in after if problem.state != FailoverReason.NOT_IN_SYNC]
         problems = {_identity(problem): problem for problem in (*standing, *after)}
@@ -308,7 +309,10 @@ class GroupDrill:
         return groups[self._names]
 
     def _request(self, member: str, group: GroupStatus, *, insist: bool) -> bool:
-        """Request a move to a member. Returns False if the group would now go to a different member."""
+        """Request a move to a member. Returns False if the group would now go to a different member.
+
+        With `insist`, the group moves even if the member's conntrack entries are not in sync.
+        """
         daemon = self._nearest(member)
         to = Force.ACTIVE if member in self._daemons else Force.STANDBY
         best = next((c.name for c in group.candidates if c.ready and c.name != self._node), None)

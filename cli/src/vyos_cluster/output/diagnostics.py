@@ -24,7 +24,7 @@ class Place:
 
 
 class Rank(enum.IntEnum):
-    """What happens if a note is ignored. Notes are printed in this order: first what looks as if it worked."""
+    """What happens if a note is ignored. Notes are printed in this order: first the harm that is easy to miss."""
 
     TWO_OWNERS = enum.auto()
     """Two routers may own a group at the same time."""

@@ -217,7 +217,7 @@ class Table:
         for begin in range(0, len(changes), batch_size):
             batch = changes[begin : begin + batch_size]
             sock.send(b"".join([step(subject, number) for number, (subject, step) in enumerate(batch, 1)]))
-            # Only failed requests get a reply. Those with the number 0 may fail.
+            # Only failed requests get a reply. Number 0 marks those whose errors are ignored, as in `replacement`.
             errors = {number: -error for _, number, error in map(_REPLY.unpack_from, _queued(sock)) if number}
             rejected += [(*batch[number - 1], error) for number, error in errors.items()]
         return rejected
@@ -226,7 +226,7 @@ class Table:
 def dump() -> Generator[list[bytes], None, None]:
     """Yield all entries in batches of about 150. The kernel prepares the next batch as soon as a batch is read.
 
-    The sync process must call it through `Listings.dump`.
+    The sync process must call it through `Listings.dump`, which has the fast takeover disarmed meanwhile.
     """
     with _open() as sock:
         sock.setblocking(True)

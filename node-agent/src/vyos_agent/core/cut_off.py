@@ -24,6 +24,9 @@ not claim it at all.
 A beacon is an ordinary announcement. An owner that may itself be the deaf one must therefore not repeat its
 announcements on those ports (`muted`). They could hold back a better peer, and keep the group where it serves nobody.
 
+A *heartbeat LAN* is an interface with both heartbeats and shared addresses. Its *survey* asks the neighbors there by
+ARP or neighbor discovery. Beacons go to the ports without heartbeats, which are those outside `config.interfaces`.
+
 `Node` calls `update` after `Ports` has reviewed the ports. The election reads the result in `view`.
 """
 
@@ -47,7 +50,7 @@ from vyos_api.states_and_reasons import OWNING, Quorum, Reason
 HOLD_BACK_MS = 3 * SLOW_ROUND_MS + 1_000
 """For how long a peer's announcement holds a cut-off member back. Two announcements in a row may be lost."""
 HOLD_BACK_PORTS = 2
-"""Announcements on so many ports hold the whole group back. An owner could not repeat them on each of 100 VLANs."""
+"""Announcements on this many ports hold the whole group back. An owner could not repeat them on each of 100 VLANs."""
 REPLACE_MS = 2_000
 """For how long an owner must be cut off before a standby takes over. Four more rounds rule out lost replies."""
 ANSWER_DELAY_MS = 5
@@ -55,7 +58,7 @@ ANSWER_DELAY_MS = 5
 ANSWER_GAP_MS = 150
 """The shortest time between two answers. Each must come before the next announcement, by default after 200 ms."""
 PROMPT_ANSWERS = 8
-"""So many answers cover a claim and its first repeats. Further ones wait for the budget: their cause may be forged."""
+"""This many answers cover a claim and its first repeats. Further ones are rate-limited: their cause may be forged."""
 SAME_LAN_MS = 60_000
 """How long an announcement shows that a missing peer is on this LAN. The default of `announcements.refresh`."""
 
@@ -267,7 +270,11 @@ class CutOff:
         self._ceded_ms.clear()
 
     def _cannot_send(self, config: Config, now: int) -> bool:
-        """Whether a restarted peer's frames arrive, but neither it nor a neighbor replies to this member."""
+        """Whether this member's port seems to receive, but not to send.
+
+        No neighbor replies, and a restarted peer's frames arrive but stay `unproved`: to prove that they are no
+        replays, the peer would have to hear and acknowledge this member.
+        """
         if not self._may_be_deaf or self._is_connected or self._is_pending:
             return False
         senders = (peer for peer in self._ports.missing if not peer.cut_off)
@@ -285,13 +292,16 @@ class CutOff:
                 continue
             ceded.update(addresses)
             self._ceded_ms[machine.group.name] = now
-            # Any owner dials on an uplink by DHCP or PPPoE, and no announcement there could make it cede that.
+            # `uplinks` cannot be ceded: a member runs DHCP or PPPoE on them whenever it owns the group.
             if is_beside_0_3 or machine.group.uplinks or len(first_on_each_port(addresses)) >= HOLD_BACK_PORTS:
                 held_back.add(machine.group.name)
         return frozenset(held_back), frozenset(ceded)
 
     def _is_announced(self, machine: GroupMachine, address: Address, now: int) -> bool:
-        """Whether a peer has just announced on this address's port. After a takeover there, it may have yielded."""
+        """Whether a peer has announced on this address's port within HOLD_BACK_MS.
+
+        An announcement from before this member's takeover does not count, because the peer may have yielded since.
+        """
         at_ms = self._announced_ms.get((machine.group.name, address.interface), FOREVER_AGO)
         return now < at_ms + HOLD_BACK_MS and not self._took_over_since(machine, at_ms)
 
@@ -308,7 +318,7 @@ class CutOff:
     def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
         """Whether this owner may send beacons, because it reaches a neighbor, or a peer that is not alone.
 
-        On an idle LAN, no member does. Then the one that has just taken over stays.
+        On an idle LAN, no member reaches either. Then the one that has just taken over sends them, and keeps the group.
         """
         if self._is_connected or not all(map(_is_alone, self._ports.heard)):
             return True

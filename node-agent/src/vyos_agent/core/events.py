@@ -191,7 +191,7 @@ class GatewayHealth:
     results: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
     """Whether each forwarding check passes through `owner`, since its claim of `epoch`."""
     passed_late: bool = False
-    """Whether the first run of the forwarding checks through `owner` has failed."""
+    """Whether a run of a forwarding check through `owner` has failed before that check had a verdict."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -264,7 +264,7 @@ class Replies(NamedTuple):
         return self.missed >= MANY_MISSED
 
     def has_missed(self, latest: int) -> bool:
-        """Whether one of so many latest requests got no reply."""
+        """Whether one of this many latest requests got no reply."""
         return not all(self.replied >> age & 1 for age in range(min(latest, self.asked)))
 
     def after(self, replied: bool | None) -> Replies:

@@ -28,6 +28,10 @@ before the frame that reports it.
     3000 ms  Sent          the claim is out, so addresses may be added     Hold
     3002 ms  Held          the kernel has them, so clients may be told     Acquired, Announce
 
+**Terms.** The *lease* is the time for which a sent frame lets this node hold addresses. *Quiet* addresses have a long
+lifetime and are rarely renewed ([LEASE-11]), so they must be removed instead of left to expire. The *guardian* is a
+second process, which removes the addresses if this one dies or hangs. An *unproved* frame may be a replay.
+
 `Node` keeps this order and connects the parts. The rules themselves are in the parts that `__init__` lists.
 """
 
@@ -238,7 +242,7 @@ class Node:
     def _record_carrier(self, now: int) -> None:
         """Treat the end of an isolation like the end of a stall, because a peer may have taken over ([LINK-2])."""
         up = [link for link in self.config.interfaces if self._health.up(link)]
-        plugged = any(map(interface_of, up))
+        plugged = any(map(interface_of, up))  # unicast to the node addresses is a link without an interface
         if self._stall_guard.record_carrier(up=bool(up), plugged=plugged, now=now, dead_ms=self.config.dead_ms):
             self._suspend(now, Reason.SLEPT, spare_linked=True)
 
@@ -280,7 +284,10 @@ class Node:
         self._groups.sleep(now, reason, spare_linked=spare_linked)
 
     def _end(self) -> tuple[Effect, ...]:
-        """Stop without a leave frame, which peers could not distinguish from a frame of the duplicate member."""
+        """Stop at once, because another node has this member's name (TWIN), or this one needs a new incarnation.
+
+        No leave frame is sent, because peers could not tell it from a frame of a twin or a clone.
+        """
         self.deadline = NEVER_MS
         if self._receiver.ending is not Ending.TWIN:
             return (Stopped(Ending.ROLLED_BACK),)  # the next incarnation adopts the addresses

@@ -14,6 +14,7 @@ sides count from that acknowledged frame, each on its own clock. With three memb
     20 s   r2 and r3 are no longer bound. r2 claims the group, gets r3's vote, and only then adds the addresses.
 
 Counting votes therefore yields a time, and not a number: until when a quorum lasts. 0 means that there is none.
+NEVER_MS means that it never ends. A peer's `pledged` is the sequence number of the frame from which its vote counts.
 
 Three events could still give two members a quorum:
 
@@ -309,6 +310,7 @@ class QuorumRule:
 
         claims = any(machine.state in OWNING or machine.lacks_quorum for machine in machines)
         has_grant = self.witness.until_ms > now
+        # A standby's grant counts for the owner that it votes for.
         lends_grant = has_grant and any(machine.owner_tracker.owner is not None for machine in machines)
         if not (claims or lends_grant):
             self.witness.rest()
@@ -349,7 +351,7 @@ class QuorumRule:
         if self._change is not None:
             flags |= JOINT
         grant_left_ms = max(0, self.witness.until_ms - QUORUM_MARGIN_MS - now)
-        return flags | min(GRANT_S, grant_left_ms // 1_000)
+        return flags | min(GRANT_S, grant_left_ms // 1_000)  # GRANT_S is the mask of the bits for the seconds
 
     def wants_reply(self, machines: Collection[GroupMachine], peers: Peers, config: Config, now: int) -> bool:
         """Whether the frame that is sent now must ask for a reply, so that this owner's votes stay fresh.

@@ -17,6 +17,8 @@ Had r2 passed, the fault would be r1's. r1 would stay `suspect` after the outage
 otherwise move the group back and forth. A standby cannot prove that it works again, so it forgets a failure when there
 is a sign of a repair: an edit, a change of its settings, or the end of a fault that explains the failure (`_Cause`).
 
+One sign needs no test: a member is `unfit` if it lacks NAT, IP forwarding or a reachable next hop that another one has.
+
 Before each decision, `Groups` calls `record_cause` and then `update`.
 """
 
@@ -202,6 +204,7 @@ class Forwarding:
 
         has_passed = self.passes
         self.passes = bool(names) and all(self.results.values())
+        # An earlier pass is outdated now. If the checks still pass, a new one is recorded below.
         if self._last_pass.member == claim.owner and (has_passed or self.failed):
             self._last_pass.is_current = False
         self._outage.was_tried = bool(self.failed)

@@ -24,6 +24,9 @@ These signals are fields of the heartbeat frames, and any step can fail:
 A move is *hard* if the owner must give the group up, for example because it shuts down. Any standby will then do. In
 a *soft* move, such as a failback, the owner keeps the group unless a target is ready.
 
+A `Standing` is a living peer, with the group's `entry` in its newest frame. It is `direct` if this node receives the
+peer's own frames, and not only a third member's reports. A *generation* is a version of the configuration.
+
 `move_policy` decides when to move, and `guards` takes the steps. `PlannedMove` is the owner's side, and records the
 times above. The target keeps no state before its claim: it replies to the owner's newest frame.
 """
@@ -315,8 +318,9 @@ def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
 def healers(group: Group, snap: GroupSnapshot) -> list[ranking.Candidate]:
     """Return the ready members that may get the group for being healthier, best first ([MOVE-1]).
 
-    A member may miss an edit for days, and must still replace an owner that fails its clients. Kubernetes Services and
-    the order of preference are no such reason, because another configuration may reverse them.
+    This includes a member with another generation: it may miss an edit for days, and must still replace an owner that
+    fails its clients. But it must be better in more than Kubernetes Services or the order of preference, because its
+    own configuration may rank those the other way.
     """
     members = []
     for standing in snap.view.standings.values():
@@ -395,7 +399,7 @@ class AcceptedHandover:
     add_by_ms: int
     """When the kernel must hold the addresses. After that this member releases the group, and the giver keeps it."""
     hard_wait_until_ms: int
-    """The deadline for the previous owner to release the group. Until then, even an urgent move waits."""
+    """Until when even a hard move of this member waits for the previous owner to release the group."""
 
 
 def accept(group: Group, snap: GroupSnapshot, giver: Standing) -> AcceptedHandover:

@@ -29,7 +29,7 @@ OUTAGES = 3
 WORSE_BY = 4
 """How many times as much as another member's port this one must lose."""
 ONGOING_MISSES = 3
-"""While so many of the last HISTORY replies are missing, an unstable port is not recovering."""
+"""While this many of the last HISTORY replies are missing, an unstable port is not recovering."""
 HOLD_MS = 30_000
 HOLD_MAX_MS = 480_000
 """For how long an unstable port must work to be trusted again. The time doubles with each relapse."""

@@ -35,7 +35,7 @@ UPLINK_REST_MS = 2_000
 SOME_MISSED = 2
 """How many of the owner's latest replies must be missing for a doubt ([PORT-1])."""
 CALMING_REPLIES = 3
-"""So many replies in a row end the fast requests after a miss. At 50 % loss each way, the chance is 1 in 64."""
+"""This many replies in a row end the fast requests after a miss. At 50 % loss each way, the chance is 1 in 64."""
 FIRST_REPLY_MS = 12_000
 """How long a planned move waits for a new standby to reach the owner on a port, or else to ask the neighbors."""
 

@@ -24,6 +24,11 @@ If the neighbors reply to both members or to neither, the comparison blames nobo
   by the owner's replies (`_infer`). If the owner gets none, only a move can test the standby: a *trial* (`_Trials`).
 * A fault may seem to follow the group, and so move it back and forth (`_needs_second_opinion`, `_after_move`).
 
+A member's `Doubt` says how many frames it misses on the port: NONE, SOME or MANY, or ALONE if it hears no member on any
+link. A port is `isolated` if the members have never reached each other on it, so that missing frames prove nothing.
+A round also lists the neighbors that could be named: the kernel is sending to the `active` ones, the `asking` ones have
+just asked for a shared address, and the rest are `idle`.
+
 `Port` creates a survey when a doubt begins, and drops it, with its damage, when the doubt ends. It calls `follow` with
 the peers' reports, and `record` after each round. Hosts are packed IP addresses.
 """
@@ -231,7 +236,7 @@ class PortSurvey:
 
     @property
     def situation(self) -> object:
-        """What must stay the same for the requests to slow down."""
+        """A summary that `Port` only compares with the previous one. While it stays the same, the rounds slow down."""
         of_members = []
         for port in (self.report, *self._of_peers):
             replying = {replies.address for replies in port.replies if _has_replied(replies, within=1)}

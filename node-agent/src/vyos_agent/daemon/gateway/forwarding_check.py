@@ -27,7 +27,7 @@ DIAL_S = 30.0
 time (RFC 2131 section 4.1)."""
 RECENT_RUNS = 30
 SHORT_OUTAGES = 5
-"""So many separate outages within RECENT_RUNS, by default a minute, are reported even if each is shorter than `fall`.
+"""This many separate outages within RECENT_RUNS, by default a minute, are reported even if each is shorter than `fall`.
 A run repeats its request, so that ordinary packet loss rarely fails one."""
 
 
@@ -44,7 +44,8 @@ class ForwardingChecks:
         self._settings: object = None
         """What the running checks were started with. It is only compared."""
         self._handed_over_for: set[str] = set()
-        """The failed checks that made this member hand the group over. They prove that its LAN connection works."""
+        """The failed checks that made this member hand the group over. They prove that its LAN connection works,
+        because a standby normally counts a failure only if the owner replies to it on the LAN."""
 
     def update(
         self, group: Group, report: CoreGroupReport, peers: Mapping[str, Profile], results: Mapping[str, bool | None]

@@ -43,7 +43,7 @@ _FORWARDS = 0b1000
 _UNKNOWN = 0b0111
 """The position of an MTU that is not stated. Without `_FORWARDS`, it says that nothing is known of the interface."""
 INVITATIONS_MAX = 4
-"""So many still fit into the largest profile."""
+"""This many still fit into the largest profile."""
 ROWS = 6
 COLUMNS = 16
 """The size of a ruleset's `sketch`. If three chains differ, the false positive rate is 1 in 30,000."""

@@ -22,13 +22,13 @@ FIRST_MS = 2_000
 LONGEST_MS = 60_000
 """The first and the longest wait before a repeat. Hetzner allows 3,600 calls an hour, enough for 32 groups."""
 PROMPT_S = 2.0
-"""How long an ordinary run may take although the group is released. A slower one could end after the next owner's."""
+"""After a release, an ordinary run is cancelled at this age. Otherwise it could end after the next owner's."""
 POLL_S = 1.0
 """How often to look whether a missing peer has returned, or a move has ended."""
 
 
 class AcquireRepeats:
-    """The repeats during one ownership. Call `follow` with each ordinary run, and `release` at its end."""
+    """The repeats during one ownership. Call `follow` with each ordinary run, and `release` when the ownership ends."""
 
     def __init__(
         self,
@@ -83,10 +83,10 @@ class AcquireRepeats:
         result = await asyncio.shield(ordinary_run)
         while result is not None:  # None: there is no such hook
             self._set_failure(result)
-            if not result:  # it has succeeded
+            if not result:  # the result is the error message, so "" is a success
                 backoff.worked()
                 await self._await_return()
-            # After a return, this also gives the peer's own call time to end.
+            # Back off after a peer's return, too, which gives the peer's own call time to end.
             await asyncio.sleep(backoff.failed() / 1000)
             await _until(self._may_run)
             self._suspects -= self._followers()

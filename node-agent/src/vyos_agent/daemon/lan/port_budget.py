@@ -1,4 +1,4 @@
-"""Limit the announcements that can wait to a budget for each physical port (docs/protocol.md [ARP-9]).
+"""Rate-limit announcements, with one budget for each physical port (docs/protocol.md [ARP-9]).
 
 A switch may disable a port that sends too many ARP packets. It counts the whole port, so eth0.10 and eth0.20 share the
 budget of eth0. Senders `record` each packet. What cannot wait, such as the announcement of a takeover, is sent at once.
@@ -21,7 +21,7 @@ from vyos_agent.daemon.process.clock import now
 PACKETS_MAX = 10
 """Packets per window. Dynamic ARP inspection disables a switch port at 15 a second, across all its VLANs."""
 RESERVED = 3
-"""On a port in doubt, so many packets are left to probes and to the kernel, which cannot wait."""
+"""While a port is probed for a fault, this many packets are left to the probes and the kernel, which cannot wait."""
 RESERVED_MS = 10_000
 """How long a call of `reserve` lasts."""
 WINDOW_MS = 1_050

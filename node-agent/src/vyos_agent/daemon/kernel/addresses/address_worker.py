@@ -30,6 +30,7 @@ before the result that they are gone. Whatever clients do not wait for follows t
 
 An `Address` is what the configuration says. An *entry* (`KernelAddress`) is the *form* that it has in the kernel: with
 an interface index, a prefix and a broadcast address. An edit can change the form. *Objects* are routes and rules.
+A `Grant` is a lifetime that the core has given to an address. The kernel stores a *mark* on the addresses that we add.
 """
 
 from __future__ import annotations
