@@ -35,7 +35,7 @@ GUARDIAN = (
     Mutant(
         "releases-without-quorum",
         "addresses stay if the other members have no quorum",
-        "QuorumRule.spares_me",
+        "QuorumRule.holds_without_me",
         "return ...",
         "return True",
         _G + "test_guardian_releases_only_if_the_other_members_have_a_quorum",

@@ -301,6 +301,6 @@ class AddressPlan:
             yield Announce(tuple(mid_burst), with_reply=False)
         if again:
             # An owner that may be deaf must not hold back a better peer by its repeats ([PORT-9]).
-            muted = self._cut_off.muted(groups.all, config)
-            if unmuted := tuple(address for address in again if address not in muted):
+            not_to_repeat = self._cut_off.not_to_repeat(groups.all, config)
+            if unmuted := tuple(address for address in again if address not in not_to_repeat):
                 yield AnnounceAgain(unmuted)

@@ -22,7 +22,7 @@ after r1's death, the LAN would still have its gateway. Beacons on two ports *ho
 not claim it at all.
 
 A beacon is an ordinary announcement. An owner that may itself be the deaf one must therefore not repeat its
-announcements on those ports (`muted`). They could hold back a better peer, and keep the group where it serves nobody.
+announcements on those ports (`not_to_repeat`). They could hold back a better peer, and leave the clients unserved.
 
 A *heartbeat LAN* is an interface with both heartbeats and shared addresses. Its *survey* asks the neighbors there by
 ARP or neighbor discovery. Beacons go to the ports without heartbeats, which are those outside `config.interfaces`.
@@ -219,15 +219,15 @@ class CutOff:
         peers = (*self._ports.heard, *self._ports.missing)
         return {peer.id for peer in peers if is_virtual or mac in (peer.options.macs or peer.unverified_macs)}
 
-    def muted(self, machines: Iterable[GroupMachine], config: Config) -> set[Address]:
+    def not_to_repeat(self, machines: Iterable[GroupMachine], config: Config) -> set[Address]:
         """Return the addresses whose repeats and refreshes would hold back a peer that may be better ([PORT-9])."""
         if not self._may_be_deaf:
             return set()
-        muted: set[Address] = set()
+        addresses: set[Address] = set()
         for machine in machines:
             if not self._may_hold_back_peers(machine):
-                muted.update(address for address in machine.announced if address.interface not in config.interfaces)
-        return muted
+                addresses.update(address for address in machine.announced if address.interface not in config.interfaces)
+        return addresses
 
     def serves_lan(self, served: Iterable[Address]) -> bool:
         """Whether one of these addresses is on a heartbeat LAN, and the neighbors reply while a peer is missing."""

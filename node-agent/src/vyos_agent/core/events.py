@@ -190,7 +190,7 @@ class GatewayHealth:
     epoch: int = 0
     results: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
     """Whether each forwarding check passes through `owner`, since its claim of `epoch`."""
-    passed_late: bool = False
+    failed_at_first: bool = False
     """Whether a run of a forwarding check through `owner` has failed before that check had a verdict."""
 
 

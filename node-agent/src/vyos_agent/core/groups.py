@@ -88,16 +88,18 @@ class Groups:
         """Return what the living peers stated about a group at the last decision."""
         return self._snapshots[name].view.standings if name in self._snapshots else {}
 
-    def configure(self, config: Config, held: Container[Address], now: int, *, running: bool, numbered: bool) -> None:
+    def configure(
+        self, config: Config, held: Container[Address], now: int, *, running: bool, new_generation: bool
+    ) -> None:
         """Apply a new configuration, and release the groups that it no longer has.
 
         `held` are the addresses that the kernel may hold. `running` means that this node has finished listening.
-        `numbered` means that the generation has increased.
+        `new_generation` means that the generation has increased.
         """
         self._remember_old_groups()
         used = self._used_addresses()
         for machine in self.all:
-            _relocate(machine, config, held, now, numbered=numbered)
+            _relocate(machine, config, held, now, new_generation=new_generation)
 
         names = {group.name for group in config.groups}
         for machine in self.all:
@@ -404,7 +406,9 @@ class Groups:
         return running
 
 
-def _relocate(machine: GroupMachine, config: Config, held: Container[Address], now: int, *, numbered: bool) -> None:
+def _relocate(
+    machine: GroupMachine, config: Config, held: Container[Address], now: int, *, new_generation: bool
+) -> None:
     """Let a group keep, for now, the addresses that it holds and that `config` gives to another group."""
     kept = [address for address in machine.renewed if address in held]
     new_groups = relocated((*kept, *machine.relocated), machine.group.name, config)
@@ -413,7 +417,7 @@ def _relocate(machine: GroupMachine, config: Config, held: Container[Address], n
     # With a quorum rule they are removed, because no votes support them ([SKEW-12]).
     if machine.state not in OWNING and config.quorum is Quorum.NONE:
         new_groups |= {address: machine.group.name for address in machine.relocated if address.scoped in own}
-    moves = {address: Relocated(group, now, config.generation, numbered) for address, group in new_groups.items()}
+    moves = {address: Relocated(group, now, config.generation, new_generation) for address, group in new_groups.items()}
     machine.relocate(moves, own=own)
 
 

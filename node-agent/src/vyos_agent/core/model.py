@@ -286,7 +286,7 @@ class PortReport(NamedTuple):
     """The member's own `Doubt`."""
     leads: bool = False
     """Whether the member names the neighbors that all must ask."""
-    isolated: bool = False
+    never_reached: bool = False
     """Whether the members have never reached each other on this port."""
     replies: tuple[Replies, ...] = ()
     proposed: tuple[bytes, ...] = ()

@@ -185,7 +185,7 @@ class Node:
                 return False
 
             case events.EchoesStopped():
-                if self._stall_guard.awake and self._reachability.accepted:
+                if self._stall_guard.awake and self._reachability.can_send:
                     self._fast_takeover.judge_silence(now)
             case events.EchoesChanged(state):
                 self._fast_takeover.echoes = state
@@ -226,7 +226,7 @@ class Node:
             self._peers.sent.skip(2 * wire.LEAVE_AHEAD)
         settled = self._listening_since_ms is None
         for datagram in woke.frames:
-            if self._receiver.receive(datagram, self.config, settled=settled, votes=self._quorum.votes):
+            if self._receiver.receive(datagram, self.config, settled=settled, voting=self._quorum.voting):
                 self.revision += 1
 
     def _record_link(self, link: events.LinkChanged, now: int) -> None:
@@ -258,9 +258,11 @@ class Node:
         self._peers.configure(frozenset(self.members.names), now, frozenset(group_id(group) for group in config.groups))
         self._ports.configure(config, now)
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._is_first_turn)
-        numbered = config.generation > before.generation
+        new_generation = config.generation > before.generation
         held = self._address_plan.maybe_held or ()
-        self._groups.configure(config, held, now, running=self._listening_since_ms is None, numbered=numbered)
+        self._groups.configure(
+            config, held, now, running=self._listening_since_ms is None, new_generation=new_generation
+        )
         if self._graceful_leave.begun:
             self._groups.stop(now, at_once=False)
 
@@ -274,7 +276,7 @@ class Node:
         released = isinstance(event, events.Woke) and event.released
         if not (released or self._address_plan.lapsed(now + slept_ms)):
             return None
-        return Reason.SLEPT if self._reachability.accepted or not self._peers.living() else Reason.HEARTBEATS_REFUSED
+        return Reason.SLEPT if self._reachability.can_send or not self._peers.living() else Reason.HEARTBEATS_REFUSED
 
     def _suspend(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
         """Suspend all groups and listen again. `spare_linked` skips owners whose address links have a carrier."""
@@ -338,12 +340,12 @@ class Node:
 
     def _count_votes(self, turn: _Turn) -> None:
         """Count the votes for this node's claims, if a quorum rule applies or may just have been configured."""
-        if not (turn.must_decide or self._quorum.votes):
+        if not (turn.must_decide or self._quorum.voting):
             return
         slept = isinstance(turn.event, events.Woke) and (turn.event.slept_ms > 0 or turn.event.released)
         if self._quorum.update(self._peers, self.config, turn.now, slept=slept, machines=self._groups.all):
             self._schedule.request_reply(turn.now)
-        if self._quorum.revised(self._peers, self.config, turn.now):
+        if self._quorum.update_report(self._peers, self.config, turn.now):
             self.revision += 1
         if self._recount(turn.now):
             turn.must_decide = True
@@ -429,7 +431,7 @@ class Node:
             reclaimable=self._reachability.reclaimable(now) if may_reclaim else frozenset(),
             barred=self._fast_takeover.barred,
             cut_off=self._cut_off.view,
-            voting=self._quorum.votes,
+            voting=self._quorum.voting,
             quorum_needed=self._quorum.in_force,
             quorum_possible=self._quorum.possible(self._peers, now),
             without_voters=frozenset(
@@ -480,7 +482,7 @@ class Node:
             turn.effects += self._groups.changed_requests()
         if self._graceful_leave.begun:
             self._continue_leaving(turn)
-        if self._quorum.votes and (request := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
+        if self._quorum.voting and (request := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
             turn.effects.append(request)
 
     def _continue_leaving(self, turn: _Turn) -> None:
@@ -518,8 +520,8 @@ class Node:
         if self._sender.path_change.proving:  # a test frame renews nothing, because members on the old links miss it
             self._sender.path_change.proving = False
             return ()
-        if accepted != self._reachability.accepted:
-            self._reachability.accepted = accepted
+        if accepted != self._reachability.can_send:
+            self._reachability.can_send = accepted
             self._decide_ms = now + 1  # as soon as possible: a deadline must be in the future
             self._schedule.failing_since_ms = now
         if not accepted and self._peers.living():
@@ -559,8 +561,8 @@ class Node:
 
     def may_defend(self, address: Address, mac: bytes) -> bool:
         """Whether to announce an address that `mac` also uses. A deaf owner would hold back a peer ([PORT-9])."""
-        is_muted = address in self._cut_off.muted(self._groups.all, self.config)
-        return not (is_muted and self._cut_off.senders(address, mac))
+        must_not_repeat = address in self._cut_off.not_to_repeat(self._groups.all, self.config)
+        return not (must_not_repeat and self._cut_off.senders(address, mac))
 
     def outranks_unheard(self, address: Address, now: int) -> bool:
         """Whether to take an address from an unheard member, because this one serves the group's LAN ([ELECT-22]).
@@ -577,7 +579,7 @@ class Node:
 
         Returns None if no other member could take any of this node's groups ([GUARD-4]).
         """
-        if self._quorum.votes and not self._quorum.spares_me(self._peers):
+        if self._quorum.voting and not self._quorum.holds_without_me(self._peers):
             return None
         return guardian_plan.leave(self._groups.summary.releasable, send, self.config.keyring)
 
@@ -634,7 +636,7 @@ class Node:
             mute=self._reachability.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},
             checks=reports.checks(self.config, self._health, self._groups),
-            quorum=self._quorum.shown,
+            quorum=self._quorum.report,
             fast_takeover=self.fast_takeover() if self.config.fast_takeover_ms else None,
         )
 

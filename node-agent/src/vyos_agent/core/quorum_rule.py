@@ -55,7 +55,7 @@ WITNESS = NOBODY
 """The key of the witness in `Authority.votes_ms`."""
 PAIR = 2
 """The number of members with which a leaving one may give the grant back."""
-ASKED_MAX = 3
+REPLY_REQUESTS_MAX = 3
 """How many frames in a row may ask for a reply."""
 
 
@@ -93,15 +93,15 @@ class QuorumRule:
 
     def __init__(self, me: MemberId, incarnation: int, now: int) -> None:
         self.witness = WitnessVote(incarnation)
-        self.votes = False
+        self.voting = False
         """Whether the members vote."""
         self.in_force = False
         """Whether this member needs a quorum to own a group.
 
-        This lags behind `votes` when an edit turns the rule on. Otherwise an owner that gets the edit first would
+        This lags behind `voting` when an edit turns the rule on. Otherwise an owner that gets the edit first would
         release its groups, because no peer votes yet.
         """
-        self.shown: QuorumReport | None = None
+        self.report: QuorumReport | None = None
         """The last report about the votes; None if no quorum is needed."""
         self._me = me
         self._started_ms = now
@@ -113,10 +113,10 @@ class QuorumRule:
         """Whether this member is free of all votes that it cast before its restart ([QUORUM-6])."""
         self._lost_at_sequence = 0
         """This node's sequence number when it last released a group for lack of votes."""
-        self._asked_ms = now
-        self._asked = 0
-        """How many frames have wanted a reply since `_asked_ms`."""
-        self._due_ms = NEVER_MS
+        self._reply_requests_since_ms = now
+        self._reply_requests = 0
+        """How many frames have wanted a reply since `_reply_requests_since_ms`."""
+        self._ask_witness_ms = NEVER_MS
         """When to call `ask` again."""
 
     def configure(
@@ -125,7 +125,7 @@ class QuorumRule:
         """Apply a configuration. `first` means that this incarnation had none before."""
         before = self._voters
         self._voters = electorate(config)
-        self.votes = self._voters is not None
+        self.voting = self._voters is not None
         if self._voters is None:
             self.in_force = False
             self._change = None
@@ -171,7 +171,7 @@ class QuorumRule:
 
         if not self.in_force:
             has_waited = now >= self._changed_ms + config.init_dead_ms
-            if has_waited or self._possible_until_ms(peers, witness_ms=self._grant_ms(peers)) > now:
+            if has_waited or self._possible_until_ms(peers, witness_ms=self._grant_until_ms(peers)) > now:
                 self.in_force = True
                 self._ask_again(machines, peers, now)
                 has_changed = True
@@ -261,7 +261,7 @@ class QuorumRule:
             return []
         return [self._voters] if self._change is None else [self._voters, self._change.previous]
 
-    def spares_me(self, peers: Peers) -> bool:
+    def holds_without_me(self, peers: Peers) -> bool:
         """Whether the living peers form a quorum without this member."""
         others = {peer.id for peer in peers.living() if not peer.leaving}
         return all(len(others & voters.members) >= voters.needed for voters in self._electorates())
@@ -276,7 +276,7 @@ class QuorumRule:
         """Whether a new claim could get a quorum. If `group` is given, only members that know the group count."""
         if not self.in_force:
             return True
-        until_ms = self._possible_until_ms(peers, witness_ms=self._grant_ms(peers), new=True, group=group)
+        until_ms = self._possible_until_ms(peers, witness_ms=self._grant_until_ms(peers), new=True, group=group)
         return until_ms >= now + LIFETIME_MIN_MS
 
     def _possible_until_ms(
@@ -296,7 +296,7 @@ class QuorumRule:
         votes_ms[self._me] = 0 if new and not self._free else NEVER_MS
         return min((voters.until_ms(votes_ms, witness_ms) for voters in self._electorates()), default=NEVER_MS)
 
-    def _grant_ms(self, peers: Peers) -> int:
+    def _grant_until_ms(self, peers: Peers) -> int:
         """Return until when this member or a living peer has the vote of the witness."""
         return max([self.witness.until_ms - QUORUM_MARGIN_MS, *(peer.promises.grant_ms for peer in peers.living())])
 
@@ -304,7 +304,7 @@ class QuorumRule:
 
     def ask(self, machines: Collection[GroupMachine], peers: Peers, config: Config, now: int) -> AskWitness | None:
         """Return a request to the witness, if its vote is needed and it is time to ask ([QUORUM-10])."""
-        self._due_ms = NEVER_MS
+        self._ask_witness_ms = NEVER_MS
         if not self.in_force or not any(voters.witness for voters in self._electorates()):
             return None
 
@@ -318,16 +318,16 @@ class QuorumRule:
 
         # Ask before the other votes run out, so that the reply arrives while addresses can still be renewed.
         lead_ms = max((_vote_life_ms(config) - config.keepalive_ms) // 2, LIFETIME_MIN_MS + WITNESS_MS)
-        peer_grant_ms = 0 if has_grant else self._grant_ms(peers)
+        peer_grant_ms = 0 if has_grant else self._grant_until_ms(peers)
         needed_from_ms = self._possible_until_ms(peers, witness_ms=peer_grant_ms) - lead_ms
         would_help = self._possible_until_ms(peers, witness_ms=NEVER_MS) > now
         if not would_help or now < needed_from_ms:
-            self._due_ms = needed_from_ms
+            self._ask_witness_ms = needed_from_ms
             self.witness.rest()
             return None
 
         request = self.witness.ask(now, config)
-        self._due_ms = self.witness.due_ms()
+        self._ask_witness_ms = self.witness.due_ms()
         return request
 
     def leave(self, config: Config) -> AskWitness | None:
@@ -358,8 +358,8 @@ class QuorumRule:
 
         A member with the witness's vote also asks, or it would assume too early that it needs the witness.
 
-        A reply may ask for another reply, because the frame before it may have been lost. `ASKED_MAX` prevents two
-        members from answering each other endlessly.
+        A reply may ask for another reply, because the frame before it may have been lost. `REPLY_REQUESTS_MAX` prevents
+        two members from answering each other endlessly.
         """
         if not self.in_force:
             return False
@@ -373,30 +373,30 @@ class QuorumRule:
         elif self._possible_until_ms(peers, witness_ms=0) > now - gap_ms + _vote_life_ms(config):
             return False  # a quorum has acknowledged a frame that is younger than `gap_ms`
 
-        if now >= self._asked_ms + gap_ms:
-            self._asked_ms = now
-            self._asked = 0
-        self._asked += 1
-        return self._asked <= ASKED_MAX
+        if now >= self._reply_requests_since_ms + gap_ms:
+            self._reply_requests_since_ms = now
+            self._reply_requests = 0
+        self._reply_requests += 1
+        return self._reply_requests <= REPLY_REQUESTS_MAX
 
     def due_ms(self, config: Config) -> list[int]:
         """When `update` or `ask` must be called again if no event comes before."""
         if self._voters is None:
             return []
-        due = [self._due_ms]
+        due = [self._ask_witness_ms]
         if self._change is not None or not self.in_force:
             due.append(self._changed_ms + config.init_dead_ms)
         if not self._free:
             due.append(self._started_ms + config.init_dead_ms)
         return due
 
-    def revised(self, peers: Peers, config: Config, now: int) -> bool:
+    def update_report(self, peers: Peers, config: Config, now: int) -> bool:
         """Update the report about the votes. Returns whether it has changed."""
-        before = self.shown
-        self.shown = self._report(peers, config, now)
-        return self.shown != before
+        before = self.report
+        self.report = self._build_report(peers, config, now)
+        return self.report != before
 
-    def _report(self, peers: Peers, config: Config, now: int) -> QuorumReport | None:
+    def _build_report(self, peers: Peers, config: Config, now: int) -> QuorumReport | None:
         voters = self._voters
         if voters is None or not self.in_force:
             return None
@@ -413,7 +413,7 @@ class QuorumRule:
         if voters.witness:
             obtainable += 1
             state = self.witness.state
-            if state is not WitnessState.UNUSED and self._grant_ms(peers) > now:
+            if state is not WitnessState.UNUSED and self._grant_until_ms(peers) > now:
                 state = WitnessState.GRANTED
                 votes += 1
         return QuorumReport(votes, voters.needed, state, spare=obtainable - voters.needed)
@@ -431,7 +431,7 @@ def _old_votes_are_harmless(peers: Peers) -> bool:
     ([QUORUM-6]).
     """
     others = [peers.table[member] for member in peers.members]
-    if not all(peer.promises.knows_me and peer.whole for peer in others):
+    if not all(peer.promises.knows_me and peer.newest_complete for peer in others):
         return False
     claimed: collections.Counter[GroupId] = collections.Counter()
     for peer in others:

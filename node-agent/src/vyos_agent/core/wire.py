@@ -555,7 +555,7 @@ def _with_node_option(node: NodeOptions, kind: int, value: bytes) -> NodeOptions
 
 def _unpack_port(value: bytes) -> PortReport:
     """Decode the value of an option. Neighbors with impossible values are left out."""
-    port, doubt, leads, isolated, named = _PORT_VALUE.unpack_from(value)
+    port, doubt, leads, never_reached, named = _PORT_VALUE.unpack_from(value)
     replies = []
     rest = value[_PORT_VALUE.size :]
     while len(rest) >= _REPLIES.size:
@@ -565,13 +565,15 @@ def _unpack_port(value: bytes) -> PortReport:
         if len(address) == length and length in (4, 16):  # IPv4 or IPv6
             replies.append(Replies(address, asked, replied))
     proposed = tuple(neighbor.address for neighbor in replies[named:])
-    return PortReport(port, doubt, leads=leads, isolated=isolated, replies=tuple(replies[:named]), proposed=proposed)
+    return PortReport(
+        port, doubt, leads=leads, never_reached=never_reached, replies=tuple(replies[:named]), proposed=proposed
+    )
 
 
 def _pack_node_options(node: NodeOptions) -> list[bytes]:
     options = [_pack_option(_MACS, _OF_NODE, b"".join(node.macs))] if node.macs else []
     for port in node.ports:
-        value = _PORT_VALUE.pack(port.port, port.doubt, port.leads, port.isolated, len(port.replies))
+        value = _PORT_VALUE.pack(port.port, port.doubt, port.leads, port.never_reached, len(port.replies))
         for address, asked, replied in (*port.replies, *map(Replies, port.proposed)):
             value += _REPLIES.pack(asked, replied, len(address)) + address
         options.append(_pack_option(_PORT, _OF_NODE, value))

@@ -131,7 +131,7 @@ class SharedResources:
 class Cluster:
     """One cluster that this node serves. Call `start` once, then `update` and `links_changed`, and `stop` at the end.
 
-    This class implements `LocalMember` for the components, and `Ports` for the runner.
+    This class implements `LocalMember` for the components, and `RunnerPorts` for the runner.
     """
 
     def __init__(
@@ -421,7 +421,7 @@ class Cluster:
     def crashed(self, error: Exception) -> None:
         self._on_crash(self, error)
 
-    # -- for the runner (`Ports` describes these methods)
+    # -- for the runner (`RunnerPorts` describes these methods)
 
     def drain(self, at_ms: int) -> tuple[Datagram, ...]:
         return self._heartbeats.drain(at_ms)

@@ -316,7 +316,10 @@ class Daemon:
             return self._rejections()
 
     def _update_ledger(self, request: DesiredClusters, staying: Collection[DesiredCluster]) -> None:
-        """Record who lists which units before a cluster leaves, so that it does not stop a unit that is restored."""
+        """Record which systemd units each cluster lists. One that none lists is restored to its earlier state.
+
+        This comes before a cluster leaves, so that it does not stop such a unit.
+        """
         ledger = self._shared.services.restorer.ledger
         for desired in staying:
             ledger.list_units(desired.config.cluster, desired.core)

@@ -24,7 +24,7 @@ from vyos_agent.core.node import Node
 from vyos_agent.daemon.process.clock import SuspendWatch, now
 
 
-class Ports(Protocol):
+class RunnerPorts(Protocol):
     """What a runner needs from the rest of the daemon. No method waits."""
 
     def drain(self, at_ms: int) -> tuple[Datagram, ...]:
@@ -49,7 +49,7 @@ class Ports(Protocol):
 class Runner:
     """Drives one core node with its timer and ports."""
 
-    def __init__(self, node: Node, ports: Ports, record_lag: Callable[[float], None]) -> None:
+    def __init__(self, node: Node, ports: RunnerPorts, record_lag: Callable[[float], None]) -> None:
         """`record_lag` is called with the milliseconds by which the timer was late."""
         self.node = node
         self.over = False

@@ -27,7 +27,7 @@ class Reachability:
     """Since when this node has been able to send frames, and whether it has heard a member since."""
 
     def __init__(self, now: int) -> None:
-        self.accepted = True
+        self.can_send = True
         """Whether the newest frame was accepted for sending."""
         self._listens_since_ms = now
         self._heard_all = False
@@ -57,7 +57,7 @@ class Reachability:
     def update(self, config: Config, health: LocalHealth, peers: Peers, now: int) -> bool:
         """Record the state of the links and the peers. Returns whether `mute` or `may_claim` has changed."""
         before = self.mute, self.may_claim(now)
-        works = not peers.members or (self.accepted and health.carries(config.interfaces))
+        works = not peers.members or (self.can_send and health.carries(config.interfaces))
         if works or peers.living():  # a living member has heard this node, whatever is known about the links
             if self._mute_since_ms is not None and now - self._mute_since_ms >= config.dead_ms:
                 self._listens_since_ms = now

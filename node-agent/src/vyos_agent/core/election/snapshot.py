@@ -371,4 +371,4 @@ def _knows_better(peer: Peer | None, reporter: Peer, relay: RelayedFrame) -> boo
         return False
     parts = max(peer.parts, reporter.parts)
     margin = 1 if parts == 1 else 2 * parts
-    return reporter.whole >= relay.sequence and ahead(relay.entry.sequence, peer.newest) >= margin
+    return reporter.newest_complete >= relay.sequence and ahead(relay.entry.sequence, peer.newest) >= margin

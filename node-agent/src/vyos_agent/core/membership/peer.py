@@ -106,7 +106,7 @@ class Peer:
     """The number of parts of the peer's newest frame."""
     parts_in_order: int = 0
     """How many parts of the peer's newest frame have arrived without a gap."""
-    whole: int = 0
+    newest_complete: int = 0
     """The sequence number of the last part of the peer's newest complete frame."""
     newer_frames: dict[MemberId, RelayedFrame] = dataclasses.field(default_factory=dict)
     """The peer's reports about the members that it has heard more recently than this node has."""
@@ -162,7 +162,7 @@ class Peer:
         `groups` keeps the last entry of a removed group.
         """
         if sequence is None:
-            sequence = self.whole
+            sequence = self.newest_complete
         return self.named_in.get(group, 0) > sequence - self.parts
 
 
@@ -176,7 +176,7 @@ def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:
         return False
     if about is None or not about.alive:
         return True
-    return entry.incarnation != about.incarnation or ahead(entry.sequence, about.whole) > 0
+    return entry.incarnation != about.incarnation or ahead(entry.sequence, about.newest_complete) > 0
 
 
 def ahead(low: int, sequence: int) -> int:

@@ -210,7 +210,7 @@ class Peers:
         peer.links = {}
         peer.heard_on = frozenset()
         peer.parts_in_order = 0
-        peer.whole = 0
+        peer.newest_complete = 0
         peer.fit_since = 0
         peer.unproved.clear()
         peer.promises.forget()
@@ -300,7 +300,7 @@ class Peers:
         peer.acking = max(peer.acking, acked)
         if peer.parts_in_order == frame.parts:
             peer.acked = peer.acking
-            peer.whole = frame.sequence
+            peer.newest_complete = frame.sequence
             if frame.parts > 1 and peer.newer_frames:
                 self.changed = True  # the peer's relayed reports now count
 

@@ -28,10 +28,10 @@ class HeartbeatReceiver:
         self._peers = peers
         self._schedule = schedule
 
-    def receive(self, datagram: Datagram, config: Config, *, settled: bool, votes: bool) -> bool:
+    def receive(self, datagram: Datagram, config: Config, *, settled: bool, voting: bool) -> bool:
         """Process one datagram. Returns whether the node's report has changed.
 
-        `settled` means that this node has finished listening after its start. `votes` means that a quorum rule applies.
+        `settled` means that this node has finished listening after its start. `voting` means that the members vote.
         """
         frame = wire.unseal(datagram.data, config.cluster_id, config.keyring)
         if isinstance(frame, Drop):
@@ -53,7 +53,7 @@ class HeartbeatReceiver:
                 source_changed = self._record_source(frame.sender, datagram)
             if frame.reply_requested or liveness_changed:
                 self._schedule.request_reply(datagram.at_ms)
-            if frame.sequence > newest and not votes and self._joins_peer(frame, config, datagram.at_ms):
+            if frame.sequence > newest and not voting and self._joins_peer(frame, config, datagram.at_ms):
                 self._schedule.send_by(datagram.at_ms)
         else:
             self._record_drop(drop, datagram.at_ms)

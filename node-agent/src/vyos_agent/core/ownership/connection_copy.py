@@ -32,6 +32,7 @@ class ConnectionCopy:
         elif self.in_sync:
             if self._lost_ms is None:
                 self._lost_ms = now
+            # An owner without a standing is known only from the report of a third member.
             owners = (view.standings.get(claim.owner) for claim in view.claims)
             if any(owner is None or owner.peer.last_ms > self._lost_ms for owner in owners):
                 self.in_sync = False

@@ -74,7 +74,8 @@ class _Cause:
     A standby can see this fault end. Without that, it would stay blamed after the repair.
     """
 
-    is_present: bool = False
+    awaits_repair: bool = False
+    """Whether such a fault was found in time, and has not ended yet."""
     found_by_ms: int = 0
     """A fault that is found later is unrelated to the failed checks, so its end must not bring the group back."""
     excused_until_ms: int = 0
@@ -150,9 +151,9 @@ class Forwarding:
         """
         if is_present:
             if not self.failed or now < self._cause.found_by_ms:
-                self._cause.is_present = True
-        elif self._cause.is_present:
-            self._cause.is_present = False
+                self._cause.awaits_repair = True
+        elif self._cause.awaits_repair:
+            self._cause.awaits_repair = False
             self._forget()
             rises_ms = (check.rise * check.interval_ms + check.timeout_ms for check in group.forwarding_checks)
             self._cause.excused_until_ms = now + max(rises_ms, default=0)
@@ -202,10 +203,10 @@ class Forwarding:
             name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
         )
 
-        has_passed = self.passes
+        passed_before = self.passes
         self.passes = bool(names) and all(self.results.values())
         # An earlier pass is outdated now. If the checks still pass, a new one is recorded below.
-        if self._last_pass.member == claim.owner and (has_passed or self.failed):
+        if self._last_pass.member == claim.owner and (passed_before or self.failed):
             self._last_pass.is_current = False
         self._outage.was_tried = bool(self.failed)
         self._outage.owner = claim.owner
@@ -230,7 +231,7 @@ class Forwarding:
             self._outage.recovered_ms = NEVER_MS
 
         # A short outage may end before the new owner's check has failed often enough to count.
-        failed_at_first = self.gateway_health.passed_late and self.gateway_health.owner == claim.owner
+        failed_at_first = self.gateway_health.failed_at_first and self.gateway_health.owner == claim.owner
         if owner.health.failures or failed_at_first:
             self._outage.also_failed.add(claim.owner)
         if owner.forwards:

@@ -395,7 +395,7 @@ class GroupMachine:
 
     def give(self, asking: states.Asking, snap: GroupSnapshot) -> None:
         """Enter the state Giving, which stops announcements and host services, and shortens the address lifetimes."""
-        asking.move.given_ms = snap.now
+        asking.move.ready_ms = snap.now
         self.announcements.cancel()
         self._enter(states.Giving(asking.ownership, asking.move), Reason.READY, snap.now, snap.name(asking.move.target))
 
@@ -406,7 +406,7 @@ class GroupMachine:
         self.move_policy.ended(move, snap.now, needed=needed)
         if move.go_ms is not None:
             self._ask_for_votes(snap)
-        if move.given_ms is not None:
+        if move.ready_ms is not None:
             self.announcements.burst(snap.now, snap.node.config.announce_count)
         self._enter(states.Owner(moving.ownership), reason, snap.now, snap.name(move.target))
 
@@ -603,7 +603,7 @@ class GroupMachine:
         if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
             return
         # In a frame of several parts, the generation arrives before the entry.
-        if owner.peer.generation == snap.node.config.generation and owner.peer.whole == owner.peer.newest:
+        if owner.peer.generation == snap.node.config.generation and owner.peer.newest_complete == owner.peer.newest:
             self.pending_config.addresses.clear()
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:

@@ -290,13 +290,13 @@ def _giving(machine: GroupMachine, giving: states.Giving, snap: GroupSnapshot) -
 def _before_go(machine: GroupMachine, giving: states.Giving, target: Standing | None, snap: GroupSnapshot) -> None:
     """Wait until services have stopped and the kernel has shortened the lifetimes. The move can still be cancelled."""
     move = giving.move
-    assert move.given_ms is not None
+    assert move.ready_ms is not None
     stuck = machine.services.cannot_stop()
     refused = move.reply(target, snap.node.me) is Handover.REFUSE
     # Services that do not stop would run twice. A hard move continues, because its target waits for them to stop.
     if _must_not_give(machine, target, snap) or refused or (stuck and not move.hard):
         machine.keep(giving, snap, Reason.CANCELLED)
-    elif snap.now >= move.given_ms + handover.GO_DELAY_MS and (stuck or machine.services.stopped(machine.group.units)):
+    elif snap.now >= move.ready_ms + handover.GO_DELAY_MS and (stuck or machine.services.stopped(machine.group.units)):
         move.go(snap)
 
 
@@ -407,7 +407,7 @@ def _release_if_link_lost(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Release the group if an address's link is down and a less damaged candidate has replied since ([LINK-1]).
 
     An older frame proves nothing, because a switch that restarts disconnects the candidates too. The clients are
-    cut off already, so this skips the 0.2 standing for which a planned move would wait.
+    cut off already, so this skips the 0.2 s for which a planned move would wait.
     """
     link_loss = machine.link_loss
     if link_loss is None or machine.is_overridden or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:

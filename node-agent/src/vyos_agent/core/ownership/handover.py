@@ -6,7 +6,7 @@ the owner keeps them until its *target* has them, too, and for a moment both rep
                   owner                                    target
     asked_ms      sends ASK                            ->
                                                        <-  READY or REFUSE; until it is ready, PREPARING
-    given_ms      stops services, sets lifetimes of 1 s
+    ready_ms      stops services, sets lifetimes of 1 s
     go_ms         sends GO                             ->
     claimed_ms                                         <-  claims the next epoch, and begins to add the addresses
     taken_ms                                           <-  READY again: holds the addresses, and announces them
@@ -143,7 +143,7 @@ class PlannedMove:
     """Whether a user has requested the move with `--override`."""
     preparing_ms: int | None = None
     """When the target last replied PREPARING."""
-    given_ms: int | None = None
+    ready_ms: int | None = None
     """When the target replied READY. Since then this member stops its services and shortens the lifetimes."""
     go_ms: int | None = None
     """When this member began to send GO. From then on, the target may own the group."""
@@ -254,8 +254,8 @@ class PlannedMove:
             return (self.claimed_ms + self.adding_ms,)
         if self.go_ms is not None:
             return (self.go_ms + self.timeout_ms,)
-        if self.given_ms is not None:
-            return (self.given_ms + GO_DELAY_MS,)
+        if self.ready_ms is not None:
+            return (self.ready_ms + GO_DELAY_MS,)
         return self.reply_by_ms, self.asked_ms + PREPARE_LIMIT_MS
 
 
@@ -315,7 +315,7 @@ def is_ready(standing: Standing, snap: GroupSnapshot) -> bool:
     return _could_take(standing) and standing.peer.generation == snap.node.config.generation
 
 
-def healers(group: Group, snap: GroupSnapshot) -> list[ranking.Candidate]:
+def health_targets(group: Group, snap: GroupSnapshot) -> list[ranking.Candidate]:
     """Return the ready members that may get the group for being healthier, best first ([MOVE-1]).
 
     This includes a member with another generation: it may miss an edit for days, and must still replace an owner that

@@ -89,7 +89,7 @@ class MovePolicy:
         elif move.hard:
             self._tried.add(move.target)
             self._refused.fail(now)
-        elif move.given_ms is not None or move.reason is Reason.CORDONED:
+        elif move.ready_ms is not None or move.reason is Reason.CORDONED:
             self.damper.fail(now)
         self.forced = None
         self._restart_watches()
@@ -134,10 +134,10 @@ class MovePolicy:
 
         # Track since when each member has been better, even during a backoff.
         self.recheck.update(snap)
-        healers = handover.healers(group, snap)
-        healthier = [candidate.member for candidate in healers if _is_worth_a_move(candidate, snap.mine)]
+        health_targets = handover.health_targets(group, snap)
+        healthier = [candidate.member for candidate in health_targets if _is_worth_a_move(candidate, snap.mine)]
         self._healthier.update(healthier, snap.now)
-        self._outranking.update(_failback_targets(ready, healers, snap) if group.auto_failback else [], snap.now)
+        self._outranking.update(_failback_targets(ready, health_targets, snap) if group.auto_failback else [], snap.now)
         if self.damper.active(snap.now):
             return None
 
@@ -147,7 +147,7 @@ class MovePolicy:
         ]
         if snap.node.config.standby and as_sound and self._successor_has_config(group, snap):
             return ProposedMove(Reason.CORDONED, as_sound[0].member)
-        return self._better(group, healers, snap)
+        return self._better(group, health_targets, snap)
 
     def _requested(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
         """Return the move that a user has asked for, on this member or on a standby."""
@@ -287,14 +287,14 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_r
     return _Advantage(Reason.CHECK_FAILED, wait_ms, is_urgent=False)
 
 
-def _failback_targets(ready: list[Candidate], healers: list[Candidate], snap: GroupSnapshot) -> list[MemberId]:
+def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], snap: GroupSnapshot) -> list[MemberId]:
     """Return the undamaged members among `ready` that outrank this owner, and would keep the group."""
     targets = []
     for candidate in ready:
         if candidate.health.is_damaged or not candidate.outranks(snap.mine) or not _may_be_on_lans(candidate, snap):
             continue
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
-        if not any(other.is_healthier(candidate) for other in healers):
+        if not any(other.is_healthier(candidate) for other in health_targets):
             targets.append(candidate.member)
     return targets
 

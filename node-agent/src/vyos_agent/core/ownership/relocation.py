@@ -29,7 +29,7 @@ class Relocated:
     since_ms: int
     generation: int
     """The generation that moved the address. The new owner need not have any later generation."""
-    numbered: bool
+    new_generation: bool
     """Whether the edit that moved the address has increased the generation."""
     taken_ms: int | None = None
     """When the new group's owner reported that it holds its addresses."""
@@ -49,7 +49,7 @@ class Relocated:
         if owner is None:  # a third member's report of the claim may arrive before the owner's own frame
             return claim.owner not in reachable
         knows = owner.peer.generation >= self.generation
-        loaded = self.numbered or now >= self.since_ms + UNNUMBERED_MS
+        loaded = self.new_generation or now >= self.since_ms + UNNUMBERED_MS
         if self.taken_ms is None and knows and loaded and owner.entry.ready:
             self.taken_ms = now
         return self.taken_ms is not None and now >= self.taken_ms + handover.OVERLAP_MS

@@ -49,7 +49,7 @@ class Port:
         self.history = PortHistory()
         self.owner_replies = Replies(b"")
         """The replies for a shared address that another member holds. Without such an address, nothing is asked."""
-        self.isolated = name not in config.interfaces
+        self.never_reached = name not in config.interfaces
         """Whether the members have never reached each other here. A provider's switch may forbid that."""
         self.is_urgent = False
         """Whether this port is among the few that may send fast rounds."""
@@ -71,7 +71,7 @@ class Port:
         """Apply a configuration in which this interface has shared addresses."""
         self.has_heartbeats = self.name in config.interfaces
         if self.has_heartbeats:
-            self.isolated = False
+            self.never_reached = False
 
         next_hops = tuple(next_hop for group in config.groups for next_hop in _next_hops(group, self.name))
         if next_hops != self.next_hops:
@@ -110,15 +110,15 @@ class Port:
         has_missed = self.owner_replies.has_missed(CALMING_REPLIES)
         if self.is_urgent and self._unchanged_rounds < FAST_ROUNDS and (self.survey or has_missed):
             return self._asked_ms + ROUND_MS
-        if self.survey and (self.next_hops or not self.isolated):
+        if self.survey and (self.next_hops or not self.never_reached):
             return self._asked_ms + SLOW_ROUND_MS
         return self._asked_ms + (UPLINK_REST_MS if self.next_hops or self.has_heartbeats else REST_MS)
 
     @property
     def misses_owner(self) -> bool:
-        """Whether to report that the owner does not reply. On an isolated port, neighbors may show that it works."""
+        """Whether to report that the owner does not reply. If it never has, neighbors may show that the port works."""
         is_confirmed = bool(self.next_hops) or (self.survey is not None and self.survey.has_had_reply)
-        return self.owner_replies.fails and not (self.isolated and is_confirmed)
+        return self.owner_replies.fails and not (self.never_reached and is_confirmed)
 
     def excuses_silence(self, replying_next_hops: Collection[bytes]) -> bool:
         """Whether the members have never reached each other here, although this member is on the right link.
@@ -127,7 +127,7 @@ class Port:
         that the owner has named. `replying_next_hops` are packed.
         """
         has_next_hop = any(next_hop in replying_next_hops for next_hop in self.next_hops)
-        return self.isolated and (has_next_hop or (self.survey is not None and self.survey.has_had_reply))
+        return self.never_reached and (has_next_hop or (self.survey is not None and self.survey.has_had_reply))
 
     def is_untested(self, now: int) -> bool:
         """Whether the first reply of the owner, or the result of a survey, may still come."""
@@ -159,8 +159,8 @@ class Port:
         self, doubt: Doubt, of_peers: Mapping[MemberId, PortReport], now: int, *, me: MemberId, owns: bool
     ) -> None:
         """Begin, continue or end the survey."""
-        if not all(port.isolated for port in of_peers.values()):
-            self.isolated = False
+        if not all(port.never_reached for port in of_peers.values()):
+            self.never_reached = False
         if doubt or any(port.doubt for port in of_peers.values()):
             self._doubted_until_ms = now + LINGER_MS
         # A damage must outlast a move or a peer's restart, after which the doubt needs time to return.
@@ -168,7 +168,7 @@ class Port:
             self.survey = None
             return
 
-        mine = PortReport(self._stated_id, doubt, isolated=self.isolated)
+        mine = PortReport(self._stated_id, doubt, never_reached=self.never_reached)
         if self.survey is None:
             self.history.forget_samples()
             self.survey = PortSurvey(mine, self.next_hops, only_next_hops=self._only_next_hops, owns=owns)
@@ -199,7 +199,7 @@ class Port:
                 self._unchanged_rounds = 0
             self.owner_replies = self.owner_replies.after(replied)
             if replied:
-                self.isolated = False
+                self.never_reached = False
                 self._untested_until_ms = 0
 
         if self.survey is not None:

@@ -138,8 +138,8 @@ class Ports:
         # After an edit of the heartbeat links, not every frame takes every link, until all members have the edit.
         counts_frames = not (config.former or any(peer.changes_path for peer in living))
         urgent = 0
-        # An isolated LAN is always in doubt, and must not take the place of a port that has just failed.
-        for port in sorted(self._ports.values(), key=lambda port: port.isolated and not port.next_hops):
+        # A `never_reached` LAN is always in doubt, and must not displace a port that has just failed.
+        for port in sorted(self._ports.values(), key=lambda port: port.never_reached and not port.next_hops):
             self._review(port, groups, now, has_room=urgent < URGENT_MAX, counts_frames=counts_frames)
             if port.survey is not None or port.owner_replies.missed:
                 urgent += 1

@@ -25,7 +25,7 @@ If the neighbors reply to both members or to neither, the comparison blames nobo
 * A fault may seem to follow the group, and so move it back and forth (`_needs_second_opinion`, `_after_move`).
 
 A member's `Doubt` says how many frames it misses on the port: NONE, SOME or MANY, or ALONE if it hears no member on any
-link. A port is `isolated` if the members have never reached each other on it, so that missing frames prove nothing.
+link. A port is `never_reached` if the members have never reached each other on it, so that missing frames prove nothing.
 A round also lists the neighbors that could be named: the kernel is sending to the `active` ones, the `asking` ones have
 just asked for a shared address, and the rest are `idle`.
 
@@ -168,7 +168,7 @@ class PortSurvey:
     @property
     def loses_many(self) -> bool:
         """Whether the members lose many frames. A standby remembers that, because a move hides it at first."""
-        if self._report.isolated:  # the members have never reached each other here
+        if self._report.never_reached:  # the members have never reached each other here
             return False
         return self.doubt == Doubt.MANY or (self._lost_many and not self._report.leads)
 
@@ -280,7 +280,7 @@ class PortSurvey:
         # Only the best host counts, because another one may have left.
         host = max(self._replies.values(), key=lambda replies: replies.replied.bit_count()).address
         replied = result.replied.get(host)
-        if replied is None and not self._report.isolated:
+        if replied is None and not self._report.never_reached:
             replied = result.replied.get(owner)
         if replied is None:
             return None
@@ -288,7 +288,7 @@ class PortSurvey:
         of_peers = [theirs for theirs in self._replies_to_peers if theirs.address == host]
         peer_loss = min((1 - theirs.share for theirs in of_peers if theirs.asked >= ENOUGH_REQUESTS), default=None)
         leads_on_uplink = self._report.leads and self._only_next_hops
-        if peer_loss is None and of_peers and leads_on_uplink and not self._report.isolated:
+        if peer_loss is None and of_peers and leads_on_uplink and not self._report.never_reached:
             # The standbys cannot ask. If they reach this owner, the reply was lost beyond its port, for them too.
             is_lost_beyond = not replied and any(port.doubt == Doubt.NONE for port in self._of_peers)
             peer_loss = 1.0 if is_lost_beyond else 0.0
@@ -408,7 +408,7 @@ class PortSurvey:
             asked = [replies for replies in self._replies.values() if replies.asked]
             return bool(asked) and all(replies.fails for replies in asked)
         # Clients may be asleep. Then a trial would show nothing, and only cut the group's other networks off.
-        has_lost_clients = self._rounds.had_traffic and not (self.has_had_reply or self._report.isolated)
+        has_lost_clients = self._rounds.had_traffic and not (self.has_had_reply or self._report.never_reached)
         is_wanted = has_lost_clients or any(port.proposed for port in self._of_peers)
         return self._rounds.silent >= DEAD_ROUNDS and is_wanted
 
@@ -417,7 +417,7 @@ class PortSurvey:
         if any(map(_is_nearly_lossless, owner.replies)):
             self._trials.served_last = False
             self._trials.due_ms = None
-            return not self._report.isolated
+            return not self._report.never_reached
         if not self.damage or any(replies.replied and not replies.fails for replies in owner.replies):
             return None
         if self._is_next_to_try(owner, now):

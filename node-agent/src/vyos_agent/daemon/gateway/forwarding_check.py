@@ -91,7 +91,7 @@ class RunningCheck:
         self._lan_works = lan_works
         self.spec = spec
         self._verdict = Damping(spec.fall, spec.rise, doubles=False)
-        self.passed_late = False
+        self.failed_at_first = False
         """Whether a run has failed before there was a verdict."""
         self.why_undecided = ""
         """Why the check has no verdict despite enough runs, and how to fix that."""
@@ -163,7 +163,7 @@ class RunningCheck:
             self.is_intermittent = False
 
         if self.passes is None and not passed:
-            self.passed_late = True
+            self.failed_at_first = True
         self._runs_since_pass = 0 if passed else self._runs_since_pass + 1
         if self._verdict.record(passed, now()):
             self.why_undecided = ""

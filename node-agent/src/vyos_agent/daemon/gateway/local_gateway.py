@@ -173,7 +173,7 @@ class LocalGateway:
             owner=MemberId(wire_id(owner)),
             epoch=self._tests.epoch,
             results=exempt | {check.spec.name: check.passes for check in self._tests.running},
-            passed_late=any(check.passed_late for check in self._tests.running),
+            failed_at_first=any(check.failed_at_first for check in self._tests.running),
         )
 
     @property
