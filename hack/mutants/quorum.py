@@ -275,7 +275,7 @@ QUORUM = (
     Mutant(
         "ready-without-a-spare-vote",
         "FailoverReady is False if the owner's death would end the quorum",
-        "QuorumRule._report",
+        "QuorumRule._build_report",
         "obtainable - voters.needed",
         "1",
         "sim/test_random.py::test_failover_ready",

@@ -26,9 +26,9 @@ from sim.ports import (
 from sim.world import World
 from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
 from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.ports.evidence import NEIGHBORS
 from vyos_agent.core.ports.history import HOLD_MS
 from vyos_agent.core.ports.port import SLOW_ROUND_MS
-from vyos_agent.core.ports.survey import NEIGHBORS
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason
 

@@ -25,14 +25,20 @@ A beacon is an ordinary announcement. An owner that may itself be the deaf one m
 announcements on those ports (`not_to_repeat`). They could hold back a better peer, and leave the clients unserved.
 
 A *heartbeat LAN* is an interface with both heartbeats and shared addresses. Its *survey* asks the neighbors there by
-ARP or neighbor discovery. Beacons go to the ports without heartbeats, which are those outside `config.interfaces`.
+ARP or neighbor discovery. Beacons go to the ports without heartbeats.
 
-`Node` calls `update` after `Ports` has reviewed the ports. The election reads the result in `view`.
+`Node` calls `update` after `Ports` has reviewed the ports. The election reads the result in `view`:
+
+    who is cut off   field       meaning
+    this member      ceded       the addresses that it must not hold, because a beacon has arrived on their port
+    this member      held_back   the groups that it must neither claim nor keep
+    a peer           overruled   the peers whose claims this member ignores
+    a peer           replaced    those of them from which it may take over, after 2 s
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AnnounceAgain
 from vyos_agent.core.election.local_health import LocalHealth
@@ -44,6 +50,7 @@ from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId, first_on_ea
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.port import ROUND_MS, SLOW_ROUND_MS
 from vyos_agent.core.ports.ports import Ports
+from vyos_agent.core.ports.survey import PortSurvey
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Quorum, Reason
 
@@ -128,15 +135,15 @@ class CutOff:
         # What this member knows about its own heartbeat LANs.
         self._may_be_deaf = False
         """Whether it hears no peer, so that the fault may be its own."""
-        self._is_connected = False
+        self._neighbor_replies = False
         """Whether a neighbor replies on one of them."""
-        self._is_pending = False
+        self._survey_is_pending = False
         """Whether it is too early to tell if one of them is deaf."""
         self._cut_off_until_ms = 0
         """NEVER_MS while the fault lasts. After a repair, the member stays cut off until frames settle the claims."""
 
         # While this member is cut off.
-        self._announced_ms: dict[tuple[str, str | None], int] = {}
+        self._beacon_heard_ms: dict[tuple[str, str | None], int] = {}
         """When a peer last announced an address while this member was alone, by group and interface."""
         self._ceded_ms: dict[str, int] = {}
         """When this member last ceded a port, by group. Adding its addresses again counts as a takeover."""
@@ -157,49 +164,28 @@ class CutOff:
     def update(self, machines: Collection[GroupMachine], config: Config, now: int) -> bool:
         """Apply the latest review of the ports. Returns whether `is_cut_off` or `view` has changed."""
         before = (self.is_cut_off, self.view)
-        ports = self._ports
-        lans = ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
-        surveys = [survey for name, survey in lans.items() if self._health.up(name)]
-        self._is_connected = any(survey and survey.is_connected for survey in surveys)
-        self._is_pending = any(survey is None or survey.is_pending for survey in surveys)
-        self._may_be_deaf = bool(lans) and ports.alone
-        is_deaf = self._may_be_deaf and all(survey and survey.is_deaf for survey in surveys)
-        self._cut_off_until_ms = self._cut_off_end_ms(config, now, is_deaf=is_deaf)
-        self.is_cut_off = now < self._cut_off_until_ms
+        lans = self._ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
+        self._judge_own_lans(lans, config, now)
 
-        if not ports.alone:
-            self._forget_announcements(machines)
+        if not self._ports.alone:
+            self._forget_beacons(machines)
         held_back, ceded = self._left_to_peers(machines if self.is_cut_off else (), now)
 
-        overruled = self._cut_off_peers(config, now) if self._is_connected and not self.is_cut_off else []
-        self._overruled_since_ms = {peer.id: self._overruled_since_ms.get(peer.id, now) for peer in overruled}
-        if not overruled:
-            self._answers.sent = 0
+        self._overrule_peers(config, now)
+
+        if lans and self._peer_needs_beacons(now):
+            self._beacon_timer.keep_running(now)
+        else:
+            self._beacon_timer.stop()
+
+        # This comes last, because the steps above read in `view` what was ceded until now.
         self.view = CutOffView(
             overruled=frozenset(self._overruled_since_ms),
             replaced=frozenset(peer for peer, at_ms in self._overruled_since_ms.items() if now >= at_ms + REPLACE_MS),
             held_back=held_back,
             ceded=ceded,
         )
-
-        is_unheard = bool(ports.missing) or any(map(_is_alone, ports.heard))  # a peer may not hear this member
-        if lans and is_unheard and now >= self._same_lan_until_ms:
-            self._beacon_timer.keep_running(now)
-        else:
-            self._beacon_timer.stop()
         return (self.is_cut_off, self.view) != before
-
-    def _cut_off_end_ms(self, config: Config, now: int, *, is_deaf: bool) -> int:
-        """Return until when this member is cut off ([PORT-7]). `is_deaf` means that no heartbeat LAN receives."""
-        if not self._ports.alone:
-            # The first frames after the repair settle the claims, so they must still have the flag.
-            return min(self._cut_off_until_ms, now + config.keepalive_ms)
-        if is_deaf or self._cannot_send(config, now):
-            return NEVER_MS
-        if self.view.ceded:  # after a repair, a neighbor may be heard before the owner's next frame
-            next_frame_ms = now + int(LATE_KEEPALIVES * config.keepalive_ms)
-            return min(self._cut_off_until_ms, next_frame_ms)
-        return 0
 
     def record(self, event: AddressUsed, config: Config, now: int) -> None:
         """Process a request or an announcement from a shared address. Only those of other members count."""
@@ -208,8 +194,8 @@ class CutOff:
         if senders & self.view.overruled:
             self._answers.schedule(address, now)
         elif senders and event.is_announcement:  # other requests may come from the kernel of a dead daemon
-            if address.interface not in config.interfaces:
-                self._announced_ms[config.group_of(address), address.interface] = now
+            if _is_on_beacon_port(address, config):
+                self._beacon_heard_ms[config.group_of(address), address.interface] = now
             elif not self._cut_off_peers(config, now):
                 self._same_lan_until_ms = now + SAME_LAN_MS
 
@@ -219,19 +205,9 @@ class CutOff:
         peers = (*self._ports.heard, *self._ports.missing)
         return {peer.id for peer in peers if is_virtual or mac in (peer.options.macs or peer.unverified_macs)}
 
-    def not_to_repeat(self, machines: Iterable[GroupMachine], config: Config) -> set[Address]:
-        """Return the addresses whose repeats and refreshes would hold back a peer that may be better ([PORT-9])."""
-        if not self._may_be_deaf:
-            return set()
-        addresses: set[Address] = set()
-        for machine in machines:
-            if not self._may_hold_back_peers(machine):
-                addresses.update(address for address in machine.announced if address.interface not in config.interfaces)
-        return addresses
-
-    def serves_lan(self, served: Iterable[Address]) -> bool:
-        """Whether one of these addresses is on a heartbeat LAN, and the neighbors reply while a peer is missing."""
-        return self._is_connected and any(address.interface in self._ports.heartbeat_lans for address in served)
+    def due_ms(self) -> list[int]:
+        """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""
+        return [self._beacon_timer.due_ms, self._answers.due_ms]
 
     def is_due(self, now: int) -> bool:
         """Whether `announcements` may have a result."""
@@ -243,31 +219,32 @@ class CutOff:
         """Yield the answers to a cut-off member, and the beacons that show it that a group has an owner."""
         if (answer := self._answers.take(served, now)) is not None:
             yield answer
+        if beacons := self._take_beacons(machines, served, config, now):
+            yield AnnounceAgain(beacons)
 
-        beacons: list[Address] = []
-        imminent: list[Address] = []  # about to be announced anyway
-        for machine in filter(self._may_hold_back_peers, machines):
-            usable = [address for address in machine.announced if address in served]
-            elsewhere = [a for a in usable if a.interface not in config.interfaces and self._health.up(a.interface)]
-            beacons += first_on_each_port(elsewhere)[:HOLD_BACK_PORTS]
-            if machine.announcements.is_imminent(now):
-                imminent += usable
-        if beacons and now >= self._beacon_timer.due_ms:
-            self._beacon_timer.schedule_next(now)
-            if needed := tuple(address for address in beacons if address not in imminent):
-                yield AnnounceAgain(needed)
+    # -- 1. whether this member is cut off ([PORT-7])
 
-    def due_ms(self) -> list[int]:
-        """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""
-        return [self._beacon_timer.due_ms, self._answers.due_ms]
+    def _judge_own_lans(self, lans: Mapping[str, PortSurvey | None], config: Config, now: int) -> None:
+        """Update `is_cut_off` from the surveys of the heartbeat LANs. None means that a LAN has no survey."""
+        surveys = [survey for name, survey in lans.items() if self._health.up(name)]
+        self._neighbor_replies = any(survey and survey.is_connected for survey in surveys)
+        self._survey_is_pending = any(survey is None or survey.is_pending for survey in surveys)
+        self._may_be_deaf = bool(lans) and self._ports.alone
+        is_deaf = self._may_be_deaf and all(survey and survey.is_deaf for survey in surveys)
 
-    def _forget_announcements(self, machines: Iterable[GroupMachine]) -> None:
-        """Let the frames decide again. An owner goes on ceding until they have, or it would draw the traffic."""
-        unsettled = {machine.group.name for machine in machines if self.is_cut_off and machine.state in OWNING}
-        self._announced_ms = {
-            (group, port): at_ms for (group, port), at_ms in self._announced_ms.items() if group in unsettled
-        }
-        self._ceded_ms.clear()
+        if is_deaf or self._cannot_send(config, now):
+            self._cut_off_until_ms = NEVER_MS
+        elif self.is_cut_off:
+            self._cut_off_until_ms = min(self._cut_off_until_ms, now + self._linger_ms(config))
+        self.is_cut_off = now < self._cut_off_until_ms
+
+    def _linger_ms(self, config: Config) -> int:
+        """Return for how long this member stays cut off after a repair."""
+        if not self._ports.alone:  # the first frames settle the claims, so they must still have the flag
+            return config.keepalive_ms
+        if self.view.ceded:  # a neighbor may be heard before the owner's next frame
+            return int(LATE_KEEPALIVES * config.keepalive_ms)
+        return 0
 
     def _cannot_send(self, config: Config, now: int) -> bool:
         """Whether this member's port seems to receive, but not to send.
@@ -275,10 +252,16 @@ class CutOff:
         No neighbor replies, and a restarted peer's frames arrive but stay `unproved`: to prove that they are no
         replays, the peer would have to hear and acknowledge this member.
         """
-        if not self._may_be_deaf or self._is_connected or self._is_pending:
+        if not self._may_be_deaf or self._neighbor_replies or self._survey_is_pending:
             return False
         senders = (peer for peer in self._ports.missing if not peer.cut_off)
         return any(now < frame.at_ms + config.dead_ms for peer in senders for frame in peer.unproved.values())
+
+    def serves_lan(self, served: Iterable[Address]) -> bool:
+        """Whether one of these addresses is on a heartbeat LAN, and the neighbors reply while a peer is missing."""
+        return self._neighbor_replies and any(address.interface in self._ports.heartbeat_lans for address in served)
+
+    # -- 2. this member is cut off, and yields to the beacons of a peer ([PORT-9])
 
     def _left_to_peers(self, machines: Iterable[GroupMachine], now: int) -> tuple[frozenset[str], frozenset[Address]]:
         """Return the groups that are held back as a whole, and the addresses that are ceded."""
@@ -287,7 +270,9 @@ class CutOff:
         # An owner with version 0.3 announces on one port only, and relies on that for all others.
         is_beside_0_3 = any(peer.was_alive and not peer.knows_trust_order for peer in self._ports.missing)
         for machine in machines:
-            addresses = [address for address in machine.group.addresses if self._is_announced(machine, address, now)]
+            addresses = [
+                address for address in machine.group.addresses if self._has_heard_beacon(machine, address, now)
+            ]
             if not addresses:
                 continue
             ceded.update(addresses)
@@ -297,17 +282,18 @@ class CutOff:
                 held_back.add(machine.group.name)
         return frozenset(held_back), frozenset(ceded)
 
-    def _is_announced(self, machine: GroupMachine, address: Address, now: int) -> bool:
+    def _has_heard_beacon(self, machine: GroupMachine, address: Address, now: int) -> bool:
         """Whether a peer has announced on this address's port within HOLD_BACK_MS.
 
         An announcement from before this member's takeover does not count, because the peer may have yielded since.
         """
-        at_ms = self._announced_ms.get((machine.group.name, address.interface), FOREVER_AGO)
+        at_ms = self._beacon_heard_ms.get((machine.group.name, address.interface), FOREVER_AGO)
         return now < at_ms + HOLD_BACK_MS and not self._took_over_since(machine, at_ms)
 
     def _took_over_since(self, machine: GroupMachine, at_ms: int) -> bool:
         """Whether this member has taken all addresses since, by a claim or because it no longer cedes any."""
-        if machine.state not in OWNING or not self.view.ceded.isdisjoint(machine.group.addresses):
+        still_cedes = not self.view.ceded.isdisjoint(machine.group.addresses)
+        if machine.state not in OWNING or still_cedes:
             return False
         if self._ceded_ms.get(machine.group.name, FOREVER_AGO) > at_ms:
             return True
@@ -315,23 +301,79 @@ class CutOff:
         is_takeover = machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER, Reason.PEER_RELEASED)
         return is_takeover and machine.since_ms > at_ms
 
-    def _may_hold_back_peers(self, machine: GroupMachine) -> bool:
-        """Whether this owner may send beacons, because it reaches a neighbor, or a peer that is not alone.
+    def _forget_beacons(self, machines: Iterable[GroupMachine]) -> None:
+        """Let the frames decide again. An owner goes on ceding until they have, or it would draw the traffic."""
+        unsettled = {machine.group.name for machine in machines if self.is_cut_off and machine.state in OWNING}
+        self._beacon_heard_ms = {
+            (group, port): at_ms for (group, port), at_ms in self._beacon_heard_ms.items() if group in unsettled
+        }
+        self._ceded_ms.clear()
 
-        On an idle LAN, no member reaches either. Then the one that has just taken over sends them, and keeps the group.
-        """
-        if self._is_connected or not all(map(_is_alone, self._ports.heard)):
-            return True
-        took_over = self._took_over_since(machine, self._ports.alone_since_ms)
-        if machine.reason is Reason.FAST_TAKEOVER and self._is_pending:
-            took_over = False  # it precedes the survey, which may yet show that the previous owner serves the clients
-        has_carrier = any(map(self._health.up, self._ports.heartbeat_lans))
-        return took_over and has_carrier
+    # -- 3. a peer says that it is cut off, and this member overrules it ([PORT-8])
+
+    def _overrule_peers(self, config: Config, now: int) -> None:
+        """Record since when each peer is overruled. Only a member to which the neighbors reply may overrule one."""
+        overruled = self._cut_off_peers(config, now) if self._neighbor_replies and not self.is_cut_off else []
+        self._overruled_since_ms = {peer.id: self._overruled_since_ms.get(peer.id, now) for peer in overruled}
+        if not overruled:
+            self._answers.sent = 0
 
     def _cut_off_peers(self, config: Config, now: int) -> list[Peer]:
         """Return the peers that say that they are cut off. One that has been deaf since its start is never verified."""
         peers = (*self._ports.heard, *self._ports.missing)
         return [peer for peer in peers if peer.cut_off and now < peer.cut_off_ms + max(config.dead_ms, peer.dead_ms)]
+
+    # -- 4. a peer may not hear this member, which therefore sends beacons ([PORT-9])
+
+    def _peer_needs_beacons(self, now: int) -> bool:
+        """Whether a peer may get neither the frames of this member, nor anything else on a heartbeat LAN."""
+        is_unheard = bool(self._ports.missing) or any(map(_is_alone, self._ports.heard))
+        return is_unheard and now >= self._same_lan_until_ms
+
+    def _take_beacons(
+        self, machines: Iterable[GroupMachine], served: Collection[Address], config: Config, now: int
+    ) -> tuple[Address, ...]:
+        """Return the addresses to announce as beacons now, and schedule the next ones."""
+        beacons: list[Address] = []
+        imminent: list[Address] = []  # about to be announced anyway
+        for machine in filter(self._may_send_beacons, machines):
+            usable = [address for address in machine.announced if address in served]
+            elsewhere = [a for a in usable if _is_on_beacon_port(a, config) and self._health.up(a.interface)]
+            beacons += first_on_each_port(elsewhere)[:HOLD_BACK_PORTS]
+            if machine.announcements.is_imminent(now):
+                imminent += usable
+        if not beacons or now < self._beacon_timer.due_ms:
+            return ()
+        self._beacon_timer.schedule_next(now)
+        return tuple(address for address in beacons if address not in imminent)
+
+    def _may_send_beacons(self, machine: GroupMachine) -> bool:
+        """Whether this owner may send beacons, because it reaches a neighbor, or a peer that is not alone.
+
+        On an idle LAN, no member reaches either. Then the one that has just taken over sends them, and keeps the group.
+        """
+        if self._neighbor_replies or any(not _is_alone(peer) for peer in self._ports.heard):
+            return True
+        took_over = self._took_over_since(machine, self._ports.alone_since_ms)
+        if machine.reason is Reason.FAST_TAKEOVER and self._survey_is_pending:
+            took_over = False  # it precedes the survey, which may yet show that the previous owner serves the clients
+        has_carrier = any(map(self._health.up, self._ports.heartbeat_lans))
+        return took_over and has_carrier
+
+    def not_to_repeat(self, machines: Iterable[GroupMachine], config: Config) -> set[Address]:
+        """Return the addresses whose repeats and refreshes would hold back a peer that may be better ([PORT-9])."""
+        if not self._may_be_deaf:
+            return set()
+        addresses: set[Address] = set()
+        for machine in machines:
+            if not self._may_send_beacons(machine):
+                addresses.update(address for address in machine.announced if _is_on_beacon_port(address, config))
+        return addresses
+
+
+def _is_on_beacon_port(address: Address, config: Config) -> bool:
+    """Whether an address is on a port without heartbeats."""
+    return address.interface not in config.interfaces
 
 
 def _is_alone(peer: Peer) -> bool:
