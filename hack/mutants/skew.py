@@ -174,7 +174,7 @@ SKEW = (
         "an address that is kept for a renamed group does not delay that group",
         "_listening",
         "_holds_none(machine, snap, excluding=snap.node.relocated)",
-        "_holds_none(machine, snap)",
+        "_holds_none(machine, snap, excluding=frozenset())",
         _A + "test_renamed_group_keeps_its_addresses",
     ),
     Mutant(
