@@ -13,6 +13,7 @@ import socket
 import threading
 import time
 from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -25,7 +26,7 @@ from testbed.netns import ip
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
 from vyos_agent.daemon.lan import announcer, prober
 from vyos_agent.daemon.lan import listener as neighbours
-from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery
+from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery
 from vyos_agent.daemon.lan.prober import ClusterProbes, ProbeFailure, Prober, Role
 from vyos_agent.netlink import socket_filter
 from vyos_api.agent.node_config import Address
@@ -215,20 +216,36 @@ async def test_owner_detects_a_conflicting_answer(desk: Desk, lan: Lan) -> None:
     await desk.says({})
 
 
-async def test_owner_detects_a_conflicting_announcement(desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_owner_has_no_socket_in_the_path_of_forwarded_packets(desk: Desk) -> None:
+    def protocols() -> set[str]:
+        heading, *rows = Path("/proc/thread-self/net/packet").read_text().splitlines()
+        return {row.split()[heading.split().index("Proto")] for row in rows}
+
+    only_sends = "0000"
+    arp = "0806"
+    desk.follows(SHARED6, owner="r2", mine=False)
+    assert protocols() > {only_sends, arp}
+    desk.follows(SHARED6, owner="r1", mine=True)
+    await until(lambda: protocols() == {only_sends, arp})
+
+
+@pytest.mark.parametrize("shared", [SHARED, SHARED6], ids=["IPv4", "IPv6"])
+async def test_owner_detects_a_conflicting_announcement(
+    desk: Desk, lan: Lan, shared: Address, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(prober, "ROUND_MS", 60_000)
-    desk.follows(SHARED, owner="r1", mine=True)
+    desk.follows(shared, owner="r1", mine=True)
     await desk.rounds(1)
     mac = bytes.fromhex("020000000099")
 
     def announce() -> None:
         with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
-            frame = announcer.gratuitous(ipaddress.IPv4Address(SHARED.ip), mac, announcer.ARP_REQUEST)
+            (frame,) = announcer.frames(shared.ip, dataclasses.replace(lan.link, mac=mac), with_reply=False)
             sock.sendto(frame, ("eth0", 0))
 
     netns.within(lan.rival, announce)
-    await desk.says({SHARED.ip: "TwoMACs"})
-    assert desk.rivals == [SHARED]
+    await desk.says({shared.ip: "TwoMACs"})
+    assert desk.rivals == [shared]
     await desk.says({})
 
 
@@ -414,7 +431,7 @@ async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
     roles = [addresses] if together else [[address] for address in addresses]
     checks = asyncio.gather(*(desk.prober.find_duplicates(desk.cluster, role, ["r2"]) for role in roles))
     await asyncio.sleep(0)  # one turn of the event loop, in which every check starts
-    assert len(packet_sockets() - before) == len(neighbours.KINDS)
+    assert len(packet_sockets() - before) == 1
     assert {address for duplicates in await checks for address in duplicates} == set(addresses)
     await until(lambda: packet_sockets() == before)
 
@@ -472,12 +489,14 @@ async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) 
 # -- frames on the link
 
 
-async def test_socket_filter_passes_only_requested_addresses(lan: Lan) -> None:
+@pytest.mark.parametrize("extra", [ExtraSocket.TAP, ExtraSocket.ICMPV6])
+async def test_socket_filter_passes_only_requested_addresses(lan: Lan, extra: ExtraSocket) -> None:
     assert lan.link is not None
     lan.has(lan.owner, SHARED, SHARED6)
     listener, query = NeighborListener(lan.link), NeighborQuery()
     other = ipaddress.ip_address(OWNER)
     try:
+        listener.use(extra)
         listener.want([ipaddress.ip_address(SHARED.ip)])
         for address in (SHARED.ip, SHARED6.ip, OWNER):
             assert query.ask(ipaddress.ip_address(address), lan.link, None)
@@ -500,6 +519,7 @@ async def test_socket_filter_for_many_addresses(lan: Lan) -> None:
     netns.limit_options()
     listener = NeighborListener(lan.link)
     try:
+        listener.use(ExtraSocket.TAP)
         for first in (1, 2):  # the kernel has both filters while it replaces one
             listener.want(
                 [ipaddress.ip_address(base) + i for base in ("10.0.0.0", "fd00::") for i in range(first, first + 256)]

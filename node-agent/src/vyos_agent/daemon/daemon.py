@@ -35,6 +35,7 @@ from vyos_agent.daemon.kernel.addresses.interface_lookup import InterfaceFinder
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.routing import objects
 from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.lan import socket_closer
 from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_agent.daemon.process.realtime import ProcessTuning
@@ -247,6 +248,7 @@ class Daemon:
         await self._shared.ruleset.close()
         await self._links.close()
         await asyncio.to_thread(self._worker.stop)
+        await asyncio.to_thread(socket_closer.finish)
         self._object_locks.hold(())
         await asyncio.to_thread(self._state.stop)
         self._shared.announcer.close()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ctypes
 import socket
 import struct
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 SO_ATTACH_FILTER = 26
 """From asm-generic/socket.h."""
@@ -30,6 +30,10 @@ RET = 0x06  # accept this many bytes of the packet
 JNE = 0x1_0000 | JEQ
 """JEQ with its jumps exchanged. The kernel gets the low 16 bits."""
 TAKE_ALL = 0xFFFF
+ETHER_TYPE = 0xFFFF_F000
+PACKET_TYPE = 0xFFFF_F004
+"""Offsets at which a load returns what the kernel knows about a frame (SKF_AD_PROTOCOL, SKF_AD_PKTTYPE)."""
+_INSTRUCTION_BYTES = 8
 _PORT_AT = 12
 """The position of the port ID in a netlink message (struct nlmsghdr)."""
 
@@ -52,6 +56,16 @@ def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instr
 def all_except(*alternatives: Sequence[Instruction]) -> bytes:
     """Return a program that drops packets that pass all checks of one alternative, and accepts all others."""
     return b"".join(_block(checks) + _DROP for checks in alternatives) + _ACCEPT
+
+
+def by_ether_type(programs: Mapping[int, bytes]) -> bytes:
+    """Return a program that runs the one of `programs` for a frame's EtherType, and drops all other frames."""
+    bytecode = _instruction(LD_H, operand=ETHER_TYPE)
+    for ether_type, of_type in programs.items():
+        bytecode += _instruction(JEQ, yes=1, operand=ether_type)
+        bytecode += _instruction(JA, operand=len(of_type) // _INSTRUCTION_BYTES)
+        bytecode += of_type
+    return bytecode + _DROP
 
 
 def netlink_event_of(port: int) -> list[Instruction]:
@@ -87,5 +101,5 @@ NOTHING = _DROP
 def attach(sock: socket.socket, bytecode: bytes) -> None:
     """Attach a program to a socket. Raises OSError."""
     buffer = ctypes.create_string_buffer(bytecode, len(bytecode))
-    fprog = struct.pack("@HP", len(bytecode) // 8, ctypes.addressof(buffer))
+    fprog = struct.pack("@HP", len(bytecode) // _INSTRUCTION_BYTES, ctypes.addressof(buffer))
     sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, fprog)

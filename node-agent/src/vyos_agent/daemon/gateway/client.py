@@ -23,7 +23,8 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
 from vyos_agent.daemon.lan.announcer import ETH_P_IP, ETH_P_IPV6, checksum
-from vyos_agent.daemon.lan.listener import READS_MAX, close_later
+from vyos_agent.daemon.lan.listener import READS_MAX
+from vyos_agent.daemon.lan.socket_closer import close_later
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W

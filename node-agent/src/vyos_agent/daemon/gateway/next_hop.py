@@ -27,7 +27,7 @@ from collections.abc import Callable, Collection
 
 from vyos_agent.daemon.gateway.profile import NextHop
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
-from vyos_agent.daemon.lan.listener import NeighborListener, NeighborQuery, Sender, unspecified
+from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery, Sender, unspecified
 
 WAITS_S = (0.25, 0.25, 0.5, 0.5)
 """How long to wait after each request. Together, they outlast a rate limit of one reply a second."""
@@ -79,6 +79,9 @@ class _Neighbor:
             first_sender = sender()
             replied = asyncio.Event()
             self.listener.want([address])
+            is_from_virtual_mac = first_sender is not None and first_sender.mac != self.listener.link.mac
+            if address.version == 6 or is_from_virtual_mac:
+                self.listener.use(ExtraSocket.TAP)  # only until the reply, because it slows the forwarded packets
             list(self.listener.receive())  # discard old frames
             self._readers = self.listener.filenos()
             for fd in self._readers:
@@ -99,6 +102,7 @@ class _Neighbor:
                 return False
             finally:
                 self._remove_readers()
+                self.listener.use(ExtraSocket.NONE)
 
     def close(self) -> None:
         self._remove_readers()

@@ -12,14 +12,25 @@ when to ask, and what a reply means. To ask for an address, they:
 3. send the request with `NeighborQuery.ask`, and later `receive` the replies from the listener.
 
 `RequestListener` is for the opposite direction: it shows what other hosts are asking for.
+
+**Forwarded packets must not pay for these sockets.** The kernel passes a frame on in this order:
+
+    1. to the *taps*: the packet sockets for all protocols, such as that of tcpdump
+    2. to a macvlan, if the frame has its MAC address
+    3. to the IP stack, and to the packet sockets for the frame's protocol
+    4. through the firewall to local sockets, unless the packet is forwarded
+
+A packet socket for ARP (step 3) costs IP packets nothing, so each listener has one. But one for IPv6 would make the
+kernel copy every forwarded IPv6 packet. So a listener has an `ExtraSocket` instead, which its user chooses.
 """
 
 from __future__ import annotations
 
-import concurrent.futures
 import contextlib
+import enum
 import fcntl
 import ipaddress
+import os
 import socket
 import struct
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -28,8 +39,7 @@ from typing import NamedTuple
 from vyos_agent.daemon.kernel.addresses.node_addresses import PERMANENT_S
 from vyos_agent.daemon.kernel.routing.neighbors import Neighbor
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link
-from vyos_agent.daemon.lan import announcer
-from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.lan import announcer, socket_closer
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
 from vyos_api.agent.node_config import Address
@@ -47,6 +57,7 @@ GROUP_BIT = 1
 # Positions in an Ethernet frame, in bytes. NA is a neighbor advertisement; a solicitation has the same layout.
 DESTINATION_MAC = slice(0, 6)
 SOURCE_MAC = slice(6, 12)
+ETHER_TYPE = slice(12, 14)
 ETHERNET = 14  # the end of the Ethernet header
 ARP_OPERATION = ETHERNET + 7  # its low byte
 ARP_SENDER_IP = ETHERNET + 14
@@ -57,10 +68,14 @@ IPV6_BODY = ETHERNET + 40
 NA_TARGET = IPV6_BODY + 8
 NA_OPTIONS = IPV6_BODY + 24
 
+ADVERTISEMENT = struct.Struct("!8x16s")
+"""The ICMPv6 message of an advertisement, without its options. It ends with the target."""
+PACKET_INFO = struct.Struct("16s4x")
+"""A struct in6_pktinfo, which begins with a packet's destination."""
 MAC_OPTION = struct.Struct("!BB6s")
 """An option of neighbor discovery: its type, its length in units of 8 bytes, and a MAC address."""
-KINDS = {4: announcer.ETH_P_ARP, 6: announcer.ETH_P_IPV6}
-"""The EtherType of the replies for each IP version."""
+ETH_P_ALL = 3
+"""The protocol of a tap (linux/if_ether.h)."""
 HOST_PREFIX = 32
 READS_MAX = 64
 """How many frames are read from a socket at a time, so that a flood cannot hold up the event loop."""
@@ -74,11 +89,9 @@ SIOCGIFHWADDR = 0x8927
 """The ioctl that reads an interface's MAC address (linux/sockios.h)."""
 IFREQ_MAC = slice(18, 24)
 """The position of that address in the result, a struct ifreq."""
-PACKET_OUTGOING = 4
-"""Packet type of this host's own frames (linux/if_packet.h)."""
-
-_closer = concurrent.futures.ThreadPoolExecutor(1, "listeners", realtime.use_worker_priority)
-"""Closes sockets outside the event loop. Its thread starts with the first listener, and ends with the process."""
+SOL_PACKET = 263
+PACKET_IGNORE_OUTGOING = 23
+"""Without this socket option, the kernel copies every outgoing packet for a tap (linux/if_packet.h)."""
 
 
 class NeighborReply(NamedTuple):
@@ -101,51 +114,96 @@ class Sender(NamedTuple):
     mac: bytes
 
 
+class ExtraSocket(enum.Enum):
+    """What a listener reads besides its socket for ARP."""
+
+    NONE = enum.auto()
+    ICMPV6 = enum.auto()
+    """Costs forwarded packets nothing, but gets only the advertisements that this node's firewall accepts."""
+    TAP = enum.auto()
+    """Misses nothing, but its filter runs for each incoming packet. It also gets the ARP replies to a virtual MAC,
+    which on a VLAN or a bond go to the macvlan without reaching the socket for ARP."""
+
+
 class NeighborListener:
     """Listens on one interface for ARP and NDP replies about a set of addresses. Opening it may raise OSError."""
 
     def __init__(self, link: Link) -> None:
-        _closer.submit(_close, ())  # starts the thread now, because starting it later would block the event loop
+        socket_closer.start()
         self.link = link
         self.has_backlog = False
         """Whether the last `receive` may have left replies."""
-        self._sockets = {kind: _open(kind, link.index) for kind in KINDS.values()}
+        self.extra = ExtraSocket.NONE
+        self._arp = _open(announcer.ETH_P_ARP, link.index)
+        self._extra_socket: socket.socket | None = None
         self._wanted: frozenset[IpAddress] = frozenset()
 
     def filenos(self) -> list[int]:
-        """The file descriptors to wait for."""
-        return [sock.fileno() for sock in self._sockets.values()]
+        """The file descriptors to wait for. `use` changes them."""
+        return [sock.fileno() for sock in (self._arp, self._extra_socket) if sock is not None]
+
+    def use(self, extra: ExtraSocket) -> None:
+        """Replace the extra socket. Raises OSError."""
+        if self._extra_socket is not None:
+            socket_closer.close_later(self._extra_socket)
+        self._extra_socket = None
+        self.extra = ExtraSocket.NONE
+
+        if extra is ExtraSocket.TAP:
+            self._extra_socket = _open(ETH_P_ALL, self.link.index)
+        elif extra is ExtraSocket.ICMPV6:
+            self._extra_socket = _open_icmpv6(self.link)
+        self.extra = extra
+        self._filter_extra_socket()
 
     def want(self, ips: Collection[IpAddress]) -> None:
         """Listen for these addresses only; the kernel drops other packets. After an OSError, close the listener."""
-        before = self._wanted
-        self._wanted = frozenset(ips)
-        added_or_removed = before ^ self._wanted
-        for kind in {KINDS[ip.version] for ip in added_or_removed}:
-            socket_filter.attach(self._sockets[kind], _filter(kind, self._wanted))
+        wanted = frozenset(ips)
+        if wanted != self._wanted:
+            self._wanted = wanted
+            socket_filter.attach(self._arp, _filter([(LD_W, ARP_SENDER_IP)], self._of_version(4), FILTERED_MAX))
+            self._filter_extra_socket()
 
     def receive(self) -> Iterator[NeighborReply]:
         """Return the replies that have arrived, without copies. Never blocks."""
-        self.has_backlog = False
-        for kind, sock in self._sockets.items():
-            frames = list(_queued(sock))
-            if len(frames) == READS_MAX:
-                self.has_backlog = True
-            for data in dict.fromkeys(frames):
-                reply = _parse_arp(data) if kind == announcer.ETH_P_ARP else _parse_advertisement(data)
-                if reply is not None and reply.ip in self._wanted:
-                    yield reply
+        frames = list(_queued(self._arp))
+        messages = []
+        if self._extra_socket is not None:
+            if self.extra is ExtraSocket.TAP:
+                frames += _queued(self._extra_socket)
+            else:
+                messages = list(_queued_icmpv6(self._extra_socket))
+        self.has_backlog = len(frames) + len(messages) >= READS_MAX
+
+        replies = [_parse_frame(frame) for frame in dict.fromkeys(frames)]
+        replies += (_parse_icmpv6(message, destination, self.link) for message, destination in dict.fromkeys(messages))
+        return (reply for reply in replies if reply is not None and reply.ip in self._wanted)
 
     def fits(self, link: Link | None) -> bool:
         """Return whether the sockets still match the interface. A change of carrier does not matter."""
         mine = self.link
         if link is None or (link.index, link.name, link.mac) != (mine.index, mine.name, mine.mac):
             return False
-        return _is_bound(self._sockets[announcer.ETH_P_ARP])
+        return _is_bound(self._arp)
 
     def close(self) -> None:
         """Close the sockets."""
-        close_later(*self._sockets.values())
+        self.use(ExtraSocket.NONE)
+        socket_closer.close_later(self._arp)
+
+    def _of_version(self, version: int) -> list[IpAddress]:
+        return [ip for ip in self._wanted if ip.version == version]
+
+    def _filter_extra_socket(self) -> None:
+        if self._extra_socket is None:
+            return
+        if self.extra is ExtraSocket.TAP:
+            program = _tap_filter(self._of_version(4), self._of_version(6))
+        else:  # this socket gets no headers before that of ICMPv6
+            load_end_of_target = (LD_W, ADVERTISEMENT.size - 4)
+            checks = [(LD_B, 0), (JEQ, announcer.NEIGHBOUR_ADVERTISEMENT), load_end_of_target]
+            program = _filter(checks, self._of_version(6), FILTERED_MAX)
+        socket_filter.attach(self._extra_socket, program)
 
 
 class RequestListener:
@@ -153,9 +211,10 @@ class RequestListener:
 
     def __init__(self, link: Link) -> None:
         self._arp = _open(announcer.ETH_P_ARP, link.index)
-        self._ndp = _open(announcer.ETH_P_IPV6, link.index)
+        self._tap = _open(ETH_P_ALL, link.index)
         socket_filter.attach(self._arp, socket_filter.program([(LD_B, ARP_OPERATION), (JEQ, announcer.ARP_REQUEST)]))
-        socket_filter.attach(self._ndp, socket_filter.program(_icmpv6_checks(NEIGHBOUR_SOLICITATION)))
+        solicitations = socket_filter.program(_icmpv6_checks(NEIGHBOUR_SOLICITATION))
+        socket_filter.attach(self._tap, socket_filter.by_ether_type({announcer.ETH_P_IPV6: solicitations}))
 
     @property
     def is_bound(self) -> bool:
@@ -168,7 +227,7 @@ class RequestListener:
             if is_multicast(data[DESTINATION_MAC]) and len(data) >= ETHERNET + announcer.ARP.size:
                 *_, mac, sender, _, target = announcer.ARP.unpack_from(data, ETHERNET)
                 yield Neighbor(sender, mac), target
-        for data in _queued(self._ndp):
+        for data in _queued(self._tap):
             if is_multicast(data[DESTINATION_MAC]):
                 sender = data[IPV6_SOURCE:IPV6_DESTINATION]
                 target = data[NA_TARGET:NA_OPTIONS]
@@ -176,7 +235,7 @@ class RequestListener:
 
     def close(self) -> None:
         """Close the sockets."""
-        close_later(self._arp, self._ndp)
+        socket_closer.close_later(self._arp, self._tap)
 
 
 def is_multicast(mac: bytes) -> bool:
@@ -197,18 +256,20 @@ def _queued(sock: socket.socket) -> Iterator[bytes]:
             data, (_, _, packet_type, _, _) = sock.recvfrom(FRAME_BYTES)
         except OSError:
             return
-        if packet_type != PACKET_OUTGOING:
+        if packet_type != socket.PACKET_OUTGOING:
             yield data
 
 
-def close_later(*sockets: socket.socket) -> None:
-    """Close packet sockets in a thread, because the kernel takes 8 to 15 ms for each (synchronize_net)."""
-    _closer.submit(_close, sockets)
-
-
-def _close(sockets: Iterable[socket.socket]) -> None:
-    for sock in sockets:
-        sock.close()
+def _queued_icmpv6(sock: socket.socket) -> Iterator[tuple[bytes, bytes]]:
+    """Yield up to READS_MAX messages, each with its packed destination."""
+    for _ in range(READS_MAX):
+        try:
+            message, ancillary, _, _ = sock.recvmsg(FRAME_BYTES, socket.CMSG_SPACE(PACKET_INFO.size))
+        except OSError:
+            return
+        for _, _, packet_info in ancillary:
+            (destination,) = PACKET_INFO.unpack(packet_info)
+            yield message, destination
 
 
 def request_frame(ip: IpAddress, link: Link, sender: Sender | None) -> bytes:
@@ -234,6 +295,24 @@ def unspecified(like: IpAddress) -> IpAddress:
     return ipaddress.IPv4Address(0) if like.version == 4 else ipaddress.IPv6Address(0)
 
 
+def _parse_frame(data: bytes) -> NeighborReply | None:
+    """Parse a frame that has passed the filter of a packet socket."""
+    if int.from_bytes(data[ETHER_TYPE]) == announcer.ETH_P_ARP:
+        return _parse_arp(data)
+    destination = data[IPV6_DESTINATION:IPV6_BODY]
+    return _parse_advertisement(data[IPV6_BODY:], destination, data[SOURCE_MAC], data[DESTINATION_MAC])
+
+
+def _parse_icmpv6(message: bytes, destination: bytes, link: Link) -> NeighborReply | None:
+    """Parse an advertisement without its Ethernet header.
+
+    Announcements, and replies to multicast solicitations, state their MAC address (RFC 4861 sections 7.2.4 and 7.2.6).
+    """
+    is_to_group = ipaddress.IPv6Address(destination).is_multicast
+    receiver = MULTICAST_MAC_PREFIX + destination[-4:] if is_to_group else link.mac
+    return _parse_advertisement(message, destination, None, receiver)
+
+
 def _parse_arp(data: bytes) -> NeighborReply | None:
     """Parse any ARP frame. A request counts too, because it shows who uses its sender address."""
     if len(data) < ETHERNET + announcer.ARP.size:
@@ -245,45 +324,74 @@ def _parse_arp(data: bytes) -> NeighborReply | None:
     return NeighborReply(ip, mac, data[DESTINATION_MAC], is_announcement=target == sender)
 
 
-def _parse_advertisement(data: bytes) -> NeighborReply | None:
-    """Parse a neighbor advertisement. Its MAC address is that of its first option, or else the frame's source."""
-    if len(data) < NA_OPTIONS:
-        return None
-    ip = ipaddress.IPv6Address(data[NA_TARGET:NA_OPTIONS])
-    mac = data[SOURCE_MAC]
-    if len(data) >= NA_OPTIONS + MAC_OPTION.size:
-        option_type, length, stated_mac = MAC_OPTION.unpack_from(data, NA_OPTIONS)
+def _parse_advertisement(
+    message: bytes, destination: bytes, source_mac: bytes | None, receiver: bytes
+) -> NeighborReply | None:
+    """Parse an ICMPv6 neighbor advertisement. Its MAC address is that of its first option, or else `source_mac`."""
+    mac = source_mac
+    if len(message) >= ADVERTISEMENT.size + MAC_OPTION.size:
+        option_type, length, stated_mac = MAC_OPTION.unpack_from(message, ADVERTISEMENT.size)
         if option_type == announcer.TARGET_LINK_LAYER_ADDRESS and length == 1:
             mac = stated_mac
-    asker = ipaddress.IPv6Address(data[IPV6_DESTINATION:IPV6_BODY])
-    return NeighborReply(ip, mac, data[DESTINATION_MAC], asker, is_announcement=asker.is_multicast)
+    if mac is None or len(message) < ADVERTISEMENT.size:
+        return None
+    (target,) = ADVERTISEMENT.unpack_from(message)
+    asker = ipaddress.IPv6Address(destination)
+    return NeighborReply(ipaddress.IPv6Address(target), mac, receiver, asker, is_announcement=asker.is_multicast)
 
 
-def _open(kind: int, index: int) -> socket.socket:
-    flags = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-    sock = socket.socket(socket.AF_PACKET, flags, 0)  # receives nothing until it is bound and has its filter
+def _open_icmpv6(link: Link) -> socket.socket:
+    sock = socket.socket(socket.AF_INET6, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6)
     try:
         socket_filter.attach(sock, socket_filter.NOTHING)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SO_RCVBUF_BYTES)
-        sock.bind((socket.if_indextoname(index), kind))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, os.fsencode(link.name))
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+        list(_queued_icmpv6(sock))  # discard what has arrived from any interface before the filter
     except OSError:
         sock.close()
         raise
     return sock
 
 
-def _filter(kind: int, ips: Iterable[IpAddress]) -> bytes:
-    """Build a socket filter for replies about these addresses. It compares only their last four bytes, because filters
-    are limited to 20 KiB before Linux 6.7 (net.core.optmem_max)."""
-    version = 4 if kind == announcer.ETH_P_ARP else 6
-    ends = sorted({int.from_bytes(ip.packed[-4:], "big") for ip in ips if ip.version == version})
+def _open(protocol: int, index: int) -> socket.socket:
+    flags = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
+    sock = socket.socket(socket.AF_PACKET, flags, 0)  # receives nothing until it is bound and has its filter
+    try:
+        socket_filter.attach(sock, socket_filter.NOTHING)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SO_RCVBUF_BYTES)
+        with contextlib.suppress(OSError):  # Linux before 4.20 lacks the option, so `_queued` checks, too
+            sock.setsockopt(SOL_PACKET, PACKET_IGNORE_OUTGOING, 1)
+        sock.bind((socket.if_indextoname(index), protocol))
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def _tap_filter(ipv4: Collection[IpAddress], ipv6: Collection[IpAddress]) -> bytes:
+    """Build the filter for advertisements about `ipv6`, and for ARP from `ipv4` to other MAC addresses."""
+    load_end_of_target = (LD_W, NA_OPTIONS - 4)
+    advertisements = [*_icmpv6_checks(announcer.NEIGHBOUR_ADVERTISEMENT), load_end_of_target]
+    to_other_mac = [(LD_W, socket_filter.PACKET_TYPE), (JEQ, socket.PACKET_OTHERHOST), (LD_W, ARP_SENDER_IP)]
+    programs = {
+        announcer.ETH_P_IPV6: _filter(advertisements, ipv6, FILTERED_MAX),
+        announcer.ETH_P_ARP: _filter(to_other_mac, ipv4, FILTERED_MAX - len(ipv6)),
+    }
+    return socket_filter.by_ether_type(programs)
+
+
+def _filter(checks: list[socket_filter.Instruction], ips: Iterable[IpAddress], room: int) -> bytes:
+    """Build a filter that runs `checks`, and compares the last value that they load with the ends of `ips`.
+
+    Filters are limited to 20 KiB before Linux 6.7 (net.core.optmem_max). So only the last four bytes of each address
+    are compared, and none if there are more than `room` addresses.
+    """
+    ends = sorted({int.from_bytes(ip.packed[-4:], "big") for ip in ips})
     if not ends:
         return socket_filter.NOTHING
-    matches = [[(JEQ, end)] for end in ends] if len(ends) <= FILTERED_MAX else []
-    if version == 4:
-        return socket_filter.program([(LD_W, ARP_SENDER_IP)], matches)
-    load_end_of_target = (LD_W, NA_OPTIONS - 4)
-    return socket_filter.program([*_icmpv6_checks(announcer.NEIGHBOUR_ADVERTISEMENT), load_end_of_target], matches)
+    matches = [[(JEQ, end)] for end in ends] if len(ends) <= room else []
+    return socket_filter.program(checks, matches)
 
 
 def _icmpv6_checks(message_type: int) -> list[socket_filter.Instruction]:

@@ -27,12 +27,12 @@ from typing import NamedTuple
 
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.events import NeighborsReplied
-from vyos_agent.core.ports.port import ROUND_MS, SLOW_ROUND_MS
+from vyos_agent.core.ports.port import REST_MS, ROUND_MS, SLOW_ROUND_MS
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing import neighbors
 from vyos_agent.daemon.kernel.routing.neighbors import Neighbor
-from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link, packed
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link, ip_address, packed
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.listener import (
     NeighborQuery,
@@ -52,8 +52,9 @@ WAITS_S = (0.02, 0.38)
 """How long a request waits for its reply: most come at once. A later reply counts for the next request."""
 STALE_MS = 2 * SLOW_ROUND_MS
 """After this time, the requests of other hosts are out of date."""
-UNUSED_S = 60.0
-"""How long the sockets of an interface stay open after its last round."""
+UNUSED_MS = 3 * REST_MS
+"""How long the sockets of an interface stay open after a round that asks for the owner, as a standby keeps doing.
+After other rounds, they stay only for STALE_MS: the survey may be over, and they slow an owner's forwarding."""
 LISTED_MAX = 32
 """How many neighbors of each kind a search considers, and for how many an interface listens."""
 
@@ -96,8 +97,10 @@ class _Port:
         """The MAC address in each host's first reply. An ARP proxy replies later."""
         self.owner_macs: dict[IpAddress, Collection[bytes]] = {}
         """The MAC addresses whose replies count for a shared address, if they are known. Others are ARP proxies."""
+        self.rounds = 0
+        """How many rounds are running. One may wait half a minute for the port's budget."""
         self.expiry: asyncio.TimerHandle | None = None
-        """Closes this port after UNUSED_S."""
+        """Closes this port once it is unused."""
         self._listener: RequestListener | None = None
         self._requests: collections.deque[_Request] = collections.deque(maxlen=8 * LISTED_MAX)
         self._read_ms = 0
@@ -106,6 +109,11 @@ class _Port:
     @property
     def hosts(self) -> Collection[IpAddress]:
         return self.replied
+
+    @property
+    def is_listening(self) -> bool:
+        """Whether the sockets for other hosts' requests are open, and were read recently."""
+        return self._listener is not None and now() <= self._read_ms + STALE_MS
 
     def on_reply(self, reply: NeighborReply) -> None:
         """Update `replied`. An announcement does not show that the host has received a request."""
@@ -130,7 +138,7 @@ class _Port:
 
     def requests(self) -> list[_Request]:
         """Return the latest requests of other hosts, newest first. Only surveys listen for them. Raises OSError."""
-        if self._listener is None or now() > self._read_ms + STALE_MS:
+        if self._listener is None or not self.is_listening:
             # Requests are dated when they are read, so those that have waited in the old sockets would look new.
             self.stop_listening()
             self._listener = RequestListener(self.link)
@@ -184,8 +192,10 @@ class Neighborhood:
                 return False
             return self._query.ask(host, link, sender)
 
+        port = self._port(request.interface, link)
+        self._close_after(port, UNUSED_MS if request.owner else STALE_MS)
+        port.rounds += 1
         try:
-            port = self._port(request.interface, link)
             if request.hosts:
                 self._budget.reserve(link.index)
             if request.owner:
@@ -197,8 +207,10 @@ class Neighborhood:
             overheard = port.requests() if request.hosts or request.search else []
         except OSError:
             return NeighborsReplied(request.interface, {}, heard=True)
+        finally:
+            port.rounds -= 1
 
-        shared_ips = {ipaddress.ip_address(address.ip).packed for address in shared}
+        shared_ips = {ip_address(address.ip).packed for address in shared}
         of_this_round = [other for other in overheard if now() < other.read_ms + ROUND_MS // 2]
         heard = any(other.target in shared_ips or other.sender.mac in members.macs for other in of_this_round)
 
@@ -253,8 +265,11 @@ class Neighborhood:
     ) -> tuple[bytes, ...]:
         """Return the addresses that an owner can ask, with only one for each MAC address."""
         hosts: dict[bytes, bytes] = {}
+        considered = list(itertools.islice(candidates, LISTED_MAX))
+        if not considered:
+            return ()
         networks = [ipaddress.ip_interface((address.ip, address.prefix)).network for address in shared]
-        for address, mac, _ in itertools.islice(candidates, LISTED_MAX):
+        for address, mac, _ in considered:
             ip = ipaddress.ip_address(address)
             is_host = not (ip.is_unspecified or ip.is_multicast or self._addresses.has(str(ip)))
             is_in_shared_subnet = any(ip in network for network in networks)
@@ -313,17 +328,23 @@ class Neighborhood:
         return None
 
     def _port(self, name: str, link: Link) -> _Port:
-        """Return the port of an interface, and keep it open for another UNUSED_S."""
+        """Return the port of an interface."""
         if name in self._ports and not self._ports[name].fits(link):
             self._close(name)
         if name not in self._ports:
             self._ports[name] = _Port(name, link)
+        return self._ports[name]
 
-        port = self._ports[name]
+    def _close_after(self, port: _Port, delay_ms: int) -> None:
+        def expire() -> None:
+            if port.rounds or port.is_listening:
+                self._close_after(port, ROUND_MS)
+            else:
+                self._close(port.name)
+
         if port.expiry is not None:
             port.expiry.cancel()
-        port.expiry = asyncio.get_running_loop().call_later(UNUSED_S, self._close, name)
-        return port
+        port.expiry = asyncio.get_running_loop().call_later(delay_ms / 1000, expire)
 
     def _close(self, name: str) -> None:
         port = self._ports.pop(name)

@@ -41,6 +41,7 @@ from typing import Protocol
 from vyos_agent.core.events import AddressUsed
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link, packed
 from vyos_agent.daemon.lan.listener import (
+    ExtraSocket,
     NeighborListener,
     NeighborQuery,
     NeighborReply,
@@ -491,7 +492,8 @@ class Prober:
                     probe.next_ms += ROUND_MS
             probe.is_confirmed = False
         running = [probe for probe in due if probe.begun_ms is not None]
-        self._listen()  # before the requests, because a new check also needs the replies for its `peer_ip`
+        if any(probe.asked == 0 for probe in running):
+            self._listen()  # before the requests, because a new check also needs the replies for its `peer_ip`
 
         changed: dict[ClusterProbes, None] = {}  # an ordered set
         for probe, jitter in zip(running, _jitter(), strict=False):
@@ -588,7 +590,8 @@ class Prober:
     def _ensure_listening(self, targets: Collection[Target]) -> None:
         """Update the listeners now, unless they already receive the replies for all these addresses."""
         names = {name for name, _ in targets}
-        ready = {name for name in names & self._listeners.keys() if self._is_current(name)}
+        current = (name for name in names & self._listeners.keys() if self._is_current(name))
+        ready = {name for name in current if self._listeners[name].extra is self._extra_socket(name)}
         if not all(name in ready and ip in self._awaited[name] for name, ip in targets):
             self._listen()
 
@@ -610,10 +613,7 @@ class Prober:
 
         for name, ips in wanted.items():
             try:
-                if name not in self._listeners:
-                    self._open(name)
-                if name in self._listeners:  # the interface may be missing
-                    self._listeners[name].want(ips)
+                self._listen_on(name, ips)
             except OSError as error:
                 if name in self._listeners:
                     self._stop_listening(name)
@@ -639,18 +639,46 @@ class Prober:
     def _is_current(self, name: str) -> bool:
         return self._listeners[name].fits(self._link_named(name))
 
-    def _open(self, name: str) -> None:
-        link = self._link_named(name)
-        if link is None:
-            return
-        listener = NeighborListener(link)
-        self._listeners[name] = listener
-        read = functools.partial(self.receive, name)
-        self._readers[name] = [BatchingReader(descriptor, read) for descriptor in listener.filenos()]
+    def _extra_socket(self, name: str) -> ExtraSocket:
+        """Return what an interface needs besides ARP. An owner at rest forwards the traffic, so it must have no tap."""
+        awaited = self._awaited[name]
+        probes = [probe for of_address in awaited.values() for probe in of_address]
+        has_ipv6 = any(ip.version == 6 for ip in awaited)
+        has_virtual_mac = any(probe.virtual_mac and probe.role.mine for probe in probes)
+
+        # These conclude something from silence. A reverse-path filter in the firewall could hide their replies,
+        # because a standby may have no route to the LAN.
+        is_standby = any(not probe.role.mine for probe in probes)
+        is_probing = any((name, ip) in self._records for ip in awaited)
+        is_surveying = name in self._subscribers
+        if has_ipv6:
+            return ExtraSocket.TAP if is_standby or is_probing or is_surveying else ExtraSocket.ICMPV6
+        return ExtraSocket.TAP if is_surveying and has_virtual_mac else ExtraSocket.NONE
+
+    def _listen_on(self, name: str, ips: Collection[IpAddress]) -> None:
+        """Open or adjust the sockets of an interface, unless it is missing. Raises OSError."""
+        if name not in self._listeners:
+            link = self._link_named(name)
+            if link is None:
+                return
+            self._listeners[name] = NeighborListener(link)
+        listener = self._listeners[name]
+        listener.want(ips)
+
+        extra = self._extra_socket(name)
+        if extra is not listener.extra:
+            self._stop_reading(name)
+            listener.use(extra)
+        if name not in self._readers:
+            read = functools.partial(self.receive, name)
+            self._readers[name] = [BatchingReader(descriptor, read) for descriptor in listener.filenos()]
+
+    def _stop_reading(self, name: str) -> None:
+        for reader in self._readers.pop(name, ()):
+            reader.close()
 
     def _stop_listening(self, name: str) -> None:
-        for reader in self._readers.pop(name):
-            reader.close()
+        self._stop_reading(name)
         self._listeners.pop(name).close()
 
     def receive(self, name: str) -> bool:
@@ -683,7 +711,8 @@ class Prober:
 
         # Ignore this node's own frames. The virtual MAC does not identify them, because all members have it.
         is_from_virtual_mac = reply.mac == probe.virtual_mac
-        if reply.mac == link.mac or (not is_from_virtual_mac and self._is_own(reply.mac)):
+        may_be_own = not is_from_virtual_mac and reply.mac not in probe.heard
+        if reply.mac == link.mac or (may_be_own and self._is_own(reply.mac)):
             return
 
         is_request = reply.asker is None
