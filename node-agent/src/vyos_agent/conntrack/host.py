@@ -42,6 +42,8 @@ class ConntrackSettings:
         self._table_max = _sysctl(TABLE_MAX) or 0
         self._forwards = tuple(version for version, name in FORWARDING.items() if _sysctl(name))
         self.nat = rules
+        self._hosts: dict[tuple[str, ...], Host] = {}
+        """The results of `of`, by the group's addresses. Each report and each PONG needs one."""
 
     @functools.cached_property
     def timeouts_s(self) -> Timeouts:
@@ -50,8 +52,10 @@ class ConntrackSettings:
 
     def of(self, group: GroupSyncConfig) -> Host:
         """Return the settings that matter for a group."""
-        snat = {address: self.nat.has_snat_to(address) for address in group.addresses}
-        return Host(self._table_max, self._forwards, self.nat.enabled, snat)
+        if group.addresses not in self._hosts:
+            snat = {address: self.nat.has_snat_to(address) for address in group.addresses}
+            self._hosts[group.addresses] = Host(self._table_max, self._forwards, self.nat.enabled, snat)
+        return self._hosts[group.addresses]
 
 
 def unsupported(table: Table) -> str:
@@ -76,6 +80,8 @@ def compare(mine: Host, owners: Host, owner: str) -> Iterator[SyncProblem]:
 
     The daemon compares the other settings of a gateway's members.
     """
+    if mine == owners:
+        return
     hint = f"load the same firewall as on {owner}"
     if owners.translates and not mine.translates:
         yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, f"it has no NAT rules: {hint}")

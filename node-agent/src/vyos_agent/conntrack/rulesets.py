@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import time
 import traceback
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from pyroute2.netlink import NETLINK_NETFILTER
 
@@ -19,8 +19,10 @@ from vyos_agent.netlink import nft_messages
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_agent.sync_protocol import FirewallReading, SyncConfig
 
-POLL_S = 0.5
-"""How often the kernel is asked whether the ruleset has changed."""
+POLL_S = 5.0
+"""How often the kernel is asked for changes without an event. iptables-legacy sends none."""
+PAUSE_MIN_S = 0.5
+"""The shortest pause after a read."""
 READ_PAUSE = 20
 """The pause after a read, as a multiple of its CPU time. kube-proxy may change the ruleset all the time."""
 
@@ -49,21 +51,41 @@ class Rulesets:
     async def run(self) -> None:
         """Follow the ruleset until cancelled."""
         while True:
+            generation = await self._await_change()
+            self.nat, readings, cpu_s = await asyncio.to_thread(self._read, self._wanted)
+            if not any(reading.is_outdated for reading in readings.values()):
+                self._generation = generation
+            if readings != self._readings:
+                self._readings = readings
+                self.unreported = tuple(readings.values())
+                self._changed.set()
+            await self._sleep(max(PAUSE_MIN_S, READ_PAUSE * cpu_s))
+
+    async def _await_change(self) -> bytes:
+        """Wait until the ruleset must be read again, and return its generation."""
+        while True:
             self._wake.clear()
-            pause_s = POLL_S
-            generation = _generation()
-            if generation != self._generation or self._wanted != self._readings.keys():
-                self.nat, readings, cpu_s = await asyncio.to_thread(self._read, self._wanted)
-                if not any(reading.is_outdated for reading in readings.values()):
-                    self._generation = generation
-                if readings != self._readings:
-                    self._readings = readings
-                    self.unreported = tuple(readings.values())
-                    self._changed.set()
-                pause_s = max(POLL_S, READ_PAUSE * cpu_s)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await self._wake.wait()
+            with self._woken_by_events():  # first, so that no change can fall between the check and the wait
+                generation = _generation()
+                if generation != self._generation or self._wanted != self._readings.keys():
+                    return generation
+                await self._sleep(POLL_S)
+
+    @contextlib.contextmanager
+    def _woken_by_events(self) -> Iterator[None]:
+        """Let a change of nftables end `_sleep`. A reload has an event for each rule, so they are dropped unread."""
+        loop = asyncio.get_running_loop()
+        with contextlib.ExitStack() as stack:
+            with contextlib.suppress(OSError):  # the kernel lacks nftables
+                events = stack.enter_context(nat.subscribe())
+                loop.add_reader(events, self._wake.set)
+                stack.callback(loop.remove_reader, events)
+            yield
+
+    async def _sleep(self, timeout_s: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._wake.wait()
 
     def _read(
         self, wanted: Collection[tuple[str, ...]]

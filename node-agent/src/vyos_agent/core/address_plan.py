@@ -269,6 +269,12 @@ class AddressPlan:
             return []
         return [address for machine in machines for address in machine.announced if address in self.held]
 
+    def serves(self, address: Address, now: int) -> bool:
+        """Whether an address is `served`. A refresh asks this for each address, so it does not build that list."""
+        if self.held is None or address not in self.held or not self.may_hold(now):
+            return False
+        return any(address in machine.announced for machine in self._groups.all)
+
     def announcements(self, now: int) -> Iterator[Announce | AnnounceAgain]:
         """Yield the announcements that are due now. A group whose addresses are not ready yet stays due."""
         groups = self._groups

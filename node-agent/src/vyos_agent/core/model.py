@@ -10,6 +10,7 @@ import dataclasses
 import enum
 import functools
 import hashlib
+import itertools
 from collections.abc import Iterable
 from typing import NamedTuple, NewType
 
@@ -151,7 +152,7 @@ class Config:
     @property
     def addresses(self) -> tuple[Address, ...]:
         """Every address that this member may have to hold."""
-        return tuple(address for group in self.my_groups for address in group.addresses)
+        return tuple(itertools.chain.from_iterable(group.addresses for group in self.my_groups))
 
     @property
     def monitors(self) -> tuple[str, ...]:

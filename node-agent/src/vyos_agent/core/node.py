@@ -97,6 +97,8 @@ class Node:
         """When `step` must be called again at the latest. This time is always later than the last step."""
         self.revision = 0
         """Increases when the report changes."""
+        self._report: NodeReport | None = None
+        """The report since the last step, if it was asked for. Eight parts of the daemon ask after each change."""
         self._me = MemberId(wire_id(config.me))
 
         # The lifecycle of this node.
@@ -144,6 +146,7 @@ class Node:
 
     def step(self, event: events.Event, now: int) -> tuple[Effect, ...]:
         """Process one event at `now`, in milliseconds of a monotonic clock. Returns the effects, in their order."""
+        self._report = None
         if isinstance(event, events.Sent):
             return self._sent(event.accepted, now)
         turn = _Turn(event, now, effects=[])
@@ -183,6 +186,11 @@ class Node:
                 return False
             case events.EchoesMissed():
                 return False
+
+            # An owner changes its profile twice for each test of a next hop. Only the peers' reports show that.
+            case events.GatewaysChecked(gateways) if self._health.differs_only_in_profiles(gateways):
+                self._health.record(event)
+                return True
 
             case events.EchoesStopped():
                 if self._stall_guard.awake and self._reachability.can_send:
@@ -236,7 +244,7 @@ class Node:
         self._address_plan.record_link(link.interface, now, came_up=link.up and not was_up, has_new_mac=has_new_mac)
         if link.up != was_up and interface_of(link.interface):
             self._reachability.forget_restart()
-        self._ports.review_soon()
+        self._ports.port_changed()
         self._record_carrier(now)
 
     def _record_carrier(self, now: int) -> None:
@@ -559,6 +567,10 @@ class Node:
         """Return the addresses that this node may announce now, or use as the sender of an ARP request ([ARP-2])."""
         return self._address_plan.served(self._groups.all, now)
 
+    def serves(self, address: Address, now: int) -> bool:
+        """Whether an address is among `served`."""
+        return self._address_plan.serves(address, now)
+
     def may_defend(self, address: Address, mac: bytes) -> bool:
         """Whether to announce an address that `mac` also uses. A deaf owner would hold back a peer ([PORT-9])."""
         must_not_repeat = address in self._cut_off.not_to_repeat(self._groups.all, self.config)
@@ -616,6 +628,11 @@ class Node:
 
     def report(self) -> NodeReport:
         """Return a snapshot of this node for the status and the control socket."""
+        if self._report is None:
+            self._report = self._build_report()
+        return self._report
+
+    def _build_report(self) -> NodeReport:
         held = self._address_plan.held or frozenset()
         return NodeReport(
             generation=self.config.generation,

@@ -7,6 +7,7 @@ otherwise a *LAN*. A group's first LAN is its *main LAN*.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple, assert_never
 
@@ -87,6 +88,10 @@ class LocalHealth:
                 self.gateways = gateways
             case _:
                 assert_never(event)
+
+    def differs_only_in_profiles(self, gateways: Mapping[str, GatewayHealth]) -> bool:
+        """Whether these findings are the recorded ones, apart from the profiles, which the core only passes on."""
+        return _without_profiles(gateways) == _without_profiles(self.gateways)
 
     def record_link(self, interface: LinkName, *, up: bool, carries: bool | None = None) -> None:
         """Record an interface's carrier. `carries` says whether it can send a heartbeat, and defaults to `up`."""
@@ -204,6 +209,10 @@ class LocalHealth:
         """Return the carrier of every heartbeat interface, then of the other interfaces of this node's addresses."""
         mine = {address.interface for address in config.addresses if address.interface is not None}
         return {name: self.up(name) for name in dict.fromkeys([*config.interfaces, *sorted(mine)])}
+
+
+def _without_profiles(gateways: Mapping[str, GatewayHealth]) -> dict[str, GatewayHealth]:
+    return {name: dataclasses.replace(gateway, profile=b"") for name, gateway in gateways.items()}
 
 
 def _are_all_dead(ports: list[Damage]) -> bool:

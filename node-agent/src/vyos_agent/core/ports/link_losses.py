@@ -75,6 +75,11 @@ class LinkLosses:
         """The links that are silent or lossy."""
         return {key: link.problem for key, link in self._doubted.items() if link.problem}
 
+    @property
+    def has_doubt(self) -> bool:
+        """Whether any link is in doubt, or is recovering."""
+        return bool(self._doubted)
+
     def doubt(self, interface: str) -> Doubt:
         """Return the doubt about an interface, for the peer that is heard worst."""
         return max((link.doubt for (name, _), link in self._doubted.items() if name == interface), default=Doubt.NONE)

@@ -5,12 +5,15 @@ the members miss each other. Such a port is *in doubt*, and gets a *survey*, in 
 and compare the replies. `requests` yields these requests, and `record` takes their results.
 
 The election reads the outcome in `LocalHealth.ports`. The peers get `reports`, and the status shows `problems`.
+
+A trunk may have a hundred ports, and `Node` calls these methods for every heartbeat. So once all ports are at rest, a
+review looks only at the heartbeats, until a round misses a reply or the `_Surroundings` change.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.election.local_health import LocalHealth, PortHealth
@@ -44,6 +47,17 @@ class AddressHolders(Protocol):
     """One address that another owner holds, by interface and owner."""
 
 
+class _Surroundings(NamedTuple):
+    """What the review of a port at rest depends on, besides its own rounds and its carrier."""
+
+    heard: dict[MemberId, tuple[PortReport, ...]]
+    """The peers whose frames arrive, with the surveys that they report."""
+    alone: bool
+    loses_frames: bool
+    counts_frames: bool
+    held_by_peers: dict[tuple[str | None, MemberId], Address]
+
+
 class Ports:
     """Decides which ports are in doubt, and runs their surveys."""
 
@@ -60,6 +74,10 @@ class Ports:
         self._partners: list[MemberId] = []
         self._ports: dict[str, Port] = {}
         """Heartbeat interfaces first, and then uplinks."""
+        self._round_ms: dict[str, int] = {}
+        """`Port.due_ms` of each port, as of its last change."""
+        self._at_rest_in: _Surroundings | None = None
+        """The surroundings in which the last review found all ports at rest; None if they need a review."""
         self._reviewed_ms: int | None = None
         self._alone_ms = NEVER_MS
         """When the last peer will be missing if no more frames arrive."""
@@ -98,23 +116,30 @@ class Ports:
             ports.append(port)
         ports.sort(key=lambda port: (not port.has_heartbeats, not port.next_hops, port.ids))
         self._ports = {port.name: port for port in ports}
-        self.review_soon()
+        self._round_ms = {port.name: port.due_ms for port in ports}
+        self.port_changed()
 
     def excuses_silence(self, interface: str, replying_next_hops: Collection[bytes]) -> bool:
         """See `Port.excuses_silence`."""
         return interface in self._ports and self._ports[interface].excuses_silence(replying_next_hops)
 
     def review_soon(self) -> None:
-        """Let the next `update` review all ports."""
+        """Let the next `update` make a review, however recent the last one is."""
         self._reviewed_ms = None
+
+    def port_changed(self) -> None:
+        """Let the next `update` review all ports, even if they were at rest."""
+        self._at_rest_in = None
+        self.review_soon()
 
     def record(self, result: NeighborsReplied, now: int) -> None:
         """Apply the result of a round."""
         if (port := self._ports.get(result.interface)) is not None:
             was_at_rest = port.is_at_rest(now)
             port.record(result, now)
+            self._round_ms[port.name] = port.due_ms
             if not (was_at_rest and port.is_at_rest(now)):
-                self.review_soon()
+                self.port_changed()
 
     def update(self, config: Config, groups: AddressHolders, now: int) -> bool:
         """Review the ports. Returns whether a result has changed."""
@@ -137,6 +162,37 @@ class Ports:
 
         # After an edit of the heartbeat links, not every frame takes every link, until all members have the edit.
         counts_frames = not (config.former or any(peer.changes_path for peer in living))
+        surroundings = _Surroundings(
+            heard={peer.id: peer.options.ports for peer in self.heard},
+            alone=self.alone,
+            loses_frames=self._losses.has_doubt,
+            counts_frames=counts_frames,
+            held_by_peers=groups.held_by_peers,
+        )
+        if surroundings != self._at_rest_in:
+            self._review_all(groups, now, counts_frames=counts_frames)
+            self._at_rest_in = surroundings if self._is_at_rest(surroundings, now) else None
+        return (self.problems, self._health.ports) != before
+
+    def requests(self, now: int) -> Iterator[AskNeighbors]:
+        """Yield the rounds that are due."""
+        due = [self._ports[name] for name, round_ms in self._round_ms.items() if now >= round_ms]
+        for port in due:
+            request = port.take_round(now)
+            self._round_ms[port.name] = port.due_ms
+            yield request
+
+    def due_ms(self) -> list[int]:
+        """When to call `update` and `requests` if no event comes before."""
+        return [self._alone_ms, *self._round_ms.values()]
+
+    def _is_at_rest(self, surroundings: _Surroundings, now: int) -> bool:
+        """Whether no member has a doubt, and no port waits for a time to pass."""
+        if surroundings.alone or surroundings.loses_frames or any(surroundings.heard.values()):
+            return False
+        return all(port.is_at_rest(now) and not port.history.is_unstable(now) for port in self._ports.values())
+
+    def _review_all(self, groups: AddressHolders, now: int, *, counts_frames: bool) -> None:
         urgent = 0
         # A `never_reached` LAN is always in doubt, and must not displace a port that has just failed.
         for port in sorted(self._ports.values(), key=lambda port: port.never_reached and not port.next_hops):
@@ -145,15 +201,7 @@ class Ports:
                 urgent += 1
 
         self._health.ports = {name: _health(port, now) for name, port in self._ports.items()}
-        return (self.problems, self._health.ports) != before
-
-    def requests(self, now: int) -> Iterator[AskNeighbors]:
-        """Yield the rounds that are due."""
-        return (port.take_round(now) for port in self._ports.values() if now >= port.due_ms)
-
-    def due_ms(self) -> list[int]:
-        """When to call `update` and `requests` if no event comes before."""
-        return [self._alone_ms, *(port.due_ms for port in self._ports.values())]
+        self._round_ms = {name: port.due_ms for name, port in self._ports.items()}
 
     def _track_monitors(self, peers: list[Peer]) -> None:
         """Let the surveys return to the monitors whenever any member's pings to them have another result."""

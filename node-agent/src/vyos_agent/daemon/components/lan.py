@@ -192,7 +192,8 @@ class LanComponent(Component):
 
     def _announce_again(self, address: Address) -> None:
         def announce() -> None:
-            if address in self._member.served():  # the group may have moved during the wait
+            # The group may have moved during the wait.
+            if self._member.may_hold(now()) and self._member.node.serves(address, now()):
                 self._announce(address)
 
         self._announcer.within_budget(address, announce)

@@ -29,6 +29,8 @@ class PortComponent(Component):
         self._member = member
         self._neighborhood = neighborhood
         self._rounds: dict[str, asyncio.Task[None]] = {}
+        self._results: list[NeighborsReplied] = []
+        """The results that the core does not have yet. On a trunk, ten rounds end together, and share one turn."""
         self._logged: dict[tuple[str, str], str] = {}
         """The message of each present problem, by its state and its interface."""
 
@@ -71,4 +73,11 @@ class PortComponent(Component):
             ClusterLogger(logger, member.desired.config.cluster).exception("cannot ask the neighbors")
             result = NeighborsReplied(request.interface, {})
         del self._rounds[request.interface]
-        member.turn(result)
+        if not self._results:
+            asyncio.get_running_loop().call_soon(self._deliver)
+        self._results.append(result)
+
+    def _deliver(self) -> None:
+        results = self._results
+        self._results = []
+        self._member.turn(*results)

@@ -21,6 +21,7 @@ import collections
 import dataclasses
 import enum
 import fnmatch
+import functools
 import itertools
 import zlib
 from collections.abc import Iterator, Mapping
@@ -35,6 +36,8 @@ from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Route
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
 
+GROUPS_CACHED = 64
+"""Each inspection needs the keys of a group several times, and with 100 LANs they take a millisecond to compute."""
 LISTED_MAX = 2 * limits.CHECKS
 """How many interfaces of a large group a frame lists with their MAC addresses: enough for the LANs of all forwarding
 checks. The others take half a byte each, because a profile must fit into one datagram."""
@@ -247,6 +250,7 @@ def key(*names: object) -> int:
     return zlib.crc32(" ".join(str(name) for name in names if name).encode())
 
 
+@functools.lru_cache(GROUPS_CACHED)
 def configuration(group: Group) -> int:
     """Hash a group's configuration as 0.2 does."""
     parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
@@ -256,7 +260,8 @@ def configuration(group: Group) -> int:
     return key(*sorted(parts), *sorted(group.monitors), group.connection_sync is not None)
 
 
-def interfaces(group: Group) -> dict[int, InterfaceUse]:
+@functools.lru_cache(GROUPS_CACHED)
+def interfaces(group: Group) -> Mapping[int, InterfaceUse]:
     """Return a group's interfaces, keyed by their first address, because their names may differ between nodes."""
     keys: dict[InterfaceUse, int] = {}
     for address in group.addresses:
@@ -294,7 +299,7 @@ def has_nat(firewall: Firewall, group: Group) -> bool:
     all_rules = itertools.chain.from_iterable(firewall.rules.values())
     rules = [rule for rule in all_rules if rule.source_nat]
 
-    uses = interfaces(group) | uplinks(group)
+    uses = {**interfaces(group), **uplinks(group)}
     names = [name for use in uses.values() for name in (use.interface, use.device)]
     if any(fnmatch.filter(names, pattern) for rule in rules for pattern in rule.interfaces):
         return True
@@ -363,7 +368,7 @@ def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profil
 
     my_links = mine.profile.interfaces | mine.profile.uplinks
     their_links = theirs.interfaces | theirs.uplinks
-    for number, use in (interfaces(group) | uplinks(group)).items():
+    for number, use in {**interfaces(group), **uplinks(group)}.items():
         own = my_links.get(number)
         other = their_links.get(number)
         if own is None or other is None:

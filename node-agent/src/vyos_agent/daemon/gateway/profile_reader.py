@@ -13,7 +13,7 @@ import ipaddress
 import itertools
 import socket
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple, TypeVar
 
 from vyos_agent.daemon.gateway import profile
@@ -127,7 +127,7 @@ class ProfileReader:
     async def _in_worker(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)
 
-    def _interfaces(self, uses: dict[int, profile.InterfaceUse]) -> dict[int, Interface]:
+    def _interfaces(self, uses: Mapping[int, profile.InterfaceUse]) -> dict[int, Interface]:
         """Return the settings of those interfaces that exist, with the same keys."""
         settings = {key: self._interface(use) for key, use in uses.items()}
         return {key: interface for key, interface in settings.items() if interface is not None}

@@ -28,6 +28,8 @@ WINDOW_MS = 1_050
 """A second, and a margin for the jitter between this node and the switch."""
 AHEAD_MAX = 4
 """How many ordinary entries stay ahead of an urgent one. The refresh of 100 LANs alone fills the queue for 30 s."""
+PORTS_MS = 300_000
+"""How long the ports below an interface are remembered. A standby would otherwise read all its LANs every 20 s."""
 POLL_S = 0.1
 """The shortest time between two passes over the queue."""
 
@@ -57,6 +59,9 @@ class PortBudget:
         self._task: asyncio.Task[None] | None = None
         self._reserved_until_ms: dict[int, int] = {}
         self._enqueued = asyncio.Event()
+        self._ports: dict[int, set[Device]] = {}
+        """The physical ports below each interface, by its index."""
+        self._ports_until_ms = 0
 
     def record(self, index: int) -> None:
         """Count a packet that an interface has sent, whether or not it has waited."""
@@ -93,7 +98,9 @@ class PortBudget:
 
     async def _drain(self) -> None:
         """Send what is queued, until the queue is empty."""
-        ports: dict[int, set[Device]] = {}  # by interface index
+        if now() >= self._ports_until_ms:
+            self._ports = {}
+            self._ports_until_ms = now() + PORTS_MS
         while self._queue:
             self._forget_old()
             packets = len(self._sent) + sum(waiting.packets for waiting in self._queue.values())
@@ -105,26 +112,32 @@ class PortBudget:
             indexes = {waiting.index for waiting in self._queue.values()}
             indexes.update(packet.link_index for packet in self._sent)
             indexes.update(self._reserved_until_ms)
-            if unknown := indexes - ports.keys():
-                ports |= await asyncio.to_thread(_read_ports, unknown)
+            if unknown := indexes - self._ports.keys():
+                self._ports |= await asyncio.to_thread(_read_ports, unknown)
                 continue  # the queue may have changed meanwhile
 
             self._enqueued.clear()
-            self._send_what_fits(ports)
+            self._send_what_fits()
             if self._queue:
                 await self._await_change()
 
-    def _send_what_fits(self, ports: dict[int, set[Device]]) -> None:
+    def _send_what_fits(self) -> None:
+        ports = self._ports
         used = collections.Counter(port for packet in self._sent for port in ports[packet.link_index])
         reserved_ports = {port for index in self._reserved_until_ms for port in ports[index]}
         for port in reserved_ports:
             used[port] += RESERVED
 
+        full: set[Device] = set()
         for key, waiting in list(self._queue.items()):
+            if full and ports[waiting.index] <= full:  # on a trunk, this is nearly the whole queue
+                continue
             # Packets that must wait count as well, so that later ones cannot overtake them.
             for port in ports[waiting.index]:
                 used[port] += waiting.packets
-            if all(used[port] <= PACKETS_MAX for port in ports[waiting.index]):
+                if used[port] > PACKETS_MAX:
+                    full.add(port)
+            if full.isdisjoint(ports[waiting.index]):
                 del self._queue[key]
                 waiting.send()
 
