@@ -13,7 +13,7 @@ spec:
   interfaces: [eth0, eth2]  # with two, a broken link does not cause a second owner
   keepaliveInterval: 500ms
   deadInterval: 3s
-  # A power cut then costs a tenth of a second, if both links work (docs/tuning.md).
+  # A power cut then costs about 0.15 s, if both links work (docs/tuning.md).
   # Virtual machines need 300ms or more. Host services still wait for the dead interval.
   #fastTakeover: {timeout: 100ms}
   preSharedSecret:

@@ -4,6 +4,7 @@ The mark of a block names its machines. The test differs from a reader only in t
 
 * A block marked `online` uses this machine's network and certificates, instead of DHCP. It clones the last commit.
 * Instead of the block marked `substituted`, the nodes get the testbed's builds of the same programs and images.
+  Their version of Kubernetes is older than the page's.
 * containerd does not lower OOM scores, for which a container may lack the capability.
 * The nodes share this machine's kernel. They load no modules, and cannot set nf_conntrack_max.
 """
