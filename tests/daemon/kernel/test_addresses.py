@@ -124,6 +124,7 @@ async def test_renewal_does_not_wait_for_the_event_loop(desk: Desk, kernel: Fake
 
 @pytest.mark.rule("LEASE-5")
 async def test_authority_is_checked_for_each_cluster(desk: Desk, kernel: FakeKernel) -> None:
+    desk.worker.rescope(desk.slot, frozenset({SHARED}))
     second = desk.open("second", OTHER)
     for _ in range(2):
         desk.hold({SHARED: 8000})

@@ -58,6 +58,11 @@ class Desk:
 
     async def idle(self) -> Held | None:
         """Wait until the worker has nothing left to do, and return its newest answer without `added`."""
+        await self._pending_passes()
+        await self._pending_passes()  # the result of an addition requests another pass
+        return dataclasses.replace(self.answers[-1], added=frozenset()) if self.answers else None
+
+    async def _pending_passes(self) -> None:
         done = asyncio.Event()
         unused = PreparedRelease(ReleasePlans(), "")
         probe = AddressScope("probe", frozenset(), lambda _: True, lambda _: done.set(), unused)
@@ -65,7 +70,6 @@ class Desk:
         self.worker.hold(probe, {}, 0)
         await asyncio.wait_for(done.wait(), TIMEOUT_S)
         self.worker.close(probe)
-        return dataclasses.replace(self.answers[-1], added=frozenset()) if self.answers else None
 
     async def held(self, lifetimes: Mapping[Address, int]) -> Held | None:
         self.hold(lifetimes)

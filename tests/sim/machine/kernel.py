@@ -237,6 +237,9 @@ class Netlink:
     def addresses(self, index: int = 0, *, skip: object = None) -> list[KernelAddress]:
         return [entry for entry in self._kernel.entries() if index in (0, entry.index)]
 
+    def addresses_among(self, ips: Collection[object]) -> list[KernelAddress]:
+        return [entry for entry in self._kernel.entries() if entry.ip in ips]
+
     def route(self, ip: str, source: str | None = None) -> Egress | None:
         return Egress(local=True, index=0) if ip in self._kernel.occupied else None
 

@@ -165,7 +165,9 @@ class Cluster:
             # The fence is first, so that a new address is reachable at once.
             FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
             AddressComponent(self, shared.worker, shared.addresses, self._release),
-            RoutingComponent(self, shared.links, shared.addresses, shared.worker.check_objects),
+            RoutingComponent(
+                self, shared.links, shared.addresses, try_again=shared.worker.check_objects, review=shared.worker.review
+            ),
             LanComponent(self, shared.prober, shared.announcer, shared.state, self._gateways.replying_next_hops),
             PortComponent(self, shared.neighborhood),
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),

@@ -25,6 +25,8 @@ RECEIVE_BYTES = 1 << 16
 BATCH_MAX = 64
 """The maximum number of requests in one datagram. Their error replies must fit into the default receive buffer."""
 SEQUENCE_MAX = 1 << 31
+CACHED_MAX = 1024
+"""The size of each cache of messages. It is enough for 100 LANs with three addresses and two macvlans each."""
 DUMP_TRIES = 3
 """How often to request a dump that the kernel reports as inconsistent."""
 HEADER = struct.Struct("=IHHII")
@@ -84,7 +86,7 @@ def number(value: bytes | None) -> int:
 
 
 def request(kind: int, flags: int, body: bytes = b"") -> bytes:
-    """Put the netlink header before a request for which pyroute2 has no message class."""
+    """Put the netlink header before the encoded body of a request."""
     return HEADER.pack(HEADER.size + len(body), kind, flags | netlink.NLM_F_REQUEST, 0, 0) + body
 
 

@@ -48,12 +48,19 @@ class RoutingComponent(Component):
     """Tracks the routes, rules and macvlans of one cluster that the kernel rejects."""
 
     def __init__(
-        self, member: LocalMember, links: Links, addresses: NodeAddresses, try_again: Callable[[], None]
+        self,
+        member: LocalMember,
+        links: Links,
+        addresses: NodeAddresses,
+        *,
+        try_again: Callable[[], None],
+        review: Callable[[], None],
     ) -> None:
         self._member = member
         self._links = links
         self._addresses = addresses
         self._try_again = try_again
+        self._review_kernel = review
         # The errors in the address worker's latest result.
         self._latest: ObjectErrors = {}
         """The rejected routes and rules, by group. Groups that were not tried are missing."""
@@ -114,7 +121,7 @@ class RoutingComponent(Component):
         self._review_timer = asyncio.get_running_loop().call_later(REVIEW_S, self._review) if wanted else None
 
     def _review(self) -> None:
-        self._try_again()
+        self._review_kernel()
         self._review_later()
         self._report()
 

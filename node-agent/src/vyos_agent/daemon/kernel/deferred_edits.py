@@ -19,6 +19,7 @@ import msgspec
 
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster
+from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
@@ -167,7 +168,10 @@ class _Edit:
         link = self._kernel.link(route.interface) if route.interface else None
         if route.interface and link is None:
             return f"{route.interface} does not exist"
-        own = [entry for entry in self._kernel.addresses() if not entry.marked]
+        entries = self._kernel.addresses(skip=has_harmless_copies)
+        if route.source:  # the kernel also accepts one of the skipped copies
+            entries += self._kernel.addresses_among([ipaddress.ip_address(route.source)])
+        own = [entry for entry in entries if not entry.marked]
         shared = [address for group in my_groups for address in group.addresses]
         if route.source not in (None, *(entry.address for entry in own), *(address.ip for address in shared)):
             return f"{route.source} is not an address of this member"

@@ -2,6 +2,9 @@
 
 All calls block: another process may hold the kernel's RTNL lock for 100 ms and more. Only worker threads use this
 module, each with its own `Kernel`. `address_diff` decides which addresses an interface gets.
+
+pyroute2 needs 0.1 ms or more for a message, and 100 LANs need hundreds. Recurring messages are therefore encoded or
+decoded only once. No result can be out of date: the kernel is always asked, and its reply is the key of the cache.
 """
 
 from __future__ import annotations
@@ -15,7 +18,8 @@ import os
 import socket
 import struct
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import ClassVar
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, rtnl
 from pyroute2.netlink.rtnl.ifaddrmsg import (
@@ -25,13 +29,13 @@ from pyroute2.netlink.rtnl.ifaddrmsg import (
     IFA_F_TENTATIVE,
     ifaddrmsg,
 )
-from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_NOARP, IFF_RUNNING, IFF_UP
+from pyroute2.netlink.rtnl.ifinfmsg import IFF_LOWER_UP, IFF_NOARP, IFF_RUNNING, IFF_UP, ifinfmsg
 
 from vyos_agent.daemon.kernel.links import link_messages
 from vyos_agent.daemon.kernel.links.link_messages import IPV4_SETTINGS, ipv4_change
 from vyos_agent.daemon.kernel.routing import routes, rules
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, ObjectKind
-from vyos_agent.netlink.netlink_socket import NetlinkSocket, attributes_of, decoded, encode
+from vyos_agent.netlink.netlink_socket import CACHED_MAX, HEADER, NetlinkSocket, attributes_of, decoded, encode, request
 from vyos_api.agent import node_config
 from vyos_api.agent.node_config import Address, KernelObject, Macvlan, Route, is_link_local
 
@@ -147,8 +151,8 @@ class KernelAddress:
         return kind((int(self.ip), self.prefix), strict=False)
 
 
-class SharedSubnets:
-    """The subnets of a cluster's addresses on this node."""
+class SubnetIndex:
+    """The subnets of some of this node's addresses, arranged for a fast search."""
 
     def __init__(self, entries: Iterable[KernelAddress]) -> None:
         self._indexes: dict[tuple[int, int], dict[int, set[int]]] = {}
@@ -160,11 +164,16 @@ class SharedSubnets:
 
     def index_of(self, ip: IpAddress) -> int | None:
         """Return the interface whose subnet contains an address; None if there is none, or more than one."""
+        indexes = self.indexes_of(ip)
+        return indexes.pop() if len(indexes) == 1 else None
+
+    def indexes_of(self, ip: IpAddress) -> set[int]:
+        """Return all interfaces whose subnets contain an address."""
         indexes: set[int] = set()
         for (version, host_bits), subnets in self._indexes.items():
             if version == ip.version:
                 indexes.update(subnets.get(int(ip) >> host_bits, ()))
-        return indexes.pop() if len(indexes) == 1 else None
+        return indexes
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -201,6 +210,10 @@ class Put:
 
 class Kernel:
     """Access to rtnetlink for one thread."""
+
+    _known_entries: ClassVar[Mapping[bytes, KernelAddress]] = {}
+    """The latest list of all interfaces' addresses, by the kernel's message. All threads share it, so it is replaced
+    and never changed. The daemon lists them after each change, so a takeover finds the permanent ones decoded."""
 
     def __init__(self) -> None:
         self._socket = NetlinkSocket()
@@ -241,20 +254,36 @@ class Kernel:
 
         If `skip(family, index)` is true, the addresses of that family on that interface are left out, and not decoded.
         """
+        entries = {}
+        for reply in self._address_replies(index, skip):
+            body = reply[HEADER.size :]  # the flags in the header depend on the query
+            entries[body] = Kernel._known_entries.get(body) or _entry(reply)
+        if index == 0:
+            Kernel._known_entries = entries
+        return list(entries.values())
+
+    def addresses_among(self, ips: Collection[IpAddress]) -> list[KernelAddress]:
+        """Return those of these addresses that an interface has, without decoding all others. Raises OSError."""
+        replies = self._address_replies(0, None)
+        patterns = [ip.packed for ip in ips]
+        candidates = {_entry(reply) for pattern in patterns for reply in replies if pattern in reply}
+        return [entry for entry in candidates if entry.ip in ips]
+
+    def _address_replies(self, index: int, skip: Callable[[int, int], bool] | None) -> list[bytes]:
         try:
-            replies = self._socket.dump(encode(ifaddrmsg(), rtnl.RTM_GETADDR, NLM_F_DUMP, {"index": index}))
+            replies = self._socket.dump(_addresses_query(index))
         except OSError as error:
             if error.errno == errno.ENODEV:
                 return []
             raise
 
-        entries: list[KernelAddress] = []
+        selected: list[bytes] = []
         for (family, link_index), of_link in itertools.groupby(replies, _ADDRESS_ORIGIN.unpack_from):
             if family not in FAMILIES.values() or index not in (0, link_index):
                 continue
             if skip is None or not skip(family, link_index):
-                entries.extend(_entry(reply) for reply in of_link)
-        return entries
+                selected.extend(of_link)
+        return selected
 
     def route(self, address: str, source: str | None = None) -> Egress | None:
         """Return the path of this node's packets to an address, or None if there is none. Raises OSError."""
@@ -265,12 +294,12 @@ class Kernel:
                 return None
             raise
         path = routes.decode(reply)
-        return Egress(path.is_local, path.link_index or 0, path.via)
+        return Egress(routes.is_local(reply), path.link_index or 0, path.via)
 
     def delivers(self, entry: KernelAddress) -> bool:
         """Return whether packets to an address on its interface are delivered to this node."""
         try:
-            return routes.decode(self._socket.get(routes.path_request(entry.address, None, entry.index))).is_local
+            return routes.is_local(self._socket.get(routes.path_request(entry.address, None, entry.index)))
         except OSError:  # there is no route, or no such interface
             return False
 
@@ -300,7 +329,7 @@ class Kernel:
         """Return the routes and rules that a daemon has added. See `ObjectKind.listed`. Raises OSError."""
         return [obj for kind in KINDS.values() for obj in kind.listed(self._socket)]
 
-    def add_object(self, obj: KernelObject, shared: SharedSubnets, *, replace: bool) -> OSError | None:
+    def add_object(self, obj: KernelObject, shared: SubnetIndex, *, replace: bool) -> OSError | None:
         """Add a route or a rule, or `replace` ours with the same key. Returns the kernel's error, or None.
 
         A next hop in one of the `shared` subnets uses that subnet's interface.
@@ -311,16 +340,15 @@ class Kernel:
             return error
         return self._socket.change([KINDS[type(obj)].addition(obj, index, replace=replace)])[0]
 
-    def route_state(self, route: Route, shared: SharedSubnets) -> routes.RouteState:
+    def route_state(self, route: Route, shared: SubnetIndex) -> routes.RouteState:
         """Compare what `add_object` would add with the kernel's route of the same key. Raises OSError."""
         return routes.state(self._socket, route, self._index(route, shared))
 
     def matching_prefix(self, address: str) -> int:
         """Return the prefix length of the route to an address; 0 if there is none. Raises OSError."""
-        used = routes.lookup(self._socket, address)
-        return used.prefix if used else 0
+        return routes.matching_prefix(self._socket, address)
 
-    def _index(self, route: Route, shared: SharedSubnets) -> int | None:
+    def _index(self, route: Route, shared: SubnetIndex) -> int | None:
         """Return the outgoing interface of a route; None if the kernel chooses it."""
         if route.interface is None:
             # The kernel could choose the previous interface of an IPv6 address, whose subnet route expires later.
@@ -357,15 +385,34 @@ def ip_address(text: str) -> IpAddress:
     return ipaddress.ip_address(text)
 
 
-def _address_request(kind: int, flags: int, entry: KernelAddress, more: Sequence[tuple[str, object]] = ()) -> bytes:
+@functools.lru_cache(CACHED_MAX)  # a takeover reads the addresses of each LAN
+def _addresses_query(index: int) -> bytes:
+    return encode(ifaddrmsg(), rtnl.RTM_GETADDR, NLM_F_DUMP, {"index": index})
+
+
+@functools.lru_cache(CACHED_MAX)  # the addition, each renewal and the removal of an address begin alike
+def _address_body(entry: KernelAddress) -> bytes:
+    """Encode the part of a request that identifies an address."""
     fields = {"family": FAMILIES[entry.ip.version], "prefixlen": entry.prefix, "index": entry.index}
-    attributes = [("IFA_LOCAL", entry.address), ("IFA_ADDRESS", entry.address), *more]
-    return encode(ifaddrmsg(), kind, flags, fields, attributes)
+    attributes = [("IFA_LOCAL", entry.address), ("IFA_ADDRESS", entry.address)]
+    return encode(ifaddrmsg(), rtnl.RTM_NEWADDR, 0, fields, attributes)[HEADER.size :]
+
+
+@functools.lru_cache(CACHED_MAX)  # most addresses of a takeover or a renewal have the same options
+def _address_options(preferred_s: int, valid_s: int, broadcast: str | None, flags: int | None) -> bytes:
+    """Encode the attributes that follow `_address_body` in an addition or a renewal."""
+    attributes = [
+        ("IFA_CACHEINFO", {"ifa_preferred": preferred_s, "ifa_valid": valid_s}),
+        ("IFA_PROTO", MARK),
+        ("IFA_BROADCAST", broadcast),
+        ("IFA_FLAGS", flags),
+    ]
+    return encode(ifaddrmsg(), rtnl.RTM_NEWADDR, 0, {}, attributes)[HEADER.size + ifaddrmsg.get_size() :]
 
 
 def removal(entry: KernelAddress) -> bytes:
     """Encode the request that removes an address."""
-    return _address_request(rtnl.RTM_DELADDR, 0, entry)
+    return request(rtnl.RTM_DELADDR, 0, _address_body(entry))
 
 
 def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
@@ -375,21 +422,26 @@ def object_removals(objects: Iterable[KernelObject]) -> list[bytes]:
 
 def _put(put: Put) -> bytes:
     entry = put.entry
-    lifetimes_s = {"ifa_preferred": 0 if put.deprecated else put.life_s, "ifa_valid": put.life_s}
-    attributes = [("IFA_CACHEINFO", lifetimes_s), ("IFA_PROTO", MARK), ("IFA_BROADCAST", put.broadcast)]
+    address_flags = None
     if entry.ip.version == 6:
         # No duplicate address detection (RFC 4862) between members: the protocol decides which of them has the address.
         address_flags = IFA_F_NODAD
         if entry.prefix == ipaddress.IPV6LENGTH:
             address_flags |= IFA_F_NOPREFIXROUTE
-        attributes.append(("IFA_FLAGS", address_flags))
+    preferred_s = 0 if put.deprecated else put.life_s
+    options = _address_options(preferred_s, put.life_s, put.broadcast, address_flags)
     if_it_exists = NLM_F_EXCL if put.new else NLM_F_REPLACE
-    return _address_request(rtnl.RTM_NEWADDR, NLM_F_CREATE | if_it_exists, entry, attributes)
+    return request(rtnl.RTM_NEWADDR, NLM_F_CREATE | if_it_exists, _address_body(entry) + options)
 
 
 def _link(reply: bytes) -> Link:
     """Decode one interface."""
-    with link_messages.decoded_link(reply, (*_LINK_ATTRIBUTES, "IFLA_ADDRESS")) as message:
+    return _reduced_link(link_messages.reduced(reply, (*_LINK_ATTRIBUTES, "IFLA_ADDRESS"), link_messages.STABLE_PARTS))
+
+
+@functools.lru_cache(CACHED_MAX)  # a takeover reads the interface of each LAN, and so does each check of the macvlans
+def _reduced_link(reduced: bytes) -> Link:
+    with decoded(ifinfmsg(), reduced) as message:
         flags = message["flags"]
         attributes = attributes_of(message, _LINK_ATTRIBUTES)
 

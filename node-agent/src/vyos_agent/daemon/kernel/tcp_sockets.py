@@ -45,7 +45,7 @@ def _close_stale(ips: Collection[IpAddress]) -> int:
         if not connections:
             return 0
         # The addresses are read last. If the group has returned meanwhile, its new connections are therefore safe.
-        present = {entry.ip for entry in kernel.addresses()}
+        present = {entry.ip for entry in kernel.addresses_among({ip for ip, _ in connections})}
         errors = diag.change([destroy for ip, destroy in connections if ip not in present])
     for error in errors:
         if error is not None and error.errno not in (errno.ENOENT, errno.ESTALE):  # it has ended by itself

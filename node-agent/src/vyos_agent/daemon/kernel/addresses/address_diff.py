@@ -183,6 +183,18 @@ def conflict(
     return None
 
 
+def may_conflict(absent: Mapping[Address, KernelAddress], existing: Collection[KernelAddress]) -> list[Address]:
+    """Return the new addresses for which `conflict` could find a reason among the node's `existing` addresses."""
+    ips = {entry.address for entry in existing}
+    subnets = rtnetlink.SubnetIndex(existing)
+    suspects = []
+    for address, new in absent.items():
+        has_subnet = new.prefix < new.ip.max_prefixlen
+        if new.address in ips or (has_subnet and subnets.indexes_of(new.ip) - {new.index}):
+            suspects.append(address)
+    return suspects
+
+
 def put(address: Address, entry: KernelAddress, life_s: int, *, new: bool) -> Put:
     """Return the request that adds (`new`) or renews an address."""
     return Put(entry, life_s, new, _broadcast(address, entry), entry.deprecated)

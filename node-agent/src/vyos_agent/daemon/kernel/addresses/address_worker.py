@@ -20,13 +20,15 @@ A timeline, with the addresses A and B:
     hold({A, B}): revision 2            adds A, and sends the result of revision 1
     discards that result                RECONCILE: adds B, and sends the result of revision 2
     on_result: A and B were added
+    has announced A and B               RECONCILE: adds nothing, and checks the routes to their subnets
     hold({A, B}) with new lifetimes     RENEW: writes the lifetimes, reads nothing, and sends no result
     check(): somebody has removed A     RECONCILE: adds A with the rest of its lifetime
     on_result: A was added
 
 The order within a pass matters, because the core announces or releases a group when it gets the result. Routes and
 rules are added after the addresses and before the result. A macvlan is set up before its addresses are added, and down
-before the result that they are gone. Whatever clients do not wait for follows the result.
+before the result that they are gone. Whatever clients do not wait for follows the result. After an addition, it also
+waits until the event loop has announced the addresses, because the two threads share the GIL.
 
 An `Address` is what the configuration says. An *entry* (`KernelAddress`) is the *form* that it has in the kernel: with
 an interface index, a prefix and a broadcast address. An edit can change the form. *Objects* are routes and rules.
@@ -45,7 +47,7 @@ import queue
 import threading
 import types
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.core.events import Held
@@ -55,7 +57,7 @@ from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
 from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, ObjectErrors
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Put
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.process import GONE
@@ -69,6 +71,8 @@ STOP_S = 2.0
 LAST_SECOND_MS = 500
 """The remaining lifetime that is assumed if the kernel reports 1 s. If 0 were assumed, the address could never be
 adopted, because the core decides 0.4 s before the lifetime ends ([ADOPT-3])."""
+LOOKUPS_MAX = 16
+"""With more new addresses, the search for conflicts begins with a list of all addresses, to save a lookup for each."""
 _NONE: Mapping[Any, Any] = types.MappingProxyType({})
 
 
@@ -77,8 +81,17 @@ class _Pass(enum.Enum):
 
     RENEW = enum.auto()
     """The kernel is known to have exactly what is wanted. Only write the new lifetimes."""
+    REVIEW = enum.auto()
+    """No event has reported a change. Check what can change without one: routes, rules and the macvlans' settings."""
     RECONCILE = enum.auto()
     """Something has changed or failed. Read the kernel, remove and add the difference, and send a result."""
+
+
+class _Baseline(NamedTuple):
+    """What a RECONCILE has found. A REVIEW compares the kernel with it, and therefore need not read any address."""
+
+    links: Mapping[str, Link | None]
+    subnets: Sequence[subnet_routes.RoutedSubnet]
 
 
 class AddressScope:
@@ -115,6 +128,9 @@ class AddressScope:
         """Increases when the wanted addresses change. Results for an older revision are not delivered."""
         self.verify = True
         """Whether `placed` may be wrong without a new revision, as after another program has removed an address."""
+        self.review_due = False
+        self.announcing = False
+        """Whether the event loop has yet to announce added addresses. `verify` and `review_due` wait for that."""
         self.closed = False
         """Whether the cluster is gone. A pass that is under way must not deliver its result."""
         self.indexes: frozenset[int] = frozenset()
@@ -145,12 +161,29 @@ class AddressScope:
         previous forms (prefix, broadcast or interface), which are kept until the new form is added."""
         self.applied: int | None = None
         """The latest revision for which the kernel had exactly the wanted addresses, or None after a failure."""
+        self.baseline: _Baseline | None = None
+        """None if the last RECONCILE has failed, or has added addresses after it read the kernel."""
+        self.conflicts: Mapping[KernelObject, str] = {}
+        """The conflicts with other programs' routes in the last result."""
 
-    def next_pass(self) -> _Pass:
-        """Return what the thread must do. The thread calls this with the worker's lock."""
-        if self.applied == self.revision and not self.verify:
+    @property
+    def has_objects(self) -> bool:
+        """Whether the cluster has routes, rules or macvlans."""
+        return bool(self.wanted_objects or self.named_objects or self.named_macvlans)
+
+    def begin_pass(self) -> _Pass:
+        """Return what the thread must do, and clear the requests for it. The caller has the worker's lock."""
+        if self.applied != self.revision or self.closed:
+            this_pass = _Pass.RECONCILE
+        elif self.announcing:
             return _Pass.RENEW
-        return _Pass.RECONCILE
+        elif self.verify:
+            this_pass = _Pass.RECONCILE
+        else:
+            this_pass = _Pass.REVIEW if self.review_due else _Pass.RENEW
+        self.verify = False
+        self.review_due = False
+        return this_pass
 
 
 class AddressWorker(threading.Thread):
@@ -255,8 +288,16 @@ class AddressWorker(threading.Thread):
         """Restore the routes, rules and macvlans that are missing or were changed, and look for conflicts."""
         with self._lock:
             for scope in self._scopes:
-                if scope.wanted_objects or scope.named_objects or scope.named_macvlans:
+                if scope.has_objects:
                     scope.verify = True
+                    self._wake(scope)
+
+    def review(self) -> None:
+        """Do the same as `check_objects`, but rely on events for changes of addresses, so that none is read."""
+        with self._lock:
+            for scope in self._scopes:
+                if scope.has_objects:
+                    scope.review_due = True
                     self._wake(scope)
 
     def close(self, scope: AddressScope, *, keep: bool = False) -> None:
@@ -264,7 +305,6 @@ class AddressWorker(threading.Thread):
         with self._lock:
             self._scopes.remove(scope)
             scope.closed = True
-            scope.verify = True
             scope.named_macvlans = frozenset()
             scope.uplinks = {}
             scope.wanted = None if keep else {}
@@ -333,23 +373,25 @@ class AddressWorker(threading.Thread):
             wanted = scope.wanted
             named = scope.named
             revision = scope.revision
-            this_pass = scope.next_pass()
+            this_pass = scope.begin_pass()
             objects = scope.wanted_objects
             uplinks = scope.uplinks
             protected = scope.protected
-            scope.verify = False
         if wanted is None:
             return
 
-        if this_pass is _Pass.RECONCILE:
+        if this_pass is _Pass.REVIEW and not self._matches_baseline(kernel, scope, wanted, named):
+            this_pass = _Pass.RECONCILE
+        if this_pass is not _Pass.RENEW:
             scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
         snapshot = None
         try:
-            if this_pass is _Pass.RENEW:
-                failed = self._write(kernel, scope, wanted)
-            else:
+            if this_pass is _Pass.RECONCILE:
+                scope.baseline = None
                 snapshot = self._read(kernel, scope, wanted, named)
                 failed = self._apply(kernel, scope, wanted, named, snapshot)
+            else:
+                failed = self._write(kernel, scope, wanted)
         except OSError as error:
             scope.log.error("cannot read addresses from the kernel: %s", error.strerror)
             failed = dict.fromkeys(wanted, error.strerror or str(error))
@@ -361,7 +403,7 @@ class AddressWorker(threading.Thread):
 
         complete = not failed and len(scope.placed) == len(wanted)
         object_errors = None
-        if this_pass is _Pass.RECONCILE:
+        if this_pass is not _Pass.RENEW:
             object_errors = self._add_objects(kernel, scope, wanted, objects, protected)
             if object_errors is None:  # the next pass must add them
                 complete = False
@@ -369,20 +411,44 @@ class AddressWorker(threading.Thread):
         if this_pass is _Pass.RENEW and complete:
             return  # the last result is still true
 
-        self._record_entries(scope)
+        if this_pass is _Pass.RECONCILE or not complete:
+            self._record_entries(scope)
         # An address without a lifetime was only looked up, so its absence is no failure.
         failed = {address: text for address, text in failed.items() if wanted[address].life_ms}
-        held = self._take_result(kernel, scope, failed, object_errors or {})
+        object_errors = object_errors or {}
+        # Nothing is postponed after an error, whose cause may be a missing subnet route.
+        announces_first = bool(scope.added) and complete and not any(object_errors.values())
+        scope.conflicts = scope.objects.conflicts(kernel, scope.conflicts if announces_first else scope.named_objects)
+        held = self._take_result(scope, failed, object_errors)
         self._call_in_loop(self._deliver, scope, revision, held)
 
         # Clients do not wait for the rest.
-        if snapshot is not None:
-            restored = self._restore_subnet_routes(kernel, scope, wanted, snapshot)
+        if announces_first:
+            with self._lock:
+                scope.announcing = True
+            self._call_in_loop(self._announced, scope)
+        elif snapshot is not None:
+            subnets = subnet_routes.expected(scope.placed, snapshot)
+            scope.baseline = None if held.added else _Baseline(snapshot.links, subnets)
+            restored = self._restore_subnet_routes(kernel, scope, wanted, subnets)
             if restored and any(held.refused.values()):  # the next hop of a rejected route may be reachable now
                 object_errors = self._add_objects(kernel, scope, wanted, objects, protected)
                 held = dataclasses.replace(held, refused=object_errors or {}, added=frozenset())
                 self._call_in_loop(self._deliver, scope, revision, held)
         scope.macvlans.remove_unwanted(kernel)
+
+    def _matches_baseline(
+        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
+    ) -> bool:
+        """Correct the macvlans' settings. Returns whether the macvlans are as before, and each subnet has its route."""
+        if scope.baseline is None:
+            return False
+        try:
+            if scope.named_macvlans and self._prepare_links(kernel, scope, wanted, named) != scope.baseline.links:
+                return False
+            return not subnet_routes.missing(kernel, scope.baseline.subnets)
+        except OSError:  # the RECONCILE tries again, and logs the error
+            return False
 
     def _record_entries(self, scope: AddressScope) -> None:
         """Record which entries the kernel has now: for the next pass, for the guardian, and for `check`."""
@@ -391,9 +457,7 @@ class AddressWorker(threading.Thread):
         with self._lock:
             scope.indexes = frozenset(entry.index for entry in scope.placed.values())
 
-    def _take_result(
-        self, kernel: Kernel, scope: AddressScope, failed: Mapping[Address, str], object_errors: ObjectErrors
-    ) -> Held:
+    def _take_result(self, scope: AddressScope, failed: Mapping[Address, str], object_errors: ObjectErrors) -> Held:
         """Return the result of a pass, and empty `scope.added`."""
         left_ms = {
             address: max(LAST_SECOND_MS, (entry.left_s - 1) * 1000)  # the kernel rounds up
@@ -402,15 +466,20 @@ class AddressWorker(threading.Thread):
         }
         added = frozenset(scope.added)
         scope.added = set()
-        conflicts = scope.objects.conflicts(kernel, scope.named_objects)
-        return Held(frozenset(scope.placed), failed, left_ms, added, object_errors, scope.macvlans.errors, conflicts)
+        return Held(
+            frozenset(scope.placed), failed, left_ms, added, object_errors, scope.macvlans.errors, scope.conflicts
+        )
 
     def _restore_subnet_routes(
-        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], snapshot: KernelSnapshot
+        self,
+        kernel: Kernel,
+        scope: AddressScope,
+        wanted: Mapping[Address, Grant],
+        subnets: Iterable[subnet_routes.RoutedSubnet],
     ) -> bool:
         """Restore the routes to the subnets of the held addresses. Returns whether any was missing."""
         try:
-            primaries = subnet_routes.missing(kernel, scope.placed, snapshot)
+            primaries = subnet_routes.missing(kernel, subnets)
             for primary in primaries:
                 if subnet_routes.restore(kernel, primary):
                     scope.log.warning("restored the missing route to the subnet %s", primary.network)
@@ -479,13 +548,19 @@ class AddressWorker(threading.Thread):
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
     ) -> KernelSnapshot:
         """Return the cluster's interfaces and their addresses, after creating the macvlans. Raises OSError."""
-        names = {address.interface for address in (*wanted, *named, *scope.placed) if address.interface is not None}
-        links = {name: kernel.link(name) for name in names}
-        macvlans = scope.named_macvlans.union(scope.uplinks, (address.macvlan for address in wanted if address.macvlan))
-        links |= scope.macvlans.prepare(kernel, macvlans, links)
+        links = self._prepare_links(kernel, scope, wanted, named)
         indexes = {link.index for link in links.values() if link is not None} | {entry.index for entry in scope.own}
         indexes |= scope.macvlans.indexes
         return KernelSnapshot(links, {index: kernel.addresses(index) for index in indexes})
+
+    def _prepare_links(
+        self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
+    ) -> dict[str, Link | None]:
+        """Create or correct the macvlans, and return the cluster's interfaces by name. Raises OSError."""
+        names = {address.interface for address in (*wanted, *named, *scope.placed) if address.interface is not None}
+        links = {name: kernel.link(name) for name in names}
+        macvlans = scope.named_macvlans.union(scope.uplinks, (address.macvlan for address in wanted if address.macvlan))
+        return links | scope.macvlans.prepare(kernel, macvlans, links)
 
     def _reject_conflicts(
         self, kernel: Kernel, scope: AddressScope, diff: AddressDiff, snapshot: KernelSnapshot
@@ -497,7 +572,10 @@ class AddressWorker(threading.Thread):
         """
         entries_of = functools.cache(kernel.addresses)
         surplus = set(diff.surplus)
-        routable = (address for address in diff.absent if address.scoped == address.ip)
+        suspects = list(diff.absent)
+        if len(suspects) > LOOKUPS_MAX:
+            suspects = address_diff.may_conflict(diff.absent, kernel.addresses(skip=has_harmless_copies))
+        routable = (address for address in suspects if address.scoped == address.ip)
         routes = {address: route for address in routable if (route := kernel.route(address.ip))}
         existing = kernel.addresses(skip=has_harmless_copies) if any(route.local for route in routes.values()) else []
         for address, route in routes.items():
@@ -651,6 +729,14 @@ class AddressWorker(threading.Thread):
             self._loop.call_soon_threadsafe(callback, *args)
 
     # -- back in the event loop
+
+    def _announced(self, scope: AddressScope) -> None:
+        """Request the checks that have waited for the announcements. The core has sent those during `_deliver`."""
+        with self._lock:
+            scope.announcing = False
+            if not scope.closed:
+                scope.verify = True
+                self._wake(scope)
 
     def _deliver(self, scope: AddressScope, revision: int, held: Held) -> None:
         """Pass a result to the core, unless it is outdated or says nothing new."""

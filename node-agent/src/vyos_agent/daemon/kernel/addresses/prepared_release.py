@@ -4,7 +4,7 @@ The guardian is a small process that watches the daemon. It encodes nothing, so 
 requests, frames for the other members, and calls that stop host services. Two threads contribute to the plan:
 
 * The address worker *covers* what the kernel may have, before it adds it. It also encodes the removal of each address,
-  route and rule, because hundreds of them would delay the event loop's heartbeats.
+  route, rule and macvlan, because hundreds of them would delay the event loop's heartbeats.
 * The event loop prepares the frames, and selects what the guardian removes and what it keeps.
 """
 
@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Collection, Iterable, Mapping, Set
+from typing import NamedTuple
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.daemon.kernel import rtnetlink
@@ -22,6 +23,17 @@ from vyos_agent.guardian.plan import Calls, PreparedDatagram, ReleasePlans
 from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
+
+
+class _MacvlanRequests(NamedTuple):
+    """The encoded requests for both ways to release a macvlan."""
+
+    down: bytes
+    deletion_joining: bytes
+
+    @classmethod
+    def of(cls, index: int) -> _MacvlanRequests:
+        return cls(link_messages.up_or_down(index, up=False), link_messages.deletion_joining(index))
 
 
 class PreparedRelease:
@@ -48,6 +60,7 @@ class PreparedRelease:
         """The requests that remove `_objects`, by group."""
         self._groups: Collection[str] = ()
         self._macvlans: Mapping[int, int] = {}
+        self._by_macvlan: Mapping[int, _MacvlanRequests] = {}
         self._originals: Mapping[int, Mapping[str, int]] = {}
         self._restorations: Mapping[int, bytes] = {}
         """The requests that restore `_originals`, by the index of the parent interface."""
@@ -151,9 +164,11 @@ class PreparedRelease:
         """
         if parents == self._macvlans and originals == self._originals:
             return
+        by_macvlan = {index: self._by_macvlan.get(index) or _MacvlanRequests.of(index) for index in parents}
         restorations = {parent: link_messages.ipv4_change(parent, sysctls) for parent, sysctls in originals.items()}
         with self._lock:
             self._macvlans = parents
+            self._by_macvlan = by_macvlan
             self._originals = originals
             self._restorations = restorations
             self._select_requests()
@@ -175,15 +190,15 @@ class PreparedRelease:
         used.update(self._kept_uplinks)
         unused = self._macvlans.keys() - used
         if len(unused) <= link_messages.DOWN_MAX:
-            return [link_messages.up_or_down(index, up=False) for index in unused]
+            return [self._by_macvlan[index].down for index in unused]
 
         restored = self._restorations.keys() - {self._macvlans.get(index) for index in used}
         # One macvlan remains on each other parent, because its alias stores the sysctls that a later run restores.
         one_by_parent = {self._macvlans[index]: index for index in unused}
         remaining = {index for parent, index in one_by_parent.items() if parent not in restored}
-        requests = [link_messages.up_or_down(index, up=False) for index in remaining]
+        requests = [self._by_macvlan[index].down for index in remaining]
         if deleted := unused - remaining:
-            requests += link_messages.deletion(deleted)
+            requests += link_messages.deletion(self._by_macvlan[index].deletion_joining for index in deleted)
         requests += (self._restorations[parent] for parent in restored)
         return requests
 

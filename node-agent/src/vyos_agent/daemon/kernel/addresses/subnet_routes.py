@@ -7,6 +7,7 @@ managers do, the owner reaches neither its clients nor its next hop.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.addresses.address_diff import KernelSnapshot
 from vyos_agent.daemon.kernel.routing import routes
@@ -17,11 +18,17 @@ FOREVER_S = 2**32 - 1
 """The lifetime of a permanent address (INFINITY_LIFE_TIME)."""
 
 
-def missing(kernel: Kernel, addresses: Iterable[Address], snapshot: KernelSnapshot) -> list[KernelAddress]:
-    """Find the subnets of `addresses` that have lost their route, and return the primary address of each subnet.
+class RoutedSubnet(NamedTuple):
+    """A subnet that should have a route."""
 
-    Raises OSError. Interfaces in a VRF are skipped, because their routes are in another table.
-    """
+    primary: KernelAddress
+    """The address with which the kernel has added the route."""
+    samples: tuple[str, ...]
+    """The addresses whose routes are looked up. There are several, to get past more specific routes."""
+
+
+def expected(addresses: Iterable[Address], snapshot: KernelSnapshot) -> list[RoutedSubnet]:
+    """Return the subnets of `addresses`. Interfaces in a VRF are skipped, because their routes are in another table."""
     by_index: dict[int, list[KernelAddress]] = {}
     for address in addresses:
         for name in {address.interface, address.device}:
@@ -29,16 +36,20 @@ def missing(kernel: Kernel, addresses: Iterable[Address], snapshot: KernelSnapsh
             if link is not None and link.up and not link.in_vrf and not is_link_local(address.ip):
                 by_index.setdefault(link.index, []).append(KernelAddress(link.index, address.ip, address.prefix))
 
-    lost: list[KernelAddress] = []
+    subnets: list[RoutedSubnet] = []
     for index, shared in by_index.items():
         # The kernel lists the primary address of a subnet first.
         primaries = {entry.network: entry for entry in reversed([*snapshot.entries[index]]) if entry.has_subnet_route}
-        lost += (
-            primary
-            for subnet, primary in primaries.items()
-            if any(entry.ip in subnet for entry in shared) and _lacks_route(kernel, primary)
-        )
-    return lost
+        for subnet, primary in primaries.items():
+            if any(entry.ip in subnet for entry in shared) and not is_link_local(primary.address):
+                positions = (subnet.num_addresses // 2, 1, -2)  # the middle, the first host and the last host
+                subnets.append(RoutedSubnet(primary, tuple(str(subnet[position]) for position in positions)))
+    return subnets
+
+
+def missing(kernel: Kernel, subnets: Iterable[RoutedSubnet]) -> list[KernelAddress]:
+    """Return the primary address of each subnet that has lost its route. Raises OSError."""
+    return [subnet.primary for subnet in subnets if _lacks_route(kernel, subnet)]
 
 
 def restore(kernel: Kernel, primary: KernelAddress) -> bool:
@@ -52,13 +63,9 @@ def restore(kernel: Kernel, primary: KernelAddress) -> bool:
     return error is None
 
 
-def _lacks_route(kernel: Kernel, primary: KernelAddress) -> bool:
-    """Return whether the subnet route is missing. Three addresses are tried, to get past more specific routes."""
-    if is_link_local(primary.address):
-        return False
-    subnet = primary.network
-    for position in (subnet.num_addresses // 2, 1, -2):  # the middle, the first host and the last host
-        prefix = kernel.matching_prefix(str(subnet[position]))
-        if prefix <= primary.prefix:
-            return prefix < primary.prefix
+def _lacks_route(kernel: Kernel, subnet: RoutedSubnet) -> bool:
+    for sample in subnet.samples:
+        prefix = kernel.matching_prefix(sample)
+        if prefix <= subnet.primary.prefix:
+            return prefix < subnet.primary.prefix
     return False

@@ -5,16 +5,15 @@ Nothing is sent here. `rtnetlink.Kernel` sends the requests, or the guardian doe
 
 from __future__ import annotations
 
-import contextlib
+import functools
 import os
 import socket
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Collection, Iterable, Mapping
 
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, nla, nlmsg, rtnl
 from pyroute2.netlink.rtnl.ifinfmsg import IFF_UP, ifinfmsg
 
-from vyos_agent.netlink.netlink_socket import HEADER, attribute, decoded, encode, nested, request
+from vyos_agent.netlink.netlink_socket import CACHED_MAX, HEADER, attribute, encode, nested, request
 from vyos_api.agent.node_config import NAME_BYTES
 
 IPV4_SETTINGS = {
@@ -37,6 +36,13 @@ ATTRIBUTE_TYPES: Mapping[str, int] = {name: kind for kind, (name, *_) in enumera
 _WITHOUT_STATISTICS = ("IFLA_EXT_MASK", 8)
 """RTEXT_FILTER_SKIP_STATS in linux/rtnetlink.h."""
 _IN6_ADDR_GEN_MODE_NONE = 1
+_IFLA_INFO_KIND = 1
+_IFLA_INFO_SLAVE_KIND = 4
+STABLE_PARTS: Mapping[int, Collection[int]] = {
+    ATTRIBUTE_TYPES["IFLA_LINKINFO"]: (_IFLA_INFO_KIND, _IFLA_INFO_SLAVE_KIND),
+    ATTRIBUTE_TYPES["IFLA_AF_SPEC"]: (socket.AF_INET,),
+}
+"""The drivers' names and the IPv4 settings. The other parts of these attributes have timers and counters."""
 
 
 class _Ipv4Change(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
@@ -55,6 +61,7 @@ class _Ipv4Change(nlmsg):  # type: ignore[misc]  # pyroute2 has no types
                 nla_map = tuple((kind, name, "uint32") for name, kind in IPV4_SETTINGS.items())
 
 
+@functools.lru_cache(CACHED_MAX)  # a takeover reads the interface of each LAN
 def query(name: str | int) -> bytes:
     """Encode the query for the interface with this name, alternative name or index."""
     if isinstance(name, int):
@@ -75,15 +82,19 @@ def ports_query(index: int) -> bytes:
     return encode(ifinfmsg(), rtnl.RTM_GETLINK, NLM_F_DUMP, {}, [("IFLA_MASTER", index)])
 
 
-def decoded_link(reply: bytes, names: Iterable[str]) -> contextlib.AbstractContextManager[Any]:
-    """Decode a reply as an `ifinfmsg` that has only the named attributes. It is valid only inside the `with` block.
+def reduced(reply: bytes, names: Iterable[str], parts: Mapping[int, Collection[int]] | None = None) -> bytes:
+    """Return a reply with only the named attributes. `parts` limits what is nested in some of them, by type.
 
     An interface has about 40 attributes, and pyroute2 would create an object for each, even if nobody reads it.
     """
     wanted = {ATTRIBUTE_TYPES[name] for name in names}
+    values = {kind: value for kind, value in nested(reply, ATTRIBUTES_AT) if kind in wanted}
+    for kind, kept in (parts or {}).items():
+        if kind in values:
+            values[kind] = b"".join(attribute(part, value) for part, value in nested(values[kind]) if part in kept)
     fields = reply[HEADER.size : ATTRIBUTES_AT]
-    attributes = b"".join(attribute(kind, value) for kind, value in nested(reply, ATTRIBUTES_AT) if kind in wanted)
-    return decoded(ifinfmsg(), request(rtnl.RTM_NEWLINK, 0, fields + attributes))
+    attributes = b"".join(attribute(kind, value) for kind, value in values.items())
+    return request(rtnl.RTM_NEWLINK, 0, fields + attributes)
 
 
 def macvlan_creation(name: str, mac: str, *, parent: int, group: int, vrf: int | None) -> bytes:
@@ -123,10 +134,14 @@ def up_or_down(index: int, *, up: bool) -> bytes:
     return encode(ifinfmsg(), rtnl.RTM_SETLINK, 0, {"index": index, "flags": IFF_UP if up else 0, "change": IFF_UP})
 
 
-def deletion(indexes: Iterable[int]) -> tuple[bytes, ...]:
-    """Encode the requests that delete interfaces together: each joins DELETION_GROUP, which is then deleted."""
-    joins = (change(index, {"IFLA_GROUP": DELETION_GROUP}) for index in indexes)
-    return (*joins, encode(ifinfmsg(), rtnl.RTM_DELLINK, 0, {}, [("IFLA_GROUP", DELETION_GROUP)]))
+def deletion_joining(index: int) -> bytes:
+    """Encode the request that puts an interface into DELETION_GROUP."""
+    return change(index, {"IFLA_GROUP": DELETION_GROUP})
+
+
+def deletion(joinings: Iterable[bytes]) -> tuple[bytes, ...]:
+    """Return the requests that delete interfaces together, given the `deletion_joining` of each."""
+    return (*joinings, encode(ifinfmsg(), rtnl.RTM_DELLINK, 0, {}, [("IFLA_GROUP", DELETION_GROUP)]))
 
 
 def _nest(**attributes: object) -> dict[str, object]:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
+from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
+
 from vyos_agent.daemon.kernel.links import link_messages
-from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, decoded
 
 _WITH_PARENT = ("vlan", "macvlan", "macvtap", "ipvlan", "macsec", "vxlan")
 """The link kinds that can have a parent. For a veth, for example, IFLA_LINK is the other end of the pair."""
@@ -22,7 +24,8 @@ def lower_devices(index: int) -> set[Device]:
 
 
 def _below(netlink: NetlinkSocket, reply: bytes) -> set[Device]:
-    with link_messages.decoded_link(reply, ("IFLA_LINKINFO", "IFLA_LINK", "IFLA_LINK_NETNSID")) as link:
+    reduced = link_messages.reduced(reply, ("IFLA_LINKINFO", "IFLA_LINK", "IFLA_LINK_NETNSID"))
+    with decoded(ifinfmsg(), reduced) as link:
         index = link["index"]
         kind = link.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND")
         parent_namespace = link.get_attr("IFLA_LINK_NETNSID")

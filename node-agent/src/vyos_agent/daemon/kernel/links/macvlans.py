@@ -329,7 +329,7 @@ def _delete(kernel: Kernel, links: Collection[Link]) -> None:
     if not links:
         return
     try:
-        kernel.change(link_messages.deletion(link.index for link in links))
+        kernel.change(link_messages.deletion(link_messages.deletion_joining(link.index) for link in links))
     except OSError as error:
         if error.errno != errno.ENODEV:  # ENODEV means that one macvlan was already gone; the rest are deleted
             raise

@@ -20,7 +20,7 @@ from vyos_agent.core.effects import Objects
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links import macvlans
 from vyos_agent.daemon.kernel.routing.routes import RouteState
-from vyos_agent.daemon.kernel.rtnetlink import KINDS, Kernel, KernelAddress, SharedSubnets, ip_address
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, Kernel, KernelAddress, SubnetIndex, ip_address
 from vyos_agent.guardian.process import GONE
 from vyos_api.agent.node_config import KernelObject, Route
 from vyos_api.runtime.log_format import ClusterLogger
@@ -84,7 +84,7 @@ class GroupObjects:
         # Objects that may divert the traffic to a newly known member are removed, so that `_add` checks them again.
         detours = [peer for peer in new if self._present and not _is_direct(kernel, peer)]
         self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
-        subnets = SharedSubnets(shared)
+        subnets = SubnetIndex(shared)
         self._added = []
         errors: dict[str, dict[KernelObject, str]] = {group: {} for group in wanted}
         for group, objects in wanted.items():
@@ -101,7 +101,7 @@ class GroupObjects:
         except OSError:  # a takeover tries them anyway
             return {}
 
-    def _add(self, kernel: Kernel, obj: KernelObject, protected: Iterable[MemberPath], shared: SharedSubnets) -> str:
+    def _add(self, kernel: Kernel, obj: KernelObject, protected: Iterable[MemberPath], shared: SubnetIndex) -> str:
         """Add one object. Returns why it is rejected, or ""."""
         previous = self._present.get(obj.key)
         before = {peer: kernel.route(peer.address, peer.source) for peer in _concerned(obj, protected)}

@@ -12,8 +12,6 @@ import socket
 import struct
 from typing import NamedTuple
 
-from pyroute2.netlink import rtnl
-
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.routing.routes import EVENT_GROUPS, PROTOCOL_AT
@@ -60,7 +58,7 @@ def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
         interface,
         next_hop,
         specific=reply[routes.PREFIX_AT] > 0,
-        local=reply[routes.TYPE_AT] == rtnl.rt_type["local"],
+        local=routes.is_local(reply),
         of_group=reply[PROTOCOL_AT] == PROTOCOL,
     )
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import enum
 import errno
+import functools
 import ipaddress
 import socket
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,7 +19,7 @@ from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE
 from pyroute2.netlink.rtnl.rtmsg import RT_SCOPE_LINK, RT_SCOPE_NOWHERE, RTNH_F_ONLINK, rtmsg
 
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, PROTOCOL
-from vyos_agent.netlink.netlink_socket import NetlinkSocket, attributes_of, decoded, encode, nested, number
+from vyos_agent.netlink.netlink_socket import CACHED_MAX, NetlinkSocket, attributes_of, decoded, encode, nested, number
 from vyos_agent.netlink.socket_filter import JEQ, JNE, LD_B, LD_H
 from vyos_api.agent.node_config import IPV6_METRIC, MAIN_TABLE, Route
 
@@ -79,8 +80,6 @@ class InstalledRoute(NamedTuple):
     metric: int
     via: str | None
     protocol: int
-    is_local: bool
-    """Whether the packets are delivered to this node itself."""
     link_index: int | None
     """The outgoing interface."""
     multipath: bool
@@ -183,14 +182,31 @@ def _is_foreign(installed: InstalledRoute, route: Route) -> bool:
 
 def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
     """Return the route that this node's packets to an address match; None if they are dropped. Raises OSError."""
+    reply = _lookup_reply(netlink, address)
+    return decode(reply) if reply else None
+
+
+def matching_prefix(netlink: NetlinkSocket, address: str) -> int:
+    """Return the prefix length of the route that `lookup` finds, or 0, without decoding it. Raises OSError."""
+    reply = _lookup_reply(netlink, address)
+    return reply[PREFIX_AT] if reply else 0
+
+
+def is_local(reply: bytes) -> bool:
+    """Return whether a route delivers packets to this node itself, without decoding it."""
+    return bool(reply[TYPE_AT] == _LOCAL)
+
+
+def _lookup_reply(netlink: NetlinkSocket, address: str) -> bytes | None:
     try:
-        return decode(netlink.get(lookup_request(address)))
+        return netlink.get(lookup_request(address))
     except OSError as error:
         if error.errno in NO_ROUTE:
             return None
         raise
 
 
+@functools.lru_cache(CACHED_MAX)  # at rest, the route to each LAN is checked periodically
 def lookup_request(address: str) -> bytes:
     """Encode a lookup of the route to an address, like `ip route get fibmatch`."""
     family = _family(address)
@@ -259,7 +275,6 @@ def decode(reply: bytes) -> InstalledRoute:
             metric=attributes.get("RTA_PRIORITY", 0),
             via=via,
             protocol=message["proto"],
-            is_local=message["type"] == _LOCAL,
             link_index=index or None,
             multipath=bool(next_hops),
         )
