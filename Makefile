@@ -198,6 +198,7 @@ BENCH_all = $(RUN) benchmarks $(WHAT) $(call option,SYSTEMS,systems) $(call opti
 BENCH_failover = $(BENCH_all)
 BENCH_sync = $(BENCH_all)
 BENCH_growth = $(BENCH_all)
+BENCH_forwarding = $(BENCH_all)
 BENCH_rest = $(BENCH_all)
 BENCH_gateway = $(BENCH_all)
 BENCH_takeover = $(BENCH_all)

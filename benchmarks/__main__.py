@@ -13,7 +13,7 @@ from benchmarks import machine
 from benchmarks.failover import lanes, plan, rows
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
-from benchmarks.gateway import growth, takeover
+from benchmarks.gateway import forwarding, growth, takeover
 from benchmarks.gateway import plan as gateway_plan
 from benchmarks.gateway import systems as gateway_systems
 from benchmarks.gateway import trials as gateway_trials
@@ -23,10 +23,14 @@ from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code, progress
 
 T = TypeVar("T")
-FAILOVER_N, GATEWAY_N, TAKEOVER_N, COSTS_N = 10, 5, 20, 3
+PARTS = ("failover", "rest", "gateway", "sync", "growth", "forwarding", "takeover")
+FAILOVER_N = 8
+GATEWAY_N = 3
+TAKEOVER_N = 10
+COSTS_N = 3
 FAILOVER_LANES, REST_LANES = 4, 2
 """Trials mostly wait, so four pairs do not disturb each other on two CPUs. CPU time is more sensitive."""
-LIMIT_MINUTES = 70
+LIMIT_MINUTES = 90
 """No trial starts after this time, so that a slow machine ends, too."""
 
 
@@ -55,6 +59,7 @@ def _measure(options: argparse.Namespace) -> Results:
     what, n, systems, settings, faults = options.what, options.n, options.systems, options.settings, options.faults
     limited, costs_n = bool(systems or settings or faults), min(n or COSTS_N, COSTS_N)
     failovers, rests, gateways, takeovers = [], [], [], []
+    side_by_side = []
     if what in ("all", "failover"):
         failovers = plan.failovers(n or FAILOVER_N, systems, settings, [*map(Fault, faults)])
     if what == "rest" or (what == "all" and not limited):
@@ -65,11 +70,14 @@ def _measure(options: argparse.Namespace) -> Results:
         gateways = gateway_plan.sync_jobs(n or GATEWAY_N, systems)
     if what == "growth" or (what == "all" and not limited):
         gateways += growth.jobs(costs_n, systems)
+        side_by_side += growth.rest_jobs(costs_n, systems)
+    if what == "forwarding" or (what == "all" and not limited):
+        side_by_side += forwarding.jobs(costs_n, systems)
     if what == "takeover" or (what == "all" and not limited):
         takeovers = takeover.jobs(n or TAKEOVER_N, systems, faults)
-    if not (failovers or rests or gateways or takeovers):
+    if not (failovers or rests or gateways or side_by_side or takeovers):
         raise TestbedError("no measurement matches SYSTEMS, SETTINGS and FAULTS")
-    packages = gateway_plan.PACKAGES * bool(gateways or takeovers)
+    packages = gateway_plan.PACKAGES * bool(gateways or side_by_side or takeovers)
     facts = machine.prepare(sorted({job.system for job in failovers + rests}), packages)
     if not facts["commit"]:
         progress("the code has uncommitted changes, so the page will not be published")
@@ -82,6 +90,7 @@ def _measure(options: argparse.Namespace) -> Results:
         lanes.work(min(FAILOVER_LANES, len(failovers)), failovers, deadline_s, take)
         lanes.work(min(REST_LANES, len(rests)), rests, deadline_s, take)
         results.run["failed"] += _in_turn(gateways, deadline_s, results.gateway.append)
+        results.run["failed"] += _in_turn(side_by_side, deadline_s, results.gateway.extend)
         results.run["failed"] += _in_turn(takeovers, deadline_s, results.takeover.extend)
         results.run["complete"] = what == "all" and not (limited or n) and time.monotonic() < deadline_s
     finally:
@@ -99,7 +108,7 @@ def _in_turn(jobs: Sequence[partial[T]], deadline_s: float, keep: Callable[[T], 
     for job in jobs:
         if time.monotonic() > deadline_s:
             break
-        name = f"gateway, {job.func.__name__}, {', '.join(map(str, job.args))}"
+        name = ", ".join(["gateway", job.func.__name__, *map(str, job.args)])
         try:
             keep(job())
             progress(name)
@@ -110,8 +119,8 @@ def _in_turn(jobs: Sequence[partial[T]], deadline_s: float, keep: Callable[[T], 
 
 def _parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description=__doc__, allow_abbrev=False)
-    parser.add_argument("what", choices=("all", "failover", "rest", "gateway", "sync", "growth", "takeover", "draw"))
-    gateway = sys.argv[1:2] in (["gateway"], ["sync"], ["growth"])
+    parser.add_argument("what", choices=("all", *PARTS, "draw"))
+    gateway = sys.argv[1:2] in (["gateway"], ["sync"], ["growth"], ["forwarding"])
     systems = [*gateway_systems.SYSTEMS, *gateway_systems.WITH_VIRTUAL_MAC] if gateway else [*SYSTEMS]
     faults = [*gateway_trials.FAULTS] if gateway else [fault.value for fault in Fault]
     if sys.argv[1:2] == ["takeover"]:

@@ -6,6 +6,11 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+OUR_START_S = 35
+"""The time from our start until the rest. Announcements are repeated for 32 s (docs/protocol.md [ARP-5])."""
+OTHERS_START_S = 6
+"""The same for the other systems. keepalived repeats its announcements after 5 s."""
+
 
 def memory_kib(pids: Iterable[int]) -> int:
     """Return the memory of these processes as if they ran alone: each page of a file counts once, and in full.

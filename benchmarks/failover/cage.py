@@ -77,7 +77,7 @@ class Cage:
             todo += children(pid)
             if _state(pid) not in ("Z", ""):
                 pids.append(pid)
-        return sorted(pids)
+        return pids  # parents come first; their PIDs are not always lower, because PIDs wrap around
 
     def named(self, word: bytes) -> int:
         """Return the process whose command line contains the word, else the first process, or 0 if there is none."""

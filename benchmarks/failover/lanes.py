@@ -124,7 +124,9 @@ def _carry_out(job: Job, network: Lan, prober: Prober, directory: Path, deadline
     at_s = time.monotonic()
     try:
         with session(network, prober, directory, job.system, job.setting, links=job.links, groups=job.groups) as pair:
-            if not job.wanted:
+            if job.rests:
+                rest.await_rest(pair, network)
+            for _ in range(job.rests):
                 for row in rest.measure(pair, network):
                     send("rest", row)
             for trial in pair.trials(Counter(job.wanted)):

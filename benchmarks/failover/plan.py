@@ -26,13 +26,15 @@ AT_REST = (("A", 1), ("B", 1), ("C", 1), ("B", 10))
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Job:
-    """Trials of one system, without a restart between them if possible. Without trials, it measures the rest."""
+    """Trials of one system, without a restart between them if possible."""
 
     system: str
     setting: str
     wanted: tuple[Fault, ...] = ()
     links: int = 1
     groups: int = 1
+    rests: int = 0
+    """How often the costs at rest are measured, one time after another."""
 
     def __str__(self) -> str:
         what = ", ".join(dict.fromkeys(self.wanted)) or f"at rest with {self.groups} group(s)"
@@ -59,10 +61,10 @@ def rests(n: int, systems: Sequence[str], settings: Sequence[str]) -> list[Job]:
     """Return the jobs for n measurements of each cost at rest. An empty sequence selects all."""
     cases = [(setting, groups) for setting, groups in AT_REST if not settings or setting in settings]
     return [
-        Job(system, setting, groups=groups)
+        Job(system, setting, groups=groups, rests=n)
         for setting, groups in cases
         for system in _stable(systems or [*SYSTEMS], setting)
-    ] * n
+    ]
 
 
 def _stable(systems: Sequence[str], setting: str) -> list[str]:

@@ -15,18 +15,21 @@ from benchmarks.results import Row
 from testbed.shell import wait
 
 MEASURE_S = 10.0
-CALM_S = 5.0
-"""Time until the announcements after the start are over: keepalived repeats them after 5 s."""
 FILL_S = 60.0
 """How long the owner may take to add all addresses. heartbeat runs a script for each."""
 
 
-def measure(session: Session, lan: Lan, seconds: float = MEASURE_S, calm_s: float = CALM_S) -> Iterator[Row]:
-    """Return a row for the owner and one for the standby. Raises Unsteady or TestbedError."""
+def await_rest(session: Session, lan: Lan) -> None:
+    """Start the pair, and wait until the work of the start is over. Raises Unsteady or TestbedError."""
     system = session.system
     session.steady()
     wait(lambda: lan.watcher.addresses[NODES[0]] == set(system.addresses), FILL_S, "the owner to have all addresses")
-    time.sleep(calm_s)  # the work of the start must not count
+    time.sleep(system.start_s)
+
+
+def measure(session: Session, lan: Lan, seconds: float = MEASURE_S) -> Iterator[Row]:
+    """Return a row for the owner and one for the standby of a running pair."""
+    system = session.system
     pids = {node: session.pids(node) for node in NODES}
     load = os.getloadavg()[0]
     at_s = time.monotonic()

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, assert_never
 
+from benchmarks import signals
 from benchmarks.failover import timeline
 from benchmarks.failover.cage import Cage
 from benchmarks.failover.lan import NODES, Lan
@@ -24,7 +25,7 @@ from benchmarks.failover.probe import Prober
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.systems.base import System
 from benchmarks.failover.timeline import Course
-from benchmarks.failover.words import DEADLY, HEALED, SETTINGS, Fault
+from benchmarks.failover.words import DEADLY, FREEZES, HEALED, KILLS, SETTINGS, Fault
 
 OLD, NEW = NODES
 Trial = dict[str, Any]
@@ -35,8 +36,8 @@ BEFORE_MIN_MS = 400
 """Minimum time of probing before a fault, which also measures the precision of the probe."""
 AFTER_MS = 500
 """Time of probing after the address has moved."""
-STALE_MAX_MS = 2_600
-"""How long to wait after a kill for the old owner to lose the address. Some systems never remove it."""
+SIGNALED_MS = 2_000
+"""For how long after the dead interval a kill or a freeze is watched."""
 SETTLE_MAX_S = 45
 FRESH_NS = 100_000_000
 POLL_S = 0.004
@@ -127,10 +128,10 @@ class Session:
         try:
             self._sleep_ms(max(BEFORE_MIN_MS, 1.2 * system.setting.keepalive_ms) + self._phase_ms())
             held = frozenset(watcher.owners())
-            pids = self.system.victims(self._cages[OLD]) if OLD in self._cages else []
+            pids = self._victims(fault) if fault in KILLS + FREEZES else []
             fault_ns = time.time_ns()
             self._hurt(fault, pids)
-            ok = self._watch(fault, new, fault_ns)
+            ok = self._watch(fault, new)
             heal_ns = None
             if fault in HEALED:
                 self._sleep_ms(self._phase_ms())
@@ -145,6 +146,7 @@ class Session:
             "setting": system.setting.name,
             "fault": fault.value,
             "links": system.links,
+            "files": system.files(OLD),
             "ok": ok,
             "valid": held == {old},
             "load": round(load, 2),
@@ -155,6 +157,10 @@ class Session:
         }
         self._mend(fault)
         return trial
+
+    def _victims(self, fault: Fault) -> list[int]:
+        parent = self.system.main(self._cages[OLD])
+        return signals.victims(fault, parent, [pid for pid in self.pids(OLD) if pid != parent])
 
     def _hurt(self, fault: Fault, pids: list[int]) -> None:
         cage, lan = self._cages.get(OLD), self._lan
@@ -168,9 +174,10 @@ class Session:
                 lan.plug(OLD, up=False)
             case Fault.LINK_CUT:
                 lan.plug(OLD, up=False, links=("eth0",))
-            case Fault.KILL | Fault.FREEZE:
-                for pid in pids:
-                    os.kill(pid, signal.SIGKILL if fault is Fault.KILL else signal.SIGSTOP)
+            case Fault.KILL | Fault.KILL_CHILD | Fault.KILL_PARENT:
+                signals.kill(pids)
+            case Fault.FREEZE | Fault.FREEZE_CHILD | Fault.FREEZE_PARENT:
+                signals.send(pids, signal.SIGSTOP)
             case Fault.STOP:
                 self.system.stop(cage)
             case Fault.SWITCHOVER:
@@ -180,8 +187,8 @@ class Session:
             case _:
                 assert_never(fault)
 
-    def _watch(self, fault: Fault, new: str, fault_ns: int) -> bool:
-        """Wait until the new owner has served the client for some time. Return False if this takes too long."""
+    def _watch(self, fault: Fault, new: str) -> bool:
+        """Wait until the client has been served again for some time. Return False if this takes too long."""
         dead_ms = self.system.dead_ms
         limit_s = (4 * dead_ms + 12_000 + (self.system.boot_ms if fault is Fault.FAILBACK else 0)) / 1000
 
@@ -189,32 +196,24 @@ class Session:
             at_ns, who = self._prober.last()
             return self._lan.watcher.holds[new] and who == new and time.time_ns() - at_ns < FRESH_NS
 
-        def taken() -> bool:
-            return self._lan.watcher.holds[new]
+        def served() -> bool:
+            at_ns, _ = self._prober.last()
+            return time.time_ns() - at_ns < FRESH_NS
 
-        # a frozen owner's kernel may still answer the client, and a failback may soon undo a planned move
-        ok = self._wait(
-            taken if fault in (Fault.FREEZE, Fault.KILL) else moved,
-            limit_s,
-            0 if fault is Fault.SWITCHOVER else AFTER_MS,
-        )
+        if fault in KILLS + FREEZES:
+            # Either router may serve: the owner's kernel still replies, and a parent may restart its child.
+            self._sleep_ms(dead_ms + SIGNALED_MS)
+            return served() or self._wait(served, limit_s, AFTER_MS)
         if fault is Fault.SWITCHOVER:
+            ok = self._wait(moved, limit_s, 0)  # a failback may soon undo a planned move
             self._sleep_ms(AFTER_MS)
-        if fault is Fault.KILL:
-            self._wait(lambda: not self._lan.watcher.holds[OLD], STALE_MAX_MS / 1000, 0)
-            self._sleep_ms(AFTER_MS)
-        if fault is Fault.FREEZE:
-            # the owner stays frozen for 1.5 dead intervals, and at least 1 s
-            rest_ms = max(1.5 * dead_ms, 1_000) - (time.time_ns() - fault_ns) / 1e6
-            self._sleep_ms(max(0, rest_ms))
-        return ok
+            return ok
+        return self._wait(moved, limit_s, AFTER_MS)
 
     def _heal(self, fault: Fault, pids: list[int]) -> None:
         match fault:
-            case Fault.FREEZE:
-                for pid in reversed(pids):
-                    with contextlib.suppress(ProcessLookupError):
-                        os.kill(pid, signal.SIGCONT)
+            case Fault.FREEZE | Fault.FREEZE_CHILD | Fault.FREEZE_PARENT:
+                signals.send(pids[::-1], signal.SIGCONT)
             case Fault.LINK_CUT:
                 self._lan.plug(OLD, up=True)
             case _:

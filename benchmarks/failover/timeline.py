@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from benchmarks.failover.lan import Change
 from benchmarks.failover.probe import Seen
-from benchmarks.failover.words import JUDGED, Fault
+from benchmarks.failover.words import FREEZES, JUDGED, Fault
 
 MS = 1_000_000
 EARLY_NS = 200 * MS
@@ -113,7 +113,7 @@ def _healing(
     end = course.seen.end_ns
     both, nobody = spans(owners, after, heal_ns, end)
     figures: dict[str, float | int | None] = {}
-    if course.fault is Fault.FREEZE:
+    if course.fault in FREEZES:
         # count only the time directly after the thaw; in a later failback, both have the address by design
         figures["thaw_both_ms"] = _ms(spans(owners, after, heal_ns, min(end, heal_ns + round(course.dead_ms * MS)))[0])
     return figures | {

@@ -14,9 +14,13 @@ class Fault(enum.StrEnum):
     LINK_CUT = "link-cut"
     """The interface with the address loses its carrier, and gets it back after the takeover."""
     KILL = "kill"
-    """All processes of the daemon get SIGKILL, except our guardian. The machine keeps running, with its addresses."""
+    """All processes of the daemon get SIGKILL. The machine keeps running, with its addresses."""
+    KILL_CHILD = "kill-child"
+    KILL_PARENT = "kill-parent"
     FREEZE = "freeze"
-    """All processes of the daemon get SIGSTOP, except our guardian, and SIGCONT well after the takeover."""
+    """All processes of the daemon get SIGSTOP, and SIGCONT well after the dead interval."""
+    FREEZE_CHILD = "freeze-child"
+    FREEZE_PARENT = "freeze-parent"
     STOP = "stop"
     """The daemon gets SIGTERM, as from a service manager."""
     SWITCHOVER = "switchover"
@@ -27,11 +31,13 @@ class Fault(enum.StrEnum):
     """The switch blocks r1's port. The carrier stays. The port is unblocked after the takeover."""
 
 
+KILLS = (Fault.KILL_CHILD, Fault.KILL_PARENT, Fault.KILL)
+FREEZES = (Fault.FREEZE_CHILD, Fault.FREEZE_PARENT, Fault.FREEZE)
 CUTS = frozenset({Fault.LINK_CUT, Fault.PARTITION})
 """Faults after which both daemons are alive and communicate again."""
-HEALED = CUTS | {Fault.FREEZE}
-DEADLY = frozenset({Fault.POWER_OFF, Fault.KILL, Fault.STOP})
-"""Faults after which r1 has no daemon, so that a failback can follow."""
+HEALED = CUTS | {*FREEZES}
+DEADLY = frozenset({Fault.POWER_OFF, *KILLS, Fault.STOP})
+"""Faults after which the rest of r1's daemon is ended, so that a failback can follow."""
 JUDGED = frozenset({Fault.POWER_OFF, Fault.LINK_CUT, Fault.KILL, Fault.FREEZE, Fault.PARTITION})
 """Faults that the peer notices only by silence, so that its dead interval matters."""
 

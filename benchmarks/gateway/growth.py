@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 from benchmarks import cost
 from benchmarks.gateway import trials
-from benchmarks.gateway.systems import SYSTEMS
+from benchmarks.gateway.systems import SYSTEMS, System
 from benchmarks.results import Row
 from testbed import netns
 from testbed.lan import campus
@@ -17,8 +18,14 @@ from testbed.lan.waiting import wait
 LANS = (1, 10, 100)
 KEEPALIVE_MS, DEAD_MS = 500, 3_000
 """The intervals of examples/gateway.yaml."""
-SETTLE_S, REST_S, MOVE_S = 5, 10, 2
-"""The time until the start is over, and for how long the CPU time at rest and that of a move are measured."""
+SETTLE_S = cost.OTHERS_START_S
+"""The pause before a move or a power-off. keepalived's second burst of announcements must not count for these."""
+MOVE_S = 2
+"""For how long the CPU time of a move is measured."""
+REST_S = 60
+"""For how long the CPU time at rest is measured: one period of our refresh of the announcements."""
+START_S = cost.OUR_START_S + 30
+"""Repeated announcements are limited to 10 packets a second, so those of 100 LANs end later."""
 
 
 def jobs(n: int, systems: Sequence[str]) -> list[partial[Row]]:
@@ -26,15 +33,44 @@ def jobs(n: int, systems: Sequence[str]) -> list[partial[Row]]:
     return [partial(growth, name, lans) for lans in LANS for name in SYSTEMS if not systems or name in systems] * n
 
 
+def rest_jobs(n: int, systems: Sequence[str]) -> list[partial[Iterator[Row]]]:
+    """Return the job for n measurements at rest. An empty sequence selects all systems."""
+    names = [name for name in SYSTEMS if not systems or name in systems]
+    return [partial(growth_at_rest, names=names, n=n)] if names else []
+
+
+def _running(name: str, lans: int) -> contextlib.AbstractContextManager[System]:
+    return trials.running(name, lans=lans, keepaliveInterval=KEEPALIVE_MS, deadInterval=DEAD_MS)
+
+
+def _daemons(system: System) -> list[int]:
+    return [pid for router in system.routers.routers for pid in system.heartbeat_processes(router)]
+
+
+def growth_at_rest(names: Sequence[str], n: int) -> Iterator[Row]:
+    """Measure the CPU time of both heartbeat daemons. All systems and sizes run side by side, to wait only once."""
+    with contextlib.ExitStack() as stack:
+        daemons = {}
+        for lans in LANS:
+            for name in names:
+                system = stack.enter_context(_running(name, lans))
+                system.routers.traffic.stop()
+                daemons[name, lans] = _daemons(system)
+        time.sleep(START_S)
+        for _ in range(n):
+            before = {case: cost.cpu_ns(pids) for case, pids in daemons.items()}
+            time.sleep(REST_S)
+            for (name, lans), pids in daemons.items():
+                ms_per_s = cost.used_ns(before[name, lans], cost.cpu_ns(pids)) / 1e6 / REST_S
+                yield {"trial": "growth at rest", "system": name, "lans": lans, "rest_ms_per_s": round(ms_per_s, 2)}
+
+
 def growth(name: str, lans: int) -> Row:
-    """Measure a gateway at rest, in a planned move, and in a power-off. CPU times are of both heartbeat daemons."""
-    with trials.running(name, lans=lans, keepaliveInterval=KEEPALIVE_MS, deadInterval=DEAD_MS) as system:
+    """Measure a gateway in a planned move and in a power-off. The CPU time is that of both heartbeat daemons."""
+    with _running(name, lans) as system:
         first, second = system.routers.routers
         time.sleep(SETTLE_S)
-        daemons = [*system.heartbeat_processes(first), *system.heartbeat_processes(second)]
-        before = cost.cpu_ns(daemons)
-        time.sleep(REST_S)
-        rest_ms_per_s = cost.used_ns(before, cost.cpu_ns(daemons)) / 1e6 / REST_S
+        daemons = _daemons(system)
         pinger = campus.pinger(system.routers, lans)
         wait(lambda: not pinger.unreachable(), "replies in all LANs")
 
@@ -56,7 +92,6 @@ def growth(name: str, lans: int) -> Row:
             "trial": "growth",
             "system": name,
             "lans": lans,
-            "rest_ms_per_s": round(rest_ms_per_s, 2),
             "move_cpu_ms": round(move_cpu_ms),
             "move_outage_ms": round(1000 * move_s),
             "over_dead_ms": round(1000 * (pinger.last_loss_s() - begun_s) - DEAD_MS),

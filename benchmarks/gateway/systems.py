@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import abc
-import contextlib
-import os
-import signal
 import time
 from pathlib import Path
 
+import yaml
+
+from benchmarks import cost, signals
+from benchmarks.gateway import keepalived_conf
 from testbed import netns
 from testbed.lan import disturbances
-from testbed.lan.gateway import INSIDE, OUTSIDE, Gateway
+from testbed.lan.gateway import OUTSIDE, Gateway
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack.entry import PASS_S
@@ -48,54 +49,7 @@ General {{
   }}
 }}
 """
-KEEPALIVED = """global_defs {{
-  vrrp_version 3
-  vrrp_higher_prio_send_advert true
-  script_user root
-}}
-vrrp_instance gateway {{
-  interface eth0
-  virtual_router_id 51
-  priority {priority}
-  advert_int {interval_s:g}
-  down_timer_adverts {adverts}
-  virtual_ipaddress {{
-    {inside}/32 dev eth0
-    {outside}/32 dev eth1
-  }}
-  virtual_ipaddress_excluded {{
-{more}
-  }}
-  notify_master {directory}/primary
-  notify_backup {directory}/backup
-}}
-"""
 VMAC = "00:00:5e:00:01:33"
-KEEPALIVED_VMAC = """global_defs {{
-  vrrp_version 3
-  vrrp_higher_prio_send_advert true
-}}
-vrrp_sync_group gateway {{
-  group {{
-    lan
-    wan
-  }}
-}}
-""" + "".join(
-    f"""vrrp_instance {name} {{{{
-  interface {link}
-  virtual_router_id 51
-  use_vmac {link}v51
-  priority {{priority}}
-  advert_int {{interval_s:g}}
-  down_timer_adverts {{adverts}}
-  virtual_ipaddress {{{{
-    {{{address}}}/32
-  }}}}
-}}}}
-"""
-    for name, link, address in (("lan", "eth0", "inside"), ("wan", "eth1", "outside"))
-)
 SCRIPTS = {"primary": "cfRB", "backup": "tn"}
 """The options with which conntrackd's example script primary-backup.sh calls it in each state, one after another."""
 
@@ -103,6 +57,8 @@ SCRIPTS = {"primary": "cfRB", "backup": "tn"}
 class System(abc.ABC):
     """A way to run the two routers."""
 
+    start_s: int
+    """The time from its start until the rest."""
     idle_s: int
     """For how long its CPU time with idle connections is measured."""
     copy_period_s: int | None = None
@@ -113,6 +69,11 @@ class System(abc.ABC):
 
     def holds(self, router: Router) -> bool:
         return f"{OUTSIDE}/" in router.ip("address")
+
+    def kill(self, router: Router, fault: str) -> None:
+        """Kill the process that sends a router's heartbeats, its parent, or both."""
+        child, parent = self.heartbeat_processes(router)
+        signals.kill(signals.victims(fault, parent, [child]))
 
     @abc.abstractmethod
     def start(self) -> None:
@@ -139,8 +100,8 @@ class System(abc.ABC):
         """Return the process that sends a router's heartbeats, and its parent."""
 
     @abc.abstractmethod
-    def kill(self, router: Router) -> None:
-        """Kill the process that sends a router's heartbeats."""
+    def files(self) -> dict[str, str]:
+        """Return the text of the first router's configuration files, by name."""
 
     @abc.abstractmethod
     def copier(self, router: Router) -> int:
@@ -148,7 +109,9 @@ class System(abc.ABC):
 
 
 class Ours(System):
-    idle_s, copy_period_s = CHECK_S, PASS_S
+    start_s = cost.OUR_START_S
+    idle_s = CHECK_S
+    copy_period_s = PASS_S
 
     def start(self) -> None:
         self.routers.spec["groups"][0]["connectionSync"] = {}
@@ -179,8 +142,15 @@ class Ours(System):
         assert router.process is not None
         return [router.daemon, router.process.pid]
 
-    def kill(self, router: Router) -> None:
-        router.kill_daemon()
+    def kill(self, router: Router, fault: str) -> None:
+        super().kill(router, fault)
+        assert router.process is not None
+        router.process.wait()  # the guardian ends with its child
+        router.process = None
+
+    def files(self) -> dict[str, str]:
+        manifest = yaml.safe_load((self.routers.routers[0].directory / "cluster.yaml").read_text())
+        return {"cluster.yaml": yaml.safe_dump(manifest, sort_keys=False, default_flow_style=None)}
 
     def copier(self, router: Router) -> int:
         return router.sync_process
@@ -189,7 +159,9 @@ class Ours(System):
 class Keepalived(System):
     """With conntrackd writing straight into the standby's kernel. With its default cache, connections get lost."""
 
-    idle_s, configuration = 20, KEEPALIVED
+    start_s = cost.OTHERS_START_S
+    idle_s = 20
+    has_virtual_mac = False
 
     def start(self) -> None:
         routers = self.routers
@@ -204,22 +176,19 @@ class Keepalived(System):
                 (router.directory / state).chmod(0o700)
             routers.run(router, "conntrackd", "-C", str(path))
             wait((router.directory / "conntrackd.sock").exists, "conntrackd")
-        self._prefer(routers.routers[0])
+        self.begin_move(routers.routers[0])
         for router in routers.routers:
-            files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
+            path = router.directory / "keepalived.conf"
+            path.write_text(keepalived_conf.text(routers.spec, router.directory, has_virtual_mac=self.has_virtual_mac))
+            files = [f"--use-file={path}", *(f"--{name}={router.directory}/{name}" for name in ("pid", "vrrp_pid"))]
+            # A restarted child would remove the addresses before the backup takes over, which stalls connections.
             routers.run(router, "keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files)
             wait((router.directory / "vrrp_pid").exists, "keepalived's VRRP process")
         self._await(routers.routers[0])
-        # vrrp_rt_priority would also set RLIMIT_RTTIME to 10 ms, and the kernel would kill keepalived in a slow reload.
-        for router in routers.routers:
-            vrrp, _ = self.heartbeat_processes(router)
-            with contextlib.suppress(PermissionError):  # our daemon then has no real-time priority either
-                os.sched_setscheduler(vrrp, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(2))
 
     def begin_move(self, router: Router) -> None:
-        self._prefer(router)
         for member in self.routers.routers:
-            os.kill(int((member.directory / "pid").read_text()), signal.SIGHUP)
+            (member.directory / "preferred").write_text("1" if member is router else "0")
 
     def move_to(self, router: Router) -> None:
         self.begin_move(router)
@@ -234,28 +203,14 @@ class Keepalived(System):
     def heartbeat_processes(self, router: Router) -> list[int]:
         return [int((router.directory / name).read_text()) for name in ("vrrp_pid", "pid")]
 
-    def kill(self, router: Router) -> None:
-        os.kill(int((router.directory / "vrrp_pid").read_text()), signal.SIGKILL)
+    def files(self) -> dict[str, str]:
+        directory = self.routers.routers[0].directory
+        names = ("keepalived.conf", "conntrackd.conf", *SCRIPTS)
+        return {name: (directory / name).read_text().replace(f"{directory}/", "") for name in names}
 
     def copier(self, router: Router) -> int:
         pids = map(int, netns.ip("netns", "pids", router.place).split())
         return min(pid for pid in pids if Path(f"/proc/{pid}/comm").read_text() == "conntrackd\n")
-
-    def _prefer(self, preferred: Router) -> None:
-        keepalive_ms, dead_ms = self.routers.spec["keepaliveInterval"], self.routers.spec["deadInterval"]
-        services = self.routers.spec["groups"][0]["services"]
-        for router in self.routers.routers:
-            priority = 254 if router is preferred else 253  # the highest ones have the shortest skew time
-            text = self.configuration.format(
-                priority=priority,
-                interval_s=keepalive_ms / 1000,
-                adverts=dead_ms // keepalive_ms,
-                inside=INSIDE,
-                outside=OUTSIDE,
-                directory=router.directory,
-                more="\n".join(" dev ".join(text.rsplit("/", 1)) for text in services[2:]),
-            )
-            (router.directory / "use-file").write_text(text)
 
     def _await(self, owner: Router) -> None:
         wait(
@@ -272,9 +227,14 @@ class OursWithVirtualMac(Ours):
 
 
 class KeepalivedWithVirtualMac(Keepalived):
-    configuration = KEEPALIVED_VMAC
+    has_virtual_mac = True
 
     def start(self) -> None:
+        # It also advertises on the uplink, where the firewall would drop VRRP, and apply SNAT to it.
+        self.routers.load_firewall(
+            "add rule inet gateway allow_input ip protocol vrrp accept",
+            "insert rule inet gateway postrouting ip protocol vrrp accept",
+        )
         self.routers.pin_neighbors(VMAC)
         super().start()
 

@@ -74,7 +74,7 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
         traffic = system.routers.traffic
         system.await_standby()
         traffic.probe_s = 0.25  # a daemon wakes up more cheaply on a CPU that traffic keeps awake
-        time.sleep(1)  # the announcements of the start must be over
+        time.sleep(system.start_s)
         yield pair.row("rest with network", cpu_ms_per_s=_cpu_ms_per_s(system))
         with _network_on_another_cpu(system.routers):
             yield from (pair.row("rest", cpu_ms_per_s=_cpu_ms_per_s(system)) for _ in range(min(n, REST_N)))
@@ -88,7 +88,7 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
         opened = system.routers.connect(trials.CONNECTIONS)
         time.sleep(trials.REST_S)  # the last connections must be copied
         _power_off(system, pair)
-        yield pair.row("survival", survived=opened.check().survived)
+        yield pair.row("survival", survived=opened.check().survived, files=system.files())
 
 
 @contextlib.contextmanager

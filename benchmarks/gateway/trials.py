@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from benchmarks import cost
+from benchmarks import cost, signals
 from benchmarks.gateway.distance import ETH_P_ALL, Distance
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
 from benchmarks.results import Row
@@ -48,9 +48,18 @@ def silent_power_off(system: System, router: Router) -> None:
         os.kill(int(pid), signal.SIGSTOP)
 
 
+def _power_off(system: System) -> None:
+    owner = system.routers.routers[0]
+    # `power_off` stops only our daemon before it unplugs the router. All systems must fall silent equally early.
+    signals.send(system.heartbeat_processes(owner), signal.SIGSTOP)
+    system.routers.power_off(owner)
+
+
 FAULTS: dict[str, Callable[[System], None]] = {
-    "power-off": lambda system: system.routers.power_off(system.routers.routers[0]),
-    "kill": lambda system: system.kill(system.routers.routers[0]),
+    "power-off": _power_off,
+    "kill-child": lambda system: system.kill(system.routers.routers[0], "kill-child"),
+    "kill-parent": lambda system: system.kill(system.routers.routers[0], "kill-parent"),
+    "kill": lambda system: system.kill(system.routers.routers[0], "kill"),
     "switchover": lambda system: system.move_to(system.routers.routers[1]),
 }
 VIRTUAL_MAC_FAULTS = {"silent power-off": lambda system: silent_power_off(system, system.routers.routers[0])} | {
@@ -90,6 +99,7 @@ def survival(name: str, fault: str) -> Row:
         FAULTS[fault](system)
         time.sleep(1)  # the takeover must be over before the connections are asked
         result = opened.check()
+        files = system.files()
     stall_ms = round(1000 * statistics.median(result.stalls_s)) if result.stalls_s else None
     return {
         "trial": "survival",
@@ -98,6 +108,7 @@ def survival(name: str, fault: str) -> Row:
         "opened": before.survived,
         "survived": result.survived,
         "stall_ms": stall_ms,
+        "files": files,
     }
 
 
@@ -106,13 +117,13 @@ def outage(name: str, fault: str) -> Row:
     with running(name) as system:
         traffic = system.routers.traffic
         traffic.probe_s = 0.001
-        time.sleep(1)  # the announcements of the start must be over
+        time.sleep(1)  # the first announcements must be over
         netns.within(system.routers.lan.place, lambda: await_heartbeat("r1"))
         begun_s, traffic.duplicates = time.monotonic(), 0
         VIRTUAL_MAC_FAULTS[fault](system)
         time.sleep(1.5)  # the takeover, and the time for the last answers
         row = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
-    return {"trial": "outage", "system": name, "fault": fault, **row}
+        return {"trial": "outage", "system": name, "fault": fault, **row, "files": system.files()}
 
 
 def await_heartbeat(router: str) -> None:
@@ -138,7 +149,7 @@ def opening(name: str, fault: str, *, distant: bool = False) -> Row:
         opened = system.routers.connect(50)
         opened.open(3_000, per_second=1_000)
         time.sleep(1.5 + random.uniform(0, 0.1))  # the client opens them in bursts
-        # `power_off` stops only our processes before it unplugs the router, which would forward without copying.
+        # `power_off` stops the daemon before it unplugs the router, which would forward without copying.
         system.routers.port(system.routers.routers[0], "down")
         FAULTS[fault](system)
         result = opened.check()

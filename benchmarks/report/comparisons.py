@@ -1,13 +1,15 @@
-"""Selects what the page compares. Its plots, its tables and its list of where we are behind all show these values."""
+"""Selects what the page compares. Its plots, its tables and its lists of who is better all show these values."""
 
 from __future__ import annotations
 
 import dataclasses
+import enum
 import statistics
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from benchmarks.failover.plan import AT_REST, MAIN_SETTING
-from benchmarks.failover.words import SETTINGS, Fault
+from benchmarks.failover.words import FREEZES, KILLS, SETTINGS, Fault
+from benchmarks.gateway import forwarding
 from benchmarks.gateway.growth import LANS
 from benchmarks.gateway.takeover import DISTURBANCES, DISTURBED_S, TIMEOUTS_MS
 from benchmarks.gateway.trials import CONNECTIONS, FLOWS, ROUND_TRIP_MS
@@ -31,12 +33,30 @@ FAULTS = {
     "silent power-off": "silent power-off",
     "partition": "partition",
     "link-cut": "link cut",
-    "kill": "daemon killed",
-    "freeze": "daemon frozen",
+    "kill-child": "child killed",
+    "kill-parent": "parent killed",
+    "kill": "both killed",
+    "freeze-child": "child frozen",
+    "freeze-parent": "parent frozen",
+    "freeze": "both frozen",
     "stop": "daemon stopped",
     "switchover": "planned move",
     "failback": "failback",
 }
+# The titles of the comparisons that the summary quotes.
+OUTAGE = "Outage, ms"
+SURVIVORS = f"Connections that survive, of {CONNECTIONS:,}"
+PACKET_COST = "Added CPU time of a packet, %"
+REST_CPU = "CPU at rest, % of one core"
+REST_MEMORY = "Memory at rest, MiB"
+
+
+class Verdict(enum.Enum):
+    """How another system compares with ours."""
+
+    BETTER = "better"
+    LEVEL = "level"
+    WORSE = "worse"
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -62,26 +82,46 @@ class Comparison:
     more_is_better: bool = False
     plotted: bool = True
 
-    def leader(self, case: str) -> str | None:
-        """Return the best system if its median is better than our best trial. Smaller differences may be chance."""
-        sign, values = -1 if self.more_is_better else 1, self.cases[case]
-        if OURS not in values:
-            return None
-        best = min(values, key=lambda name: sign * values[name].median)
-        our_best = min(sign * values[OURS].least, sign * values[OURS].most)
-        return best if sign * values[best].median < our_best else None
+    def verdict(self, case: str, other: str) -> Verdict:
+        """Compare another system with ours. The same rule applies in both directions."""
+        spreads = self.cases[case]
+        if self._beats(spreads[other], spreads[OURS]):
+            return Verdict.BETTER
+        return Verdict.WORSE if self._beats(spreads[OURS], spreads[other]) else Verdict.LEVEL
+
+    def rivals(self, case: str) -> list[str]:
+        """Return the other systems of a case that we have, too."""
+        spreads = self.cases[case]
+        return [name for name in spreads if name != OURS] if OURS in spreads else []
+
+    def keepalived(self, case: str) -> Verdict | None:
+        """Return the best verdict of keepalived's variants and conntrackd, or None if the case has none of them."""
+        verdicts = {self.verdict(case, name) for name in self.rivals(case) if name != "heartbeat"}
+        return next((verdict for verdict in Verdict if verdict in verdicts), None)
+
+    def _beats(self, one: Spread, other: Spread) -> bool:
+        """Return whether a median is better than the other's best trial. Smaller differences may be chance."""
+        return one.median > other.most if self.more_is_better else one.median < other.least
 
 
 def behind(comparisons: Iterable[Comparison]) -> Iterator[str]:
-    """Return a list item for each comparison with cases in which another system leads."""
+    """Return a list item for each comparison with cases in which another system is better."""
     for comparison in comparisons:
-        cases = [
-            f"{name}: {number(case[OURS].median)} against {number(case[leader].median)} ({leader})"
-            for name, case in comparison.cases.items()
-            if (leader := comparison.leader(name))
-        ]
+        cases = []
+        for case, spreads in comparison.cases.items():
+            better = [name for name in comparison.rivals(case) if comparison.verdict(case, name) is Verdict.BETTER]
+            if better:
+                theirs = ", ".join(f"{number(spreads[name].median)} ({name})" for name in sorted(better))
+                cases.append(f"{case[0].upper()}{case[1:]}: {number(spreads[OURS].median)} against {theirs}.")
         if cases:
-            yield f"* **{comparison.title}.** " + "\n  ".join(f"{case[0].upper()}{case[1:]}." for case in cases)
+            yield f"* **{comparison.title}.** " + "\n  ".join(cases)
+
+
+def level(comparisons: Iterable[Comparison]) -> Iterator[str]:
+    """Return a list item for each comparison with cases in which keepalived is level."""
+    for comparison in comparisons:
+        if cases := [case for case in comparison.cases if comparison.keepalived(case) is Verdict.LEVEL]:
+            yield f"* **{comparison.title}:** {'; '.join(cases)}."
 
 
 def systems(comparisons: Iterable[Comparison]) -> list[str]:
@@ -97,6 +137,7 @@ def sections(results: Results) -> dict[str, list[Comparison]]:
         "connections": _connections(results.gateway),
         "growth": _growth(results.gateway),
         "takeover": _takeover(results.takeover),
+        "forwarding": _forwarding(results.gateway),
         "rest": _rest(results.rest),
         "sync": _sync(results.gateway),
     }
@@ -125,12 +166,12 @@ def _failover(rows: Sequence[Row]) -> Iterator[Comparison]:
     def by_setting(field: str) -> dict[str, Case]:
         return {_intervals(setting): case(field, Fault.POWER_OFF, setting) for setting in SETTINGS}
 
-    yield Comparison("Outage, ms", by_fault("{}_ms", FAULTS))
+    yield Comparison(OUTAGE, by_fault("{}_ms", FAULTS))
     yield Comparison("Takeover beyond the dead interval, ms", by_setting("over_dead_{}_ms"))
     yield Comparison("Outage after a power-off, ms", by_setting("{}_ms"), plotted=False)
-    healed = by_fault("heal_outage_{}_ms", (Fault.PARTITION, Fault.FREEZE))
+    healed = by_fault("heal_outage_{}_ms", (Fault.PARTITION, *FREEZES))
     yield Comparison("Outage when the fault ends, ms", healed, plotted=False)
-    running = (Fault.KILL, Fault.FREEZE, Fault.SWITCHOVER)
+    running = (*KILLS, *FREEZES, Fault.SWITCHOVER)
     yield Comparison("Lost pings", by_fault("lost_{}", running), plotted=False)
     yield Comparison("Both routers have the address, ms", by_fault("both_{}_ms", running), plotted=False)
 
@@ -140,7 +181,7 @@ def _connections(rows: Sequence[Row]) -> Iterator[Comparison]:
         return {name: _case(rows, lambda row: row[field], trial=trial, fault=fault) for fault, name in FAULTS.items()}
 
     survivors = by_fault("survival", "survived")
-    yield Comparison(f"Connections that survive, of {CONNECTIONS:,}", survivors, more_is_better=True)
+    yield Comparison(SURVIVORS, survivors, more_is_better=True)
     yield Comparison("Stall of a busy connection, ms", by_fault("survival", "stall_ms"))
     yield Comparison("Outage with a virtual MAC, ms", by_fault("outage", "outage_ms"))
     yield Comparison("Duplicates with a virtual MAC", by_fault("outage", "duplicates"), plotted=False)
@@ -150,13 +191,26 @@ def _connections(rows: Sequence[Row]) -> Iterator[Comparison]:
 
 
 def _growth(rows: Sequence[Row]) -> Iterator[Comparison]:
-    def by_size(value: Callable[[Row], float]) -> dict[str, Case]:
-        return {f"{n} LAN{'s' * (n > 1)}": _case(rows, value, trial="growth", lans=n) for n in LANS}
+    def by_size(value: Callable[[Row], float], trial: str = "growth") -> dict[str, Case]:
+        return {f"{n} LAN{'s' * (n > 1)}": _case(rows, value, trial=trial, lans=n) for n in LANS}
 
     yield Comparison("Outage in a planned move, ms", by_size(lambda row: row["move_outage_ms"]))
     yield Comparison("Last LAN works after the dead interval, ms", by_size(lambda row: row["over_dead_ms"]))
     yield Comparison("CPU time of a move, ms", by_size(lambda row: row["move_cpu_ms"]))
-    yield Comparison("CPU of both daemons at rest, % of one core", by_size(lambda row: row["rest_ms_per_s"] / 10))
+    at_rest = by_size(lambda row: row["rest_ms_per_s"] / 10, "growth at rest")
+    yield Comparison("CPU of both daemons at rest, % of one core", at_rest)
+
+
+def _forwarding(rows: Sequence[Row]) -> Iterator[Comparison]:
+    def percent(row: Row) -> float:
+        return round(100 * float(row["added_ns"] / row["plain_ns"]), 1)
+
+    cases = {
+        f"{version}: {setup.options}": _case(rows, percent, trial="forwarding", version=version, options=setup.options)
+        for version in forwarding.SERVERS
+        for setup in forwarding.SETUPS
+    }
+    yield Comparison(PACKET_COST, cases)
 
 
 def _takeover(rows: Sequence[Row]) -> Iterator[Comparison]:
@@ -190,8 +244,9 @@ def _rest(rows: Sequence[Row]) -> Iterator[Comparison]:
             for setting, groups in sizes
         }
 
-    yield Comparison("CPU at rest, % of one core", cases(lambda row: row["cpu_ms_per_s"] / 10, AT_REST))
-    yield Comparison("Memory at rest, MiB", cases(lambda row: row["memory_kib"] / 1024, AT_REST[-1:]))
+    yield Comparison(REST_CPU, cases(lambda row: row["cpu_ms_per_s"] / 10, AT_REST))
+    sizes = [(setting, groups) for setting, groups in AT_REST if setting == MAIN_SETTING]
+    yield Comparison(REST_MEMORY, cases(lambda row: row["memory_kib"] / 1024, sizes))
 
 
 def _sync(rows: Sequence[Row]) -> Iterator[Comparison]:

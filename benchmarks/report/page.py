@@ -8,8 +8,10 @@ import string
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from benchmarks.report import plots
-from benchmarks.report.comparisons import NAMES, Comparison, Spread, behind, number, sections, systems
+from benchmarks.failover.plan import MAIN_SETTING
+from benchmarks.gateway.takeover import TIMEOUTS_MS
+from benchmarks.report import plots, summary
+from benchmarks.report.comparisons import NAMES, Comparison, Spread, behind, level, number, sections, systems
 from benchmarks.results import Results
 
 TEMPLATE = Path(__file__).with_name("page.template")
@@ -18,6 +20,7 @@ HEADINGS = {
     "connections": "connections",
     "growth": "many LANs",
     "takeover": "fast takeover",
+    "forwarding": "forwarding",
     "rest": "at rest",
     "sync": "connection sync",
 }
@@ -29,14 +32,20 @@ def write(results: Results, directory: Path) -> Path:
     (directory / "benchmarks").mkdir(parents=True, exist_ok=True)
     versions = {NAMES.get(name, name): version for name, version in run["versions"].items()}
     shown = [name for name in dict.fromkeys(NAMES.values()) if name in versions]
+    compared = [comparison for section in by_section.values() for comparison in section]
+    plain_us = [row["plain_ns"] / 1000 for row in results.gateway if row["trial"] == "forwarding"]
     fields = {
+        "summary": "\n".join(summary.lines(compared)),
+        "plain_us": number(statistics.median(plain_us or [math.nan])),
         "commit": f"commit `{run['commit']}`" if run["commit"] else "**uncommitted code**",
         "date": run["started"].partition("T")[0],
         "machine": run["machine"],
         "steal": f"{run['steal']:.1%}",
         "floor": number(statistics.median([row["floor_ms"] for row in results.trials] or [math.nan])),
         "versions": ", ".join(f"{name} {versions[name]}" for name in shown),
-        "behind": "\n".join(behind(c for section in by_section.values() for c in section)) or "Nowhere in this run.",
+        "behind": "\n".join(behind(compared)) or "Nowhere in this run.",
+        "level": "\n".join(level(compared)) or "Nowhere in this run.",
+        "configurations": "\n\n".join(_configurations(results)),
         "tables": tables(results),
         "problems": "".join(f"* {problem}\n" for problem in _problems(results)),
     }
@@ -73,6 +82,32 @@ def _cell(spread: Spread | None) -> str:
         return "–"
     median, least, most = map(number, (spread.median, spread.least, spread.most))
     return median if least == most else f"{median} ({least} to {most})"
+
+
+def _configurations(results: Results) -> Iterator[str]:
+    """Return the paragraphs of a folded section for each kind of trial, with the files of all its systems."""
+    failovers = [row for row in results.trials if row["setting"] == MAIN_SETTING]
+    takeovers = [row for row in results.takeover if row["timeout_ms"] == TIMEOUTS_MS[0]]
+    kinds = {
+        "Failover, and costs at rest": [row for row in failovers if row["links"] == 1],
+        "Link cut": [row for row in failovers if row["links"] == 2],
+        "NAT gateway": [row for row in results.gateway if row["trial"] == "survival"],
+        "Virtual MAC": [row for row in results.gateway if row["trial"] == "outage"],
+        "Fast takeover": [row for row in takeovers if row["trial"] == "survival"],
+    }
+    shown: set[str] = set()
+    for kind, rows in kinds.items():
+        if not rows:
+            continue
+        files = {row["system"]: row["files"] for row in rows}
+        yield f'<details markdown="1">\n<summary>{kind}</summary>'
+        for system, title in NAMES.items():
+            for name, text in files.get(system, {}).items():
+                if text not in shown:
+                    shown.add(text)
+                    language = "yaml" if name.endswith(".yaml") else "text"
+                    yield f"{title}, `{name}`:\n\n```{language}\n{text}```"
+        yield "</details>"
 
 
 def _problems(results: Results) -> Iterator[str]:

@@ -51,7 +51,9 @@ def _panel(axes: Axes, comparison: Comparison) -> None:
     # heartbeat can be a hundred times slower than the others, whose bars would then be invisible.
     medians = [(name, spread.median) for case in comparison.cases.values() for name, spread in case.items()]
     others = [median for name, median in medians if name != "heartbeat"] or [math.inf]
-    edge = min(1.1 * max(median for _, median in medians), 3 * max(others)) or 1
+    edge = min(1.1 * max(median for _, median in medians), 3 * max(others))
+    if edge <= 0:  # by chance, an added cost can be negative
+        edge = 1
     y, middles = 0.0, []
     for case in comparison.cases.values():
         middles.append(y + (len(case) - 1) / 2)

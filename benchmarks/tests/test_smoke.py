@@ -47,7 +47,8 @@ def test_a_power_off_and_the_failback_after_it(pair: Session, network: Lan) -> N
 
 @pytest.mark.e2e_long
 def test_the_cost_of_a_pair_at_rest(pair: Session, network: Lan) -> None:
-    owner, standby = rest.measure(pair, network, seconds=1.0, calm_s=2.0)
+    rest.await_rest(pair, network)
+    owner, standby = rest.measure(pair, network, seconds=1.0)
     assert (owner["role"], standby["role"]) == ("owner", "standby")
     for row in (owner, standby):
         assert row["processes"] == 2, "the daemon and its guardian"

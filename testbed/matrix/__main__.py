@@ -25,7 +25,7 @@ from testbed.shell import TestbedError
 from vyos_cluster.output.diagnostics import CommandError
 
 EVERYTHING = (
-    "gateway,plain,keepalived,sync-group,scripts=singles",
+    "gateway,plain,keepalived=singles",
     "ipv6,virtual-mac,fast,three,second-lan=ports",
     "gateway=hard",
     "gateway=traps",
@@ -95,9 +95,10 @@ def _write_page(outcomes: Iterable[tuple[tuple[str, Row], Outcome]], commit: str
     for (system, row), outcome in outcomes:
         by_system[system][row] = outcome
     if commit and commits.is_checked_out(commit):
-        print(f"wrote {page.write(by_system, commit, REPO / 'docs')}")
+        print(f"wrote {page.write(by_system, commit, results, REPO / 'docs')}")
     else:
-        print(f"wrote {page.write(by_system, 'unknown', results)}; only a first run of committed code is published")
+        print(f"wrote {page.write(by_system, 'unknown', results, results)}")
+        print("only a first run of committed code is published")
 
 
 def _verdict(outcome: Outcome | None) -> str:

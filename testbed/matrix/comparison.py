@@ -14,12 +14,9 @@ Outcomes = Mapping[str, Mapping[Row, Outcome]]
 """The results of a run, by the name of the system."""
 
 WINDOW_S = Recommended.limit_s + WATCH_S
-COMPARED = {
-    "gateway": "VyosCluster",
-    "keepalived": "keepalived, one instance",
-    "sync-group": "keepalived, sync group",
-    "scripts": "keepalived, more scripts",
-}
+COMPARED = {"gateway": "VyosCluster", "keepalived": "keepalived"}
+LEVEL_S = 1.0
+"""A difference up to this may be chance: each row runs once, and checks run once a second."""
 _PARTS = {
     "r1": "Owner",
     "r1.lan": "Owner's LAN port",
@@ -61,6 +58,16 @@ def service(row: Row, outcome: Outcome) -> Service:
     if NOT_SERVED & set(outcome.marks):
         return Service.NOT_SERVED
     return Service.SERVED if faults.able(row, PAIR) else Service.IMPOSSIBLE
+
+
+def leader(row: Row, outcomes: Outcomes) -> str | None:
+    """Return the system that alone serves the clients, or else the one that loses less. None if they are level."""
+    serving = [system for system in COMPARED if service(row, outcomes[system][row]) is Service.SERVED]
+    if len(serving) == 1:
+        return serving[0]
+    better, worse = sorted(COMPARED, key=lambda system: outcomes[system][row].lost_s)
+    difference_s = round(outcomes[worse][row].lost_s - outcomes[better][row].lost_s, 1)
+    return better if difference_s > LEVEL_S else None
 
 
 def sections() -> dict[str, dict[Fault, str]]:

@@ -7,8 +7,10 @@ import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+import yaml
+
 from testbed.matrix import faults, picture
-from testbed.matrix.comparison import COMPARED, WINDOW_S, Outcomes, Service, sections, service
+from testbed.matrix.comparison import COMPARED, LEVEL_S, WINDOW_S, Outcomes, Service, leader, sections, service
 from testbed.matrix.faults import PAIR, Row
 from testbed.matrix.systems import SYSTEMS, Recommended
 from testbed.matrix.trial import NOTICED_S, Outcome
@@ -16,14 +18,22 @@ from testbed.programs import packages
 from vyos_api import __version__
 
 TEMPLATE = Path(__file__).with_name("page.template")
+HEALABLE: list[Row] = [(fault,) for fault in faults.SINGLES if faults.able([fault], PAIR)]
+"""The single faults that leave a router that can serve."""
 
 
-def write(outcomes: Outcomes, commit: str, directory: Path) -> Path:
-    """Write matrix.md and its picture, and return the path of the page."""
+def write(outcomes: Outcomes, commit: str, results: Path, directory: Path) -> Path:
+    """Write matrix.md and its picture, and return the path of the page. `results` has the files of each row."""
     picture.draw(outcomes, directory / "matrix.svg")
     ours = {system: outcomes[system] for system, kind in SYSTEMS.items() if kind.is_ours}
+    spec = yaml.safe_load(_used_file(results, "gateway", "cluster.yaml"))["spec"]
     text = string.Template(TEMPLATE.read_text()).substitute(
         summary=_summary(outcomes),
+        differences=_differences(outcomes),
+        level_s=f"{LEVEL_S:g}",
+        spec=yaml.safe_dump({"spec": spec}, sort_keys=False, default_flow_style=None).strip(),
+        keepalived_conf=_used_file(results, "keepalived", "keepalived.conf"),
+        keepalived_setup=_used_file(results, "keepalived", "setup.sh"),
         configurations=_configurations(ours),
         not_kept=_not_kept(ours),
         figures=_figures(outcomes),
@@ -40,16 +50,33 @@ def write(outcomes: Outcomes, commit: str, directory: Path) -> Path:
     return path
 
 
+def _used_file(results: Path, system: str, name: str) -> str:
+    """Return a file with which r1 has run. It is the same in all rows."""
+    return (results / system / "r1:off" / "r1" / name).read_text().strip()
+
+
 def _summary(outcomes: Outcomes) -> str:
-    common = set.intersection(*(set(outcomes[system]) for system in COMPARED))
-    rows = [row for row in common if faults.able(row, PAIR)]
-    served = {system: sum(service(row, outcomes[system][row]) is Service.SERVED for row in rows) for system in COMPARED}
+    services = {system: [service(row, outcomes[system][row]) for row in HEALABLE] for system in COMPARED}
+    leaders = [leader(row, outcomes) for row in HEALABLE]
     return (
-        f"Of the faults that all systems have, {len(rows)} leave a router that can serve. Clients are served in "
-        f"**{served['gateway']}** of them with VyosCluster, in **{served['keepalived']}** with one instance of "
-        f"keepalived, and in **{served['sync-group']}** with its sync group, or **{served['scripts']}** "
-        "with two more scripts."
+        f"Of the {len(faults.SINGLES)} single faults, {len(HEALABLE)} leave a router that can serve. "
+        f"Clients are served in **{services['gateway'].count(Service.SERVED)}** of them with VyosCluster, "
+        f"and in **{services['keepalived'].count(Service.SERVED)}** with keepalived.\n"
+        f"keepalived is better in {leaders.count('keepalived')}, level in {leaders.count(None)}, "
+        f"and worse in {leaders.count('gateway')}."
     )
+
+
+def _differences(outcomes: Outcomes) -> str:
+    lines = []
+    for better in reversed(COMPARED):
+        for heading, labels in sections().items():
+            for fault, label in labels.items():
+                row = (fault,)
+                if row in HEALABLE and leader(row, outcomes) == better:
+                    losses = (f"{outcomes[system][row].lost_s:g} s" for system in COMPARED)
+                    lines.append([f"{heading}: {label}", *losses, COMPARED[better]])
+    return _table(["fault", *COMPARED.values(), "better"], lines) if lines else "There are none in this run."
 
 
 def _configurations(ours: Outcomes) -> str:
@@ -72,16 +99,14 @@ def _not_kept(ours: Outcomes) -> str:
 
 def _figures(outcomes: Outcomes) -> str:
     lines = (
-        [str(fault), *(_cell((fault,), outcomes[system].get((fault,))) for system in COMPARED)]
+        [str(fault), *(_cell((fault,), outcomes[system][(fault,)]) for system in COMPARED)]
         for labels in sections().values()
         for fault in labels
     )
     return _table(["fault", *COMPARED.values()], lines)
 
 
-def _cell(row: Row, outcome: Outcome | None) -> str:
-    if outcome is None:
-        return "–"
+def _cell(row: Row, outcome: Outcome) -> str:
     lost = f"**{outcome.lost_s:g}**" if service(row, outcome) is Service.NOT_SERVED else f"{outcome.lost_s:g}"
     return f"{lost} ({outcome.repair_lost_s:g})" if outcome.repair_lost_s else lost
 

@@ -15,7 +15,7 @@ from testbed.matrix.trial import Outcome
 
 COLORS = {Service.SERVED: "#0072b2", Service.NOT_SERVED: "#d55e00", Service.IMPOSSIBLE: "#808080"}
 """From the palette of Okabe and Ito, for readers with color blindness."""
-SIZE_IN = 5.8, 9.2
+SIZE_IN = 4.8, 9.2
 
 
 def draw(outcomes: Outcomes, path: Path) -> None:
@@ -28,12 +28,12 @@ def draw(outcomes: Outcomes, path: Path) -> None:
         figure = Figure(figsize=SIZE_IN, layout="constrained", facecolor="white")
         columns = figure.subplots(ncols=len(COMPARED), sharey=True)
         for axes, (system, title) in zip(columns, COMPARED.items(), strict=True):
-            axes.set_title(title.replace(", ", ",\n"), loc="left", size=9.5, weight="bold", pad=0)
+            axes.set_title(title, loc="left", size=9.5, weight="bold", pad=0)
             axes.set(xlim=(0, WINDOW_S), ylim=(len(lines) - 0.5, -0.5), xticks=[], frame_on=False)
             axes.tick_params(length=0)
             for y, (fault, _) in enumerate(lines):
                 if fault is not None:
-                    _bar(axes, y, fault, outcomes[system].get((fault,)))
+                    _bar(axes, y, fault, outcomes[system][(fault,)])
         columns[0].set_yticks(range(len(lines)), [label for _, label in lines])
         for text, (fault, _) in zip(columns[0].get_yticklabels(), lines, strict=True):
             text.set_weight("normal" if fault else "bold")
@@ -49,10 +49,7 @@ def draw(outcomes: Outcomes, path: Path) -> None:
         figure.savefig(path, metadata={"Date": None, "Creator": None})
 
 
-def _bar(axes: Axes, y: int, fault: Fault, outcome: Outcome | None) -> None:
-    if outcome is None:
-        axes.text(1, y, "not used", va="center_baseline", size=8.5, color=COLORS[Service.IMPOSSIBLE])
-        return
+def _bar(axes: Axes, y: int, fault: Fault, outcome: Outcome) -> None:
     axes.barh(y, WINDOW_S, 0.88, color="#f0f0f0")
     axes.barh(y, outcome.lost_s, 0.88, color=COLORS[service((fault,), outcome)])
     x, color = (1, "white") if outcome.lost_s > WINDOW_S / 2 else (outcome.lost_s + 1, "black")

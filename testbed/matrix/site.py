@@ -122,7 +122,7 @@ class RealSite:
             return [f"iifname {side} oifname != {side}", f"iifname != {side} oifname {side}"]
         if fault.kind == "noisy":  # this spares the clients' pings, so that they show only what the routers cause
             chance = f"numgen random mod 100 < {disturbances.LOSS_PERCENT}"
-            return [f"ether type arp {chance}", f"udp dport 694 {chance}"]
+            return [f"ether type arp {chance}", f"udp dport 694 {chance}", f"ip protocol vrrp {chance}"]
         if fault.part == "target":
             return [f"{'ip6' if ':' in self.system.target else 'ip'} daddr {self.system.target}"]
         if fault.part == "provider":

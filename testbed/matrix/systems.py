@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import functools
+import string
+from pathlib import Path
 
 import msgspec
 
-from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway
+from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway
 from testbed.lan.mistakes import FAR, RULES
 from testbed.lan.routers import Router
 from testbed.matrix import status
@@ -15,8 +17,11 @@ from vyos_agent.daemon.config import standalone_config
 from vyos_api.agent.control_protocol import Report
 from vyos_cluster.lab import wiring
 
-_PING = "/bin/ping -c 1 -i 0.3 -w 1"
-"""It succeeds if one of four requests gets a reply."""
+KEEPALIVED_TEMPLATE = Path(__file__).with_name("keepalived.conf.template")
+KEEPALIVED_PRIORITIES = {"r1": 254, "r2": 253}
+"""The highest ones, which have the shortest skew time."""
+IDLE_HOST = "192.168.0.52"
+"""A host of the LAN that is always on. It is none of the clients whose losses are counted."""
 
 
 class Recommended:
@@ -142,110 +147,42 @@ class SecondLan(Recommended):
 
 
 class Keepalived(Recommended):
-    """One instance on the LAN, which tracks the uplink. It runs without conntrackd."""
+    """The best configuration that we know for these faults. It runs without conntrackd."""
 
     keeps_connections = is_ours = False
-
-    @staticmethod
-    def has_part(fault: Fault) -> bool:
-        return fault.part != "cable"
-
-    def configuration(self, priority: int) -> str:
-        return f"""vrrp_instance gateway {{
-              interface eth0
-              virtual_router_id 51
-              priority {priority}
-              advert_int 1
-              track_interface {{
-                eth1
-              }}
-              virtual_ipaddress {{
-                {INSIDE}/32 dev eth0
-                {OUTSIDE}/24 dev eth1
-              }}
-              virtual_routes {{
-                0.0.0.0/0 via {SERVER} dev eth1
-              }}
-            }}
-            """
-
-    def start(self, router: Router) -> None:
-        (router.directory / "use-file").write_text(self.configuration(120 if router.name == "r1" else 100))
-        for stale in ("pid", "vrrp_pid"):
-            (router.directory / stale).unlink(missing_ok=True)
-        files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
-        self.routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", "--log-console", *files)
-
-    def reports(self, running: list[Router]) -> set[str]:
-        return set()
-
-
-class KeepalivedSyncGroup(Keepalived):
-    """An instance on each side, in a sync group. Each router has an address on the uplink, and pings the target."""
 
     def prepare(self) -> None:
         super().prepare()
         for router in self.routers.routers:
             own = self.routers.own_address(router, 1)
-            router.ip("address", "add", own, "dev", "eth1")
-            router.ip("route", "replace", "default", "via", SERVER, "metric", "1000")
-            router.exec("nft", "add rule inet gateway allow_input ip protocol vrrp accept")
-            router.exec("nft", f"insert rule inet gateway postrouting ip saddr {own.partition('/')[0]} accept")
+            setup = router.directory / "setup.sh"
+            setup.write_text(
+                "# The backup needs an address of its own to ping the internet.\n"
+                f"ip address add {own} dev eth1\n"
+                f"ip route replace default via {SERVER} metric 1000\n"
+                f"nft insert rule inet gateway postrouting ip saddr {own.partition('/')[0]} accept\n"
+                "# One lost ARP request must not fail the check of the LAN.\n"
+                "sysctl -qw net.ipv4.neigh.eth0.retrans_time_ms=100\n"
+            )
+            router.exec("sh", "-e", str(setup))
+            configuration = string.Template(KEEPALIVED_TEMPLATE.read_text()).substitute(
+                priority=KEEPALIVED_PRIORITIES[router.name],
+                inside=INSIDE,
+                outside=OUTSIDE,
+                target=self.target,
+                host=IDLE_HOST,
+            )
+            (router.directory / "keepalived.conf").write_text(configuration)
 
-    def scripts(self) -> dict[str, str]:
-        """Return the commands whose failure lowers the priority, by name."""
-        return {"internet": f"{_PING} {self.target}"}
+    def start(self, router: Router) -> None:
+        files = [f"--use-file={router.directory}/keepalived.conf"]
+        for option in ("pid", "vrrp_pid"):
+            (router.directory / option).unlink(missing_ok=True)  # a killed keepalived leaves it behind
+            files.append(f"--{option}={router.directory}/{option}")
+        self.routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", "--log-console", *files)
 
-    def configuration(self, priority: int) -> str:
-        scripts = "".join(
-            f"""vrrp_script {name} {{
-              script "{command}"
-              interval 2
-              fall 3
-              rise 2
-              weight -30
-            }}
-            """
-            for name, command in self.scripts().items()
-        )
-        names = "\n".join(self.scripts())
-        group = f"""global_defs {{
-              script_user root
-            }}
-            {scripts}
-            vrrp_sync_group gateway {{
-              group {{
-                eth0
-                eth1
-              }}
-              sync_group_tracking_weight
-              track_script {{
-                {names}
-              }}
-            }}
-            """
-        instances = (
-            f"""vrrp_instance {link} {{
-              interface {link}
-              virtual_router_id 51
-              priority {priority}
-              advert_int 1
-              virtual_ipaddress {{
-                {address}/32
-              }}
-            }}
-            """
-            for link, address in (("eth0", INSIDE), ("eth1", OUTSIDE))
-        )
-        return group + "".join(instances)
-
-
-class KeepalivedScripts(KeepalivedSyncGroup):
-    """The sync group also checks its forwarding, and pings a host of the LAN that is always on."""
-
-    def scripts(self) -> dict[str, str]:
-        forwarding = "/bin/grep -q 1 /proc/sys/net/ipv4/ip_forward"
-        return super().scripts() | {"lan": f"{_PING} {CLIENT}", "forwarding": forwarding}
+    def reports(self, running: list[Router]) -> set[str]:
+        return set()
 
 
 SYSTEMS: dict[str, type[Recommended]] = {
@@ -257,6 +194,4 @@ SYSTEMS: dict[str, type[Recommended]] = {
     "three": Three,
     "second-lan": SecondLan,
     "keepalived": Keepalived,
-    "sync-group": KeepalivedSyncGroup,
-    "scripts": KeepalivedScripts,
 }

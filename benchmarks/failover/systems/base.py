@@ -8,6 +8,7 @@ import signal
 from pathlib import Path
 from typing import ClassVar
 
+from benchmarks import cost
 from benchmarks.failover.cage import Cage
 from benchmarks.failover.lan import SHARED_ADDRESSES
 from benchmarks.failover.words import Setting
@@ -20,6 +21,9 @@ class System(abc.ABC):
     """The name in build/bench.json."""
     packages: ClassVar[tuple[str, ...]] = ()
     """Debian packages. Each result contains their versions."""
+    published: ClassVar[tuple[str, ...]]
+    """The configuration files that the page shows."""
+    start_s: ClassVar[int] = cost.OTHERS_START_S
     second_link: ClassVar[bool] = False
     """True if a second heartbeat link changes the behaviour when the link with the address is cut."""
     calm_ms: ClassVar[int] = 2_000
@@ -77,11 +81,12 @@ class System(abc.ABC):
 
     @abc.abstractmethod
     def main(self, cage: Cage) -> int:
-        """Return the process that receives signals."""
+        """Return the parent of the daemon's other processes."""
 
-    def victims(self, cage: Cage) -> list[int]:
-        """Return the processes that a kill or a freeze affects."""
-        return cage.pids()
+    def files(self, node: str) -> dict[str, str]:
+        """Return the text of each published file, without the temporary directory in its paths."""
+        directory = self.directory(node)
+        return {name: (directory / name).read_text().replace(f"{directory}/", "") for name in self.published}
 
     def ready(self, node: str) -> bool:
         """Return True if the daemon itself reports no errors. Systems without such a report return True."""

@@ -19,6 +19,7 @@ class Heartbeat(System):
 
     name = "heartbeat"
     packages = ("heartbeat", "resource-agents", "cluster-glue")
+    published = ("ha.cf", "haresources")
     calm_ms = 5_000
     """After a partition, both routers release the address about 2 s later."""
     rest_ms = 2_500

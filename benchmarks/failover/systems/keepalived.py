@@ -6,9 +6,7 @@ once. (With two instances in a sync group, the backup waits as long as with one 
 
 from __future__ import annotations
 
-import os
 import shlex
-import signal
 from typing import ClassVar
 
 from benchmarks.failover.cage import Cage
@@ -18,8 +16,20 @@ from benchmarks.failover.systems.base import System
 
 PRIORITIES = {"r1": 254, "r2": 253}
 """The highest ones, which have the shortest skew time."""
-GIVEN_UP = 50
-"""Priority of r1 for a planned move, which is below r2's. keepalived has no other command for this."""
+HEAD = """global_defs {{
+  vrrp_version 3
+  # Without this, clients may keep the wrong MAC address for seconds after a partition.
+  vrrp_higher_prio_send_advert true
+  # Real-time priority, which VyosCluster has by default.
+  vrrp_rt_priority 2
+  vrrp_rlimit_rttime 1000000
+}}
+# A 1 in this file causes a planned move, without a reload.
+track_file standby {{
+  file {standby}
+  weight -2
+}}
+"""
 ROUTER_ID = 51
 
 
@@ -28,6 +38,7 @@ class KeepalivedV3(System):
 
     name = "keepalived-v3"
     packages: ClassVar[tuple[str, ...]] = ("keepalived",)
+    published = ("keepalived.conf",)
     second_link = True
     rest_partition_ms = 5_500
     """keepalived repeats its gratuitous ARP 5 s after a takeover (garp_master_delay), which would hide an outage."""
@@ -38,7 +49,12 @@ class KeepalivedV3(System):
         return (3 + (256 - PRIORITIES["r2"]) / 256) * self.setting.keepalive_ms
 
     def setup(self, node: str) -> str:
-        self._write(node, PRIORITIES[node])
+        head = HEAD.format(standby=self.put(node, "standby", "0"))
+        instances = (
+            self._instance(f"V{number}", ROUTER_ID + number, PRIORITIES[node], address)
+            for number, address in enumerate(self.addresses)
+        )
+        self.put(node, "keepalived.conf", head + "".join(instances))
         return ""
 
     def program(self) -> str:
@@ -46,32 +62,21 @@ class KeepalivedV3(System):
 
     def command(self, node: str) -> str:
         config = self.directory(node) / "keepalived.conf"
-        return f"exec {self.program()} -n -P -l -D -f {config} -p /run/k.pid -r /run/v.pid"
+        return f"exec {self.program()} -n -P -l -f {config} -p /run/k.pid -r /run/v.pid"
 
     def main(self, cage: Cage) -> int:
         return cage.named(b"keepalived")
 
     def switch(self, cage: Cage) -> None:
-        self._write(NODES[0], GIVEN_UP)
-        os.kill(self.main(cage), signal.SIGHUP)
+        self.put(NODES[0], "standby", "1")
 
     def switch_back(self, cage: Cage) -> None:
-        self._write(NODES[0], PRIORITIES[NODES[0]])
-        os.kill(self.main(cage), signal.SIGHUP)
-
-    def _write(self, node: str, priority: int) -> None:
-        names = [f"V{n}" for n in range(len(self.addresses))]
-        blocks = [
-            self._instance(name, ROUTER_ID + n, priority, address)
-            for n, (name, address) in enumerate(zip(names, self.addresses, strict=True))
-        ]
-        # Without the last option, clients may keep the wrong MAC address for seconds after a partition.
-        head = f"global_defs {{\n  router_id {node}\n  vrrp_version 3\n  vrrp_higher_prio_send_advert true\n}}\n"
-        self.put(node, "keepalived.conf", head + "".join(blocks))
+        self.put(NODES[0], "standby", "0")
 
     def _instance(self, name: str, router: int, priority: int, address: str) -> str:
         interface = LINKS[self.links - 1]
         more = f"  virtual_ipaddress {{\n    {address}/24 dev eth0\n  }}\n"
+        more += "  track_file {\n    standby\n  }\n"
         if interface != "eth0":
             more += "  track_interface {\n    eth0\n  }\n"
         return (

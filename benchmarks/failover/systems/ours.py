@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from benchmarks import cost
 from benchmarks.failover.cage import Cage
 from benchmarks.failover.lan import LINKS, NODES
 from benchmarks.failover.systems.base import System
@@ -23,6 +24,8 @@ class VyosCluster(System):
     """The system that is compared with the others."""
 
     name = "vyoscluster"
+    published = ("cluster.yaml",)
+    start_s = cost.OUR_START_S
     second_link = True
 
     def setup(self, node: str) -> str:
@@ -50,7 +53,7 @@ class VyosCluster(System):
                 ],
             },
         }
-        self.put(node, "cluster.yaml", yaml.safe_dump(cluster))
+        self.put(node, "cluster.yaml", yaml.safe_dump(cluster, sort_keys=False, default_flow_style=None))
         return ""
 
     def command(self, node: str) -> str:
@@ -60,10 +63,6 @@ class VyosCluster(System):
 
     def main(self, cage: Cage) -> int:
         return cage.named(b"vyos-cluster-heartbeat")
-
-    def victims(self, cage: Cage) -> list[int]:
-        """Return the daemon without its guardian, as after a crash or an OOM kill."""
-        return [pid for pid in cage.pids() if pid != self.main(cage)]
 
     def _report(self, node: str) -> dict[str, Any]:
         """Return the daemon's report; empty if it does not answer."""

@@ -1,0 +1,72 @@
+"""Writes keepalived's configuration for the addresses, the heartbeat links and the intervals of one of our specs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from testbed.lan.gateway import INSIDE, OUTSIDE
+
+PRIORITY = 253
+"""The file `preferred` adds 1 on one router. The highest priorities have the shortest skew time."""
+GLOBALS = (
+    "vrrp_version 3",
+    "vrrp_higher_prio_send_advert true",
+    "vrrp_rt_priority 2",
+    "vrrp_rlimit_rttime 1000000",  # by default, the kernel kills it after 10 ms of uninterrupted work
+    "script_user root",
+)
+
+
+def text(spec: Mapping[str, Any], directory: Path, *, has_virtual_mac: bool) -> str:
+    """Return the configuration of the router whose files are in `directory`."""
+    # The first two services are INSIDE and OUTSIDE. The others may be IPv6, which an IPv4 advertisement cannot list.
+    more = [" dev ".join(service.rsplit("/", 1)) for service in spec["groups"][0]["services"][2:]]
+    inside = f"{INSIDE}/32 dev eth0"
+    outside = f"{OUTSIDE}/32 dev eth1"
+    if has_virtual_mac:
+        instances = {link: _with_virtual_mac(spec, link, [inside, outside, *more]) for link in ("eth0", "eth1")}
+    elif "eth2" in spec["interfaces"]:
+        instances = {
+            "eth0": _instance(spec, "eth0", [inside], more),
+            "eth2": [*_instance(spec, "eth2", [outside], []), "dont_track_primary"],
+        }
+    else:
+        instances = {"eth0": _instance(spec, "eth0", [inside, outside], more)}
+
+    lines = _block("global_defs", GLOBALS)
+    lines += _block("track_file preferred", [f"file {directory}/preferred", "weight 1"])
+    shared = _block("track_file", ["preferred"])
+    shared += [f"notify_master {directory}/primary", f"notify_backup {directory}/backup"]
+    if len(instances) > 1:
+        group = _block("group", [*instances])
+        lines += _block("vrrp_sync_group gateway", [*group, "sync_group_tracking_weight", *shared])
+    else:
+        instances["eth0"] += shared
+    for link, instance in instances.items():
+        lines += _block(f"vrrp_instance {link}", instance)
+    return "\n".join(lines) + "\n"
+
+
+def _with_virtual_mac(spec: Mapping[str, Any], link: str, addresses: Sequence[str]) -> list[str]:
+    """Return an instance with those addresses that belong to the link. Without `dev`, they are on its macvlan."""
+    suffix = f" dev {link}"
+    advertised, *excluded = (address.removesuffix(suffix) for address in addresses if address.endswith(suffix))
+    return [*_instance(spec, link, [advertised], excluded), f"use_vmac {link}v51"]
+
+
+def _instance(spec: Mapping[str, Any], link: str, advertised: Sequence[str], excluded: Sequence[str]) -> list[str]:
+    return [
+        f"interface {link}",
+        "virtual_router_id 51",
+        f"priority {PRIORITY}",
+        f"advert_int {spec['keepaliveInterval'] / 1000:g}",
+        f"down_timer_adverts {spec['deadInterval'] // spec['keepaliveInterval']}",
+        *_block("virtual_ipaddress", advertised),
+        *_block("virtual_ipaddress_excluded", excluded),
+    ]
+
+
+def _block(head: str, lines: Sequence[str]) -> list[str]:
+    return [f"{head} {{", *(f"  {line}" for line in lines), "}"] if lines else []
