@@ -22,6 +22,7 @@ LD_LEN = 0x80  # load the packet's length
 LD_H_IND = 0x48  # load two bytes, at an offset from the register X
 LD_B_IND = 0x50  # load one byte, at an offset from X
 LDX_MSH = 0xB1  # load the length of an IPv4 header into X
+AND = 0x54  # keep only these bits of the loaded value
 JA = 0x05  # jump always
 JEQ = 0x15  # jump if equal
 JGT = 0x25  # jump if greater
@@ -33,6 +34,12 @@ TAKE_ALL = 0xFFFF
 ETHER_TYPE = 0xFFFF_F000
 PACKET_TYPE = 0xFFFF_F004
 """Offsets at which a load returns what the kernel knows about a frame (SKF_AD_PROTOCOL, SKF_AD_PKTTYPE)."""
+_VLAN_TAG = 0xFFFF_F02C
+_HAS_VLAN_TAG = 0xFFFF_F030
+"""SKF_AD_VLAN_TAG and SKF_AD_VLAN_TAG_PRESENT. The kernel takes the tag out of a frame before a filter runs."""
+_VLAN_ID_BITS = 0x0FFF
+IP_HEADER = 0xFFF0_0000
+"""The offset of the IP header on any kind of socket (SKF_NET_OFF)."""
 _INSTRUCTION_BYTES = 8
 _PORT_AT = 12
 """The position of the port ID in a netlink message (struct nlmsghdr)."""
@@ -59,12 +66,18 @@ def all_except(*alternatives: Sequence[Instruction]) -> bytes:
 
 
 def by_ether_type(programs: Mapping[int, bytes]) -> bytes:
-    """Return a program that runs the one of `programs` for a frame's EtherType, and drops all other frames."""
+    """Return a program that runs the one of `programs` for a frame's EtherType, and drops all other frames.
+
+    It also drops frames with a VLAN ID: a tap on eth0 gets those of eth0.7, which is another LAN. A tap on eth0.7 gets
+    them without the tag.
+    """
+    drop_other_vlans = _block([(LD_W, _HAS_VLAN_TAG), (JNE, 0), (LD_W, _VLAN_TAG), (AND, _VLAN_ID_BITS), (JNE, 0)])
+    drop_other_vlans += _DROP
     bytecode = _instruction(LD_H, operand=ETHER_TYPE)
     for ether_type, of_type in programs.items():
         bytecode += _instruction(JEQ, yes=1, operand=ether_type)
-        bytecode += _instruction(JA, operand=len(of_type) // _INSTRUCTION_BYTES)
-        bytecode += of_type
+        bytecode += _instruction(JA, operand=len(drop_other_vlans + of_type) // _INSTRUCTION_BYTES)
+        bytecode += drop_other_vlans + of_type
     return bytecode + _DROP
 
 

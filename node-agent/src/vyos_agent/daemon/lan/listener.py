@@ -34,6 +34,7 @@ import os
 import socket
 import struct
 from collections.abc import Callable, Collection, Iterable, Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.addresses.node_addresses import PERMANENT_S
@@ -74,6 +75,8 @@ PACKET_INFO = struct.Struct("16s4x")
 """A struct in6_pktinfo, which begins with a packet's destination."""
 MAC_OPTION = struct.Struct("!BB6s")
 """An option of neighbor discovery: its type, its length in units of 8 bytes, and a MAC address."""
+NOT_ROUTED = ((LD_B, socket_filter.IP_HEADER + 7), (JEQ, announcer.HOP_LIMIT))
+"""The filter check of the hop limit, which only a sender on the LAN can pass (RFC 4861 section 7.1)."""
 ETH_P_ALL = 3
 """The protocol of a tap (linux/if_ether.h)."""
 HOST_PREFIX = 32
@@ -84,7 +87,7 @@ FILTERED_MAX = 256
 FRAME_BYTES = 256
 """How much of each frame is read."""
 SO_RCVBUF_BYTES = 64 * 1024
-NET_DEV = "/proc/thread-self/net/dev"
+NET_DEV = Path("/proc/thread-self/net/dev")
 SIOCGIFHWADDR = 0x8927
 """The ioctl that reads an interface's MAC address (linux/sockios.h)."""
 IFREQ_MAC = slice(18, 24)
@@ -201,7 +204,7 @@ class NeighborListener:
             program = _tap_filter(self._of_version(4), self._of_version(6))
         else:  # this socket gets no headers before that of ICMPv6
             load_end_of_target = (LD_W, ADVERTISEMENT.size - 4)
-            checks = [(LD_B, 0), (JEQ, announcer.NEIGHBOUR_ADVERTISEMENT), load_end_of_target]
+            checks = [(LD_B, 0), (JEQ, announcer.NEIGHBOUR_ADVERTISEMENT), *NOT_ROUTED, load_end_of_target]
             program = _filter(checks, self._of_version(6), FILTERED_MAX)
         socket_filter.attach(self._extra_socket, program)
 
@@ -395,8 +398,8 @@ def _filter(checks: list[socket_filter.Instruction], ips: Iterable[IpAddress], r
 
 
 def _icmpv6_checks(message_type: int) -> list[socket_filter.Instruction]:
-    """Return the filter checks for ICMPv6 messages of one type."""
-    return [(LD_B, IPV6_NEXT), (JEQ, announcer.ICMPV6), (LD_B, IPV6_BODY), (JEQ, message_type)]
+    """Return the filter checks for neighbor discovery messages of one type."""
+    return [(LD_B, IPV6_NEXT), (JEQ, announcer.ICMPV6), (LD_B, IPV6_BODY), (JEQ, message_type), *NOT_ROUTED]
 
 
 def own_sender(
@@ -455,11 +458,11 @@ def own_macs() -> frozenset[bytes]:
     A node with two interfaces on one LAN replies on both for all its addresses (arp_ignore), which is no conflict.
     """
     macs: set[bytes] = set()
-    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, open(NET_DEV) as table:
-        for line in table.readlines()[2:]:  # after two lines of headings
-            name, _, _ = line.partition(":")
+    with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
+        for line in NET_DEV.read_bytes().splitlines()[2:]:  # after two lines of headings
+            name, _, _ = line.partition(b":")  # a name need not be UTF-8
             with contextlib.suppress(OSError):
-                ifreq = fcntl.ioctl(sock, SIOCGIFHWADDR, struct.pack("40s", name.strip().encode()))
+                ifreq = fcntl.ioctl(sock, SIOCGIFHWADDR, struct.pack("40s", name.strip()))
                 macs.add(ifreq[IFREQ_MAC])
     return frozenset(macs)
 
