@@ -216,6 +216,14 @@ async def test_owner_detects_a_conflicting_answer(desk: Desk, lan: Lan) -> None:
     await desk.says({})
 
 
+async def test_owner_detects_a_conflict_if_only_its_macvlan_has_ipv6(desk: Desk, lan: Lan) -> None:
+    netns.run("sysctl", "-w", "net.ipv6.conf.eth0.disable_ipv6=1")
+    lan.addresses = [entry for entry in lan.addresses if entry.ip.version == 4]
+    lan.has(lan.rival, SHARED6)
+    desk.follows(dataclasses.replace(SHARED6, mac="00:00:5e:00:02:33"), owner="r1", mine=True)
+    await desk.says({SHARED6.ip: "TwoMACs"})
+
+
 async def test_new_owner_has_no_socket_in_the_path_of_forwarded_packets(desk: Desk) -> None:
     def protocols() -> set[str]:
         heading, *rows = Path("/proc/thread-self/net/packet").read_text().splitlines()

@@ -45,6 +45,7 @@ from vyos_agent.daemon.lan.listener import (
     NeighborListener,
     NeighborQuery,
     NeighborReply,
+    is_ipv6_disabled,
     is_routed,
     own_macs,
     own_sender,
@@ -652,6 +653,8 @@ class Prober:
         is_probing = any((name, ip) in self._records for ip in awaited)
         is_surveying = name in self._subscribers
         if has_ipv6:
+            if has_virtual_mac and is_ipv6_disabled(self._listeners[name].link):  # only the macvlan has IPv6
+                return ExtraSocket.TAP
             return ExtraSocket.TAP if is_standby or is_probing or is_surveying else ExtraSocket.ICMPV6
         return ExtraSocket.TAP if is_surveying and has_virtual_mac else ExtraSocket.NONE
 
