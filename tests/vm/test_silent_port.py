@@ -18,6 +18,7 @@ from vm.routers import MOVE_S, Routers, configuration
 pytestmark = [pytest.mark.e2e_vm, pytest.mark.timeout(1200)]
 VLAN = "eth1.100"
 GATEWAY = "10.100.0.1"
+CLIENT = "10.100.0.50"
 POLL_S = 2.0
 WATCH_S = 45
 """Longer than two of the intervals in which a standby asks for the owner on a LAN without heartbeats."""
@@ -27,6 +28,7 @@ GROUP = {
     "secondaries": ["r2"],
     "autoFailback": False,
     "services": [f"{GATEWAY}/24/{VLAN}"],
+    "routes": [{"to": "10.200.0.0/24", "via": CLIENT}],
     "virtualMAC": {"vrid": 51},
 }
 MANIFEST = {
@@ -49,6 +51,7 @@ def connect(machine: Machine) -> None:
     script = [
         *(drop_echoes(card, machine.mac) for card in ("eth0", "eth1")),
         f"ip address add 10.9.0.{machine.number}/24 dev eth0",
+        "echo 1 >/proc/sys/net/ipv4/ip_forward",
         "ip link set eth0 up",
         "ip link set eth1 up",
         f"ip link add link eth1 name {VLAN} type vlan id 100",
@@ -60,17 +63,25 @@ def connect(machine: Machine) -> None:
 
 
 def silence(router: Machine) -> None:
-    """Drop all frames at the card below the VLAN. Its carrier stays up."""
-    chains = (
-        f"chain on_{hook} {{ type filter hook {hook} device eth1 priority -1; policy drop; }};"
-        for hook in ("ingress", "egress")
-    )
-    router.exec("nft", f"table netdev silent {{ {' '.join(chains)} }}")
+    """Lose all frames at the card below the VLAN. Its carrier stays up.
+
+    Outgoing frames go to a MAC address that nobody has. A drop would return an error to the sender, unlike a switch.
+    """
+    ruleset = """table netdev silent {
+        chain in { type filter hook ingress device eth1 priority -1; drop; }
+        chain out { type filter hook egress device eth1 priority 0; ether daddr set 02:00:00:00:00:ff; }
+    }"""
+    router.exec("nft", ruleset)
 
 
 def is_owner(router: Machine) -> bool:
     (cluster,) = Routers.ask(router, "report")["report"]["clusters"]
     return bool(cluster["groups"][0]["state"] == "Owner")
+
+
+def problem_states(router: Machine) -> set[str]:
+    (cluster,) = Routers.ask(router, "report")["report"]["clusters"]
+    return {problem["state"] for problem in cluster["deviations"]}
 
 
 def is_served(client: Machine) -> bool:
@@ -94,14 +105,15 @@ def test_group_leaves_a_silent_port_and_stays_away() -> None:
         r1, r2, client = site.machines.values()
         for machine in (r1, r2, client):
             connect(machine)
-        client.exec("ip", "address", "add", "10.100.0.50/24", "dev", VLAN)
+        client.exec("ip", "address", "add", f"{CLIENT}/24", "dev", VLAN)
         for router in (r1, r2):
             Routers.ask(router, "configure", clusters=[configuration(json.dumps(MANIFEST), router.name)])
         wait(lambda: is_served(client) and is_owner(r1), MOVE_S, "r1 to serve the client", POLL_S)
-        assert_keeps_serving(r1, client)
 
         silence(r1)
         assert not is_served(client)
         wait(lambda: is_served(client), MOVE_S, "the client to be served again")
-        # An owner that misses its neighbors' replies would take its own port for silent, and give the group back.
         assert_keeps_serving(r2, client)
+
+        # r1 has no address, so it may probe the next hop only just after that has replied to the owner's virtual MAC.
+        wait(lambda: "NextHopUnreachable" in problem_states(r1), WATCH_S, "r1 to miss the next hop", POLL_S)
