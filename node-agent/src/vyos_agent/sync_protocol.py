@@ -17,7 +17,7 @@ from vyos_api.agent.control_protocol import ConnectionCounts
 from vyos_api.states_and_reasons import FailoverEffect
 
 REPORT_S = 0.5
-"""The maximum time between two reports. If reports stop, the daemon assumes that the sync process hangs."""
+"""The time between two reports at rest. If reports stop, the daemon assumes that the sync process hangs."""
 LINE_MAX = 1 << 24
 MERGE_S = 30.0
 """How long a member that has lost a group may take to pass its entries to the owner (docs/protocol.md [SYNC-11])."""

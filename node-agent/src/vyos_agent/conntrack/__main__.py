@@ -48,6 +48,8 @@ HEAP_MAX = 160 << 20
 """The heap limit of this process. It prevents an OOM kill of the container, which would also kill the daemon."""
 REVIEW_S = 5.0
 """How often the node's settings are read again."""
+PING_JITTER_S = 0.02
+"""How long a due report waits for a PING or a PONG, which have the same interval."""
 FLUSH_S = 0.2
 """How long this process keeps sending the remaining entries after the daemon has exited."""
 
@@ -128,14 +130,15 @@ class Sync:
             self._receivers[key].start_again()
 
     async def _report(self) -> None:
-        """Do the periodic checks and write a report: after each change, and at least every REPORT_S."""
+        """Do the periodic checks and write a report: after each change, and otherwise about every REPORT_S."""
         context = self._context
         review_s = 0.0
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(REPORT_S):
+                async with asyncio.timeout(REPORT_S + PING_JITTER_S):
                     await context.changed.wait()
             context.changed.clear()
+            context.reported_s = time.monotonic()
 
             if time.monotonic() >= review_s or self._listener.problems:
                 review_s = time.monotonic() + REVIEW_S

@@ -20,7 +20,7 @@ from vyos_agent.conntrack.table import Table
 from vyos_agent.conntrack.tls import Credentials
 from vyos_agent.conntrack.topology import Topology
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
-from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupKey, GroupSyncConfig, SyncConfig
+from vyos_agent.sync_protocol import MERGE_S, REPORT_S, ClusterSyncConfig, GroupKey, GroupSyncConfig, SyncConfig
 
 MOVE_S = 1.0
 """For how long after a move hosts may still send to the previous owner."""
@@ -33,6 +33,8 @@ class Context:
         self.table = table
         self.changed = asyncio.Event()
         """Set when the daemon should get a report at once."""
+        self.reported_s = 0.0
+        """When the daemon last got a report."""
         self.rulesets = Rulesets(self.changed)
         self.settings = host.ConntrackSettings(self.rulesets.nat)
         self.clusters: dict[str, ClusterSyncConfig] = {}
@@ -103,6 +105,11 @@ class Context:
         self.awaiting_copy_s = {
             key: at_s for key, at_s in self.awaiting_copy_s.items() if key in self.groups and not self.owns(key)
         }
+
+    def report_while_awake(self) -> None:
+        """Send the next report now if it is nearly due. After each PING or PONG, this saves a wake-up of its own."""
+        if time.monotonic() >= self.reported_s + REPORT_S / 2:
+            self.changed.set()
 
     def review(self) -> None:
         """Read the node's settings and routes again."""

@@ -234,6 +234,7 @@ class Receiver:
                 self._ping_s = None
                 if not self._finishing:
                     self._asymmetry.check()
+                self._context.report_while_awake()
             elif kind == Kind.BEGIN and not self._finishing:
                 whole = True
                 self._begin_copy()

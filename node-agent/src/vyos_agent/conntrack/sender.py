@@ -224,6 +224,7 @@ class Sender:
                     entries = None if count is None else max(0, count)
                     problem = self._context.problems.get(standby.key, "")
                     self._send(standby, Kind.PONG, Pong(entries, self._context.settings.of(group), problem))
+                self._context.report_while_awake()
 
     def _await_copies(self, standbys: Iterable[_Standby]) -> None:
         for standby in standbys:

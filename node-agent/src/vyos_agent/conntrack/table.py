@@ -259,6 +259,8 @@ def _sample(sock: socket.socket) -> list[bytes]:
     for _ in range(2):  # an overflow is reported once, before the events
         with contextlib.suppress(OSError):
             events += itertools.islice(_queued(sock), EVENTS_MAX)
+            if not events:
+                break
     return events
 
 

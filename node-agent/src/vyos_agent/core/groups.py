@@ -51,6 +51,8 @@ class Decisions:
     send_soon: bool = False
     """A frame must be sent soon: to relay another member's claim, or because the guardian's task has changed."""
     report_changed: bool = False
+    profiles_changed: bool = False
+    """A peer's gateway profile has changed. That alone does not count as `report_changed`."""
 
 
 class Groups:
@@ -216,6 +218,7 @@ class Groups:
         """Make the decisions of one group, and add the results to `outcome`."""
         name = machine.group.name
         shown_before = (_shown(machine), self._of_peers(name))
+        profiles_before = self._profiles(name)
 
         # Gather the inputs.
         if machine.state in OWNING and name in self._snapshots:
@@ -252,6 +255,8 @@ class Groups:
         outcome.decided += decided
         if decided or (_shown(machine), self._of_peers(name)) != shown_before:
             outcome.report_changed = True
+        if self._profiles(name) != profiles_before:
+            outcome.profiles_changed = True
         if machine.take_acquired(snap):
             outcome.acquired.append(Acquired(name))
 
@@ -311,10 +316,13 @@ class Groups:
         """Return the peers' statements about a group whose change is a change of the report."""
         entries = {member: standing.entry for member, standing in self.standings(name).items()}
         return {
-            member: (entry.in_sync, entry.profile, entry.state is State.OWNER)
+            member: (entry.in_sync, bool(entry.profile), entry.state is State.OWNER)
             for member, entry in entries.items()
             if entry.in_sync or entry.profile or entry.state is State.OWNER
         }
+
+    def _profiles(self, name: str) -> list[bytes]:
+        return [standing.entry.profile for standing in self.standings(name).values() if standing.entry.profile]
 
     def summarize(self) -> None:
         """Recompute `summary`. Call it whenever a group changes outside of `decide`."""

@@ -97,6 +97,8 @@ class Node:
         """When `step` must be called again at the latest. This time is always later than the last step."""
         self.revision = 0
         """Increases when the report changes."""
+        self.profiles_revision = 0
+        """Increases instead for the peers' gateway profiles, which change twice for each test of a next hop."""
         self._report: NodeReport | None = None
         """The report since the last step, if it was asked for. Eight parts of the daemon ask after each change."""
         self._me = MemberId(wire_id(config.me))
@@ -394,6 +396,8 @@ class Node:
             self.revision += 1
             if self._stall_guard.awake:
                 self._ports.review_soon()  # their requests depend on who holds the addresses
+        if outcome.profiles_changed:
+            self.profiles_revision += 1
         if outcome.send_now:
             turn.has_news = True
         if outcome.send_soon:

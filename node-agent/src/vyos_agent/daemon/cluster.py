@@ -187,6 +187,7 @@ class Cluster:
         """The cached report; None if it must be built again."""
         self._revision = 0
         """The core's revision at the end of the last turn. A new revision invalidates the cached report."""
+        self._profiles_revision = 0
         self._next_error_log_ms = 0
         self._stopped = asyncio.Event()
 
@@ -471,10 +472,14 @@ class Cluster:
             self._heartbeats.forget()
             self._save_endpoints()
             self.turn(Configured(self._heartbeats.core))
+        profiles_changed = node.profiles_revision != self._profiles_revision
+        self._profiles_revision = node.profiles_revision
         if node.revision != self._revision:
             self._revision = node.revision
             self.problems_changed()
             self.notify(Change.REPORT)
+        elif profiles_changed:
+            self.notify(Change.PROFILES)
 
     def _prepare_guardian(self, frame: Send) -> None:
         """Update the release plan that the guardian carries out if this process dies."""

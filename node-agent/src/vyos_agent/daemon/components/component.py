@@ -60,6 +60,8 @@ class Change(enum.Enum):
 
     REPORT = enum.auto()
     """The core's report of groups and peers."""
+    PROFILES = enum.auto()
+    """Only the peers' gateway profiles in that report."""
     INTERFACES = enum.auto()
     NODE_ADDRESSES = enum.auto()
 

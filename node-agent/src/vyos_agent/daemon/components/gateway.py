@@ -52,7 +52,7 @@ class GatewayComponent(Component):
                 if gateway.uplinks and gateway.name in self._local_gateways:
                     self._local_gateways[gateway.name].inspect_soon()
                     self._member.problems_changed()  # the report lists the uplink addresses
-        elif notice is Change.REPORT and (self._local_gateways or self._reported.gateways):
+        elif notice in (Change.REPORT, Change.PROFILES) and (self._local_gateways or self._reported.gateways):
             report = self._member.node.report()
             for group in report.groups:
                 if group.name in self._local_gateways:
