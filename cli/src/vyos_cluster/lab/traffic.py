@@ -299,7 +299,7 @@ class _Client(_Peer):
         sock.connect_ex(self.address)
 
     def _end_check(self) -> tuple[int, list[float], list[float]]:
-        """Return the fields of `Survival`, and begin to measure the stalls anew."""
+        """Return the fields of `Survival`, and restart the measurement of the stalls."""
         lost_s = [at_s for descriptor, at_s in self._opened_s.items() if descriptor not in self._replied]
         stalls_s = [stall_s for descriptor, stall_s in self._stalls_s.items() if descriptor in self._replied]
         self._stalls_s = dict.fromkeys(self._stalls_s, 0.0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import itertools
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -43,7 +44,7 @@ def compare_with_first(interfaces: Sequence[tuple[str, Word]], report: Conversio
 def heartbeat_interfaces(groups: Sequence[VrrpGroup], report: ConversionReport) -> list[str]:
     """Return the interfaces that carried VRRP."""
     positions: dict[str, Place] = {}
-    for virtual in (virtual for group in groups for virtual in group.virtual_routers):
+    for virtual in itertools.chain.from_iterable(group.virtual_routers for group in groups):
         named = [(node, instance.interface) for node, instance in virtual.instances.items() if instance.interface]
         compare_with_first(named, report)
         if named:
@@ -110,7 +111,7 @@ def _unicast_addresses(groups: Sequence[VrrpGroup], interfaces: Sequence[str]) -
     members = {node for group in groups for node in group.order}
     taken = {str(network.ip) for group in groups for network in group.addresses}
     by_interface: dict[str, dict[str, str]] = {}
-    for virtual in (virtual for group in groups for virtual in group.virtual_routers):
+    for virtual in itertools.chain.from_iterable(group.virtual_routers for group in groups):
         interface = virtual.first.interface
         uses_unicast = any(instance.peers for instance in virtual.instances.values())
         if not uses_unicast or interface is None or interface.text not in interfaces:

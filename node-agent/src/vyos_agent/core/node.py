@@ -26,7 +26,7 @@ before the frame that reports it.
     0 ms     Woke(frames)  the owner's last frame arrives
     3000 ms  Woke()        the owner is dead, and this member claims       Decided, Persist, Send
     3000 ms  Sent          the claim is out, so addresses may be added     Hold
-    3002 ms  Held          the kernel has them, so clients may be told     Acquired, Announce
+    3002 ms  Held          the kernel has them, so they can be announced   Acquired, Announce
 
 **Terms.** The *lease* is the time for which a sent frame lets this node hold addresses. *Quiet* addresses have a long
 lifetime and are rarely renewed ([LEASE-11]), so they must be removed instead of left to expire. The *guardian* is a

@@ -4,7 +4,7 @@ In a partition, each side takes the other for dead, and both would own the group
 its addresses only while more than half of the voters support its claim. The voters are the members and, to break a
 tie, possibly the *witness*: a Lease in the Kubernetes API. Its vote is called the *grant*.
 
-An isolated or frozen owner cannot be told that it has lost. So each vote expires, and it expires for the owner before
+An isolated or frozen owner cannot learn that it has lost. So each vote expires, and it expires for the owner before
 it does for the voter. A vote is an ordinary frame that names the claim, and acknowledges a frame of the owner. Both
 sides count from that acknowledged frame, each on its own clock. With three members and a dead interval of 20 s:
 

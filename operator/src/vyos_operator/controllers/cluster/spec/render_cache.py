@@ -79,9 +79,11 @@ class Rendering:
         if cluster is None:
             return ()
         nodes = (*self.members, *departing)
-        uses_addresses = cluster.spec.unicast or local_services
+        used_addresses = []
+        if cluster.spec.unicast or local_services:
+            used_addresses = [tuple(addresses.get(node, ())) for node in nodes]
         key = (
-            tuple(tuple(addresses.get(node, ())) for node in nodes) if uses_addresses else (),
+            tuple(used_addresses),
             frozenset(member for member in self.members if member in cordoned),
             tuple(departing),
             local_services,
