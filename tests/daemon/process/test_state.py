@@ -103,6 +103,15 @@ def test_damaged_file_is_reported_and_ignored(
     assert "AAECAwQF" not in caplog.text, "the log must not contain a key"
 
 
+def test_foreign_marker_file_does_not_prevent_the_start(tmp_path: Path) -> None:
+    (tmp_path / "backup.adopted").touch()
+    (tmp_path / f"{ID.hex()}.adopted").touch()
+    state = StateStore(tmp_path)
+    state.start()
+    state.stop()
+    assert state.is_manifest_retired(ID)
+
+
 def test_valid_file_with_unexpected_content(
     state: StateStore, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
