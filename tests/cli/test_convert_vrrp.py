@@ -227,6 +227,7 @@ VYOS_OPTIONS = [
         "group A health-check ping 10.0.0.9\nset high-availability vrrp group A health-check interval 5",
         {"monitors": ["10.0.0.9"], "monitorDeadInterval": "15s"},
     ),
+    ("group A health-check timeout 5", "timeout: "),
     ("sync-group S member B", "note: B "),
     ("snmp", "snmp: "),
 ]

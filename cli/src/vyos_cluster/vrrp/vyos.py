@@ -222,7 +222,7 @@ class _Reader(Reader):
                     tracking.checks.append(VrrpCheck.of_link(interface))
                 if len(words) > 3:  # an option of the interface, such as its weight
                     self.not_converted(words[3])
-            case ["health-check", option, *_]:
+            case ["health-check", "failure-count" | "interval" | "ping" | "script" as option, *_]:
                 if self.value(words[1:]):
                     health = self.health.setdefault(name.at, _Health(name.text, tracking))
                     health.options[option] = words[1:]
