@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import functools
@@ -16,8 +17,10 @@ from daemon.support.fakes import ETH0
 from testbed import netns
 from testbed.lan.waiting import until
 from testbed.netns import ip, run
+from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
 from vyos_agent.daemon.lan.announcer import Announcer, advertisement, frames
+from vyos_agent.daemon.lan.port_budget import PACKETS_MAX, PortBudget, Waiting
 from vyos_api.agent.node_config import Address
 
 MAC = bytes.fromhex("020000000001")
@@ -127,3 +130,33 @@ async def test_interfaces_of_one_port_share_a_budget_for_which_a_move_does_not_w
     assert list(repeated_s) == [elsewhere, *on_trunk]
     assert repeated_s[on_trunk[0]] >= moved_s + 1
     assert repeated_s[on_trunk[5]] >= repeated_s[on_trunk[0]] + 1, "five announcements are ten packets"
+
+
+async def delay_after_burst_s(budget: PortBudget, *, burst_on: str, packet_on: str) -> float:
+    """Use up the budget of one interface, and return how long a packet of another one must wait."""
+    began_s = time.monotonic()
+    for _ in range(PACKETS_MAX):
+        budget.record(socket.if_nametoindex(burst_on))
+    sent = asyncio.Event()
+    budget.enqueue(sent, Waiting(socket.if_nametoindex(packet_on), packets=1, send=sent.set))
+    await sent.wait()
+    return time.monotonic() - began_s
+
+
+@pytest.mark.netns
+@pytest.mark.rule("ARP-9")
+@pytest.mark.usefixtures("own_netns")
+async def test_budget_follows_a_bridge_that_gets_its_port_later() -> None:
+    netns.ip("link", "add", "br0", "up", "type", "bridge")
+    budget = PortBudget()
+    links = Links(on_links=lambda links: None, on_address=lambda index, port: None, on_topology=budget.forget_ports)
+    links.start()
+    async with contextlib.AsyncExitStack() as cleanup:
+        cleanup.push_async_callback(links.close)
+        cleanup.callback(budget.close)
+        await links.want({"br0", "eth0"})
+        assert await delay_after_burst_s(budget, burst_on="br0", packet_on="br0") >= 1
+
+        netns.ip("link", "set", "eth0", "master", "br0")
+        await until(lambda: links.get("br0").mac == links.get("eth0").mac)
+        assert await delay_after_burst_s(budget, burst_on="eth0", packet_on="br0") >= 1

@@ -330,6 +330,7 @@ class LinkMonitor:
         on_address: Callable[[int | None, int], None],
         on_routing: Callable[[], None],
         on_subnet_route: Callable[[int], None],
+        on_topology: Callable[[], None],
         is_routed: Callable[[int], bool],
     ) -> None:
         self._loop, self._kernel = process.loop, process.host.kernel

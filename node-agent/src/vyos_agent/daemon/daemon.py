@@ -119,6 +119,7 @@ class Daemon:
             on_address=self._address_moved,
             on_routing=self._worker.check_objects,
             on_subnet_route=self._worker.check,
+            on_topology=lambda: self._shared.announcer.budget.forget_ports(),
             is_routed=lambda index: self._shared.addresses.is_routed(index),
         )
         services = services or HostServices()

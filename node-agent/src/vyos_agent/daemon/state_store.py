@@ -99,7 +99,8 @@ class StateStore:
         # The files' contents by cluster ID, so that the event loop need not read the disk:
         self._addresses: dict[bytes, AddressRecord] = {}
         self._sole: dict[bytes, SoleOwnership] = {}
-        self._retired: set[bytes] = set()
+        self._retired: set[str] = set()
+        """These IDs are in hex, as in the names of the files."""
         self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
         self._groups: dict[bytes, AppliedGroups] = {}
@@ -115,7 +116,7 @@ class StateStore:
             }
             self._groups = self._read_all(GROUPS, AppliedGroups)
             self._sole = self._read_all(SOLE, SoleOwnership)
-            self._retired = {bytes.fromhex(path.stem) for path in self._files(RETIRED)}
+            self._retired = {path.stem for path in self._files(RETIRED)}
             self._thread.start()
 
     def stop(self) -> None:
@@ -147,7 +148,7 @@ class StateStore:
 
     def is_manifest_retired(self, cluster_id: bytes) -> bool:
         """Return whether Kubernetes has ever configured a cluster that a manifest on this node also describes."""
-        return cluster_id in self._retired
+        return cluster_id.hex() in self._retired
 
     def clusters(self) -> list[Saved]:
         """Return all valid configurations, and log the invalid ones."""
@@ -266,7 +267,7 @@ class StateStore:
 
     def retire_manifest(self, cluster_id: bytes) -> None:
         """Record that the manifest of a cluster is out of date, so that it does not revive a deleted cluster."""
-        self._retired.add(cluster_id)
+        self._retired.add(cluster_id.hex())
         self._write(self._path(cluster_id, RETIRED), _Pod())  # only the file's existence matters
 
     def forget(self, cluster_id: bytes) -> None:

@@ -28,8 +28,6 @@ WINDOW_MS = 1_050
 """A second, and a margin for the jitter between this node and the switch."""
 AHEAD_MAX = 4
 """How many ordinary entries stay ahead of an urgent one. The refresh of 100 LANs alone fills the queue for 30 s."""
-PORTS_MS = 300_000
-"""How long the ports below an interface are remembered. A standby would otherwise read all its LANs every 20 s."""
 POLL_S = 0.1
 """The shortest time between two passes over the queue."""
 
@@ -60,8 +58,8 @@ class PortBudget:
         self._reserved_until_ms: dict[int, int] = {}
         self._enqueued = asyncio.Event()
         self._ports: dict[int, set[Device]] = {}
-        """The physical ports below each interface, by its index."""
-        self._ports_until_ms = 0
+        """The physical ports below each interface, by its index. A standby asks on all its LANs every 20 s."""
+        self._ports_are_stale = False
 
     def record(self, index: int) -> None:
         """Count a packet that an interface has sent, whether or not it has waited."""
@@ -86,6 +84,10 @@ class PortBudget:
         if self._task is None or self._task.done():
             self._task = asyncio.get_running_loop().create_task(self._drain(), name="announcements")
 
+    def forget_ports(self) -> None:
+        """Read the ports below the interfaces again before the next pass: a bond may have got a port, for example."""
+        self._ports_are_stale = True
+
     def close(self) -> None:
         """Drop what is waiting."""
         if self._task is not None:
@@ -98,9 +100,6 @@ class PortBudget:
 
     async def _drain(self) -> None:
         """Send what is queued, until the queue is empty."""
-        if now() >= self._ports_until_ms:
-            self._ports = {}
-            self._ports_until_ms = now() + PORTS_MS
         while self._queue:
             self._forget_old()
             packets = len(self._sent) + sum(waiting.packets for waiting in self._queue.values())
@@ -109,17 +108,25 @@ class PortBudget:
                 self._queue.pop(first).send()
                 continue
 
-            indexes = {waiting.index for waiting in self._queue.values()}
-            indexes.update(packet.link_index for packet in self._sent)
-            indexes.update(self._reserved_until_ms)
-            if unknown := indexes - self._ports.keys():
-                self._ports |= await asyncio.to_thread(_read_ports, unknown)
-                continue  # the queue may have changed meanwhile
-
+            await self._update_ports()
             self._enqueued.clear()
             self._send_what_fits()
             if self._queue:
                 await self._await_change()
+
+    async def _update_ports(self) -> None:
+        """Fill `_ports`. A link event during this call counts for the next, or a flapping link would stall it."""
+        if self._ports_are_stale:
+            self._ports_are_stale = False
+            self._ports = {}
+        while unknown := self._indexes_in_use() - self._ports.keys():  # the queue may grow while the thread reads
+            self._ports |= await asyncio.to_thread(_read_ports, unknown)
+
+    def _indexes_in_use(self) -> set[int]:
+        indexes = {waiting.index for waiting in self._queue.values()}
+        indexes.update(packet.link_index for packet in self._sent)
+        indexes.update(self._reserved_until_ms)
+        return indexes
 
     def _send_what_fits(self) -> None:
         ports = self._ports
@@ -130,7 +137,7 @@ class PortBudget:
 
         full: set[Device] = set()
         for key, waiting in list(self._queue.items()):
-            if full and ports[waiting.index] <= full:  # on a trunk, this is nearly the whole queue
+            if ports[waiting.index] <= full:  # on a trunk, this is nearly the whole queue
                 continue
             # Packets that must wait count as well, so that later ones cannot overtake them.
             for port in ports[waiting.index]:
@@ -151,11 +158,12 @@ class PortBudget:
 
 
 def _read_ports(indexes: set[int]) -> dict[int, set[Device]]:
-    """Return the physical ports below each interface. Waits for the RTNL lock."""
+    """Return the ports below each interface. One without ports counts as its own. Waits for the RTNL lock."""
     ports = {}
     for index in indexes:
         try:
-            ports[index] = lower_devices(index)
+            devices = lower_devices(index)
         except OSError:  # the interface, or one below it, has just been removed
-            ports[index] = {(None, index)}
+            devices = set()
+        ports[index] = devices or {(None, index)}
     return ports

@@ -72,6 +72,7 @@ class Links:
         on_address: Callable[[int | None, int], None],
         on_routing: Callable[[], None] = lambda: None,
         on_subnet_route: Callable[[int], None] = lambda index: None,
+        on_topology: Callable[[], None] = lambda: None,
         is_routed: Callable[[int], bool] = lambda index: True,
     ) -> None:
         """Create the table. `on_links(links)` is called with the links that have changed together, by name.
@@ -84,6 +85,8 @@ class Links:
 
         `on_subnet_route(index)` is called when the route to a subnet of interface `index` was removed.
 
+        `on_topology()` is called when the ports below an interface, such as those of a bond, may have changed.
+
         `is_routed(index)` returns whether a route of ours could use an interface that no configuration names.
         """
         self._on_links = on_links
@@ -91,6 +94,7 @@ class Links:
         self._on_address = on_address
         self._on_routing = on_routing
         self._on_subnet_route = on_subnet_route
+        self._on_topology = on_topology
         self._table: dict[str, Link | None] = {}
         self._names: dict[int, list[str]] = {}
         """The keys of `_table`, by interface index."""
@@ -211,6 +215,7 @@ class Links:
 
     def _check_everything(self) -> None:
         """React as if any event had been missed."""
+        self._on_topology()
         self._on_routing()
         self._on_address(None, 0)
         self._refresh_soon(self._wanted)
@@ -252,6 +257,7 @@ class Links:
             self._refresh_soon(stale)
         may_be_of_pod = any(kind in message.data for kind in _POD_KINDS)
         if stale or self._is_routed(index) or not may_be_of_pod:
+            self._on_topology()
             self._on_routing()
 
     def _refresh_soon(self, names: Iterable[str]) -> None:
