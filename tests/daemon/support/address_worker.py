@@ -34,7 +34,7 @@ class Desk:
         self.worker = AddressWorker(
             asyncio.get_running_loop(),
             on_crash=self.crashes.append,
-            make=make,  # type: ignore[arg-type]
+            make=make,  # type: ignore[arg-type]  # a fake kernel is no subclass of Kernel
             clock=self.clock,
         )
         self.slot = self.open("edge", SHARED, OTHER, V6)
