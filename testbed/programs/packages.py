@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from testbed import requirements
+from testbed import paths, requirements
 from testbed.shell import Unavailable, run, step
 
 # What `make demo` installs. package: purpose
@@ -88,7 +88,8 @@ def install(wanted: Iterable[str] = tuple(PACKAGES)) -> None:
     env = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
     for package in SERVICES.keys() & set(packages):
         _mask(UNITS / SERVICES[package])
-    with step(f"apt-get install {' '.join(packages)}"):
+    # apt-get fails while another one runs, as that of a parallel test may.
+    with paths.locked("apt"), step(f"apt-get install {' '.join(packages)}"):
         run("apt-get", "-q", "update", env=env)
         run("apt-get", "-qy", "install", "--no-install-recommends", *packages, env=env)
 

@@ -20,6 +20,7 @@ import pytest
 from documents import reading
 from documents.reading import Fence
 from documents.running import BIN, marked, playground, run
+from testbed import paths
 from vyos_cluster.lab.namespaces import Lab
 
 pytestmark = pytest.mark.netns
@@ -94,7 +95,15 @@ def terminal(block: Fence, folder: Path, log: Path, timeout_s: float = TIMEOUT_S
         opened.close()
 
 
-@pytest.mark.timeout(180)
+@pytest.fixture
+def only_lab() -> Iterator[None]:
+    """Wait for the tests of other pages in parallel workers: their labs have the same name."""
+    with paths.locked(NAME):
+        yield
+
+
+@pytest.mark.usefixtures("only_lab")
+@pytest.mark.timeout(180, func_only=True)
 @pytest.mark.parametrize(
     "page", [pytest.param(page, marks=() if page == "docs/start.md" else pytest.mark.e2e_long) for page in PAGES]
 )
