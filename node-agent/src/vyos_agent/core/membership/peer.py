@@ -145,13 +145,21 @@ class Peer:
         """Whether the peer is heard on this link. Frames from before it last became a candidate do not count."""
         return link in self.heard_on and self.links[link].sequence >= self.fit_since
 
-    def missed_on(self, link: int, until: int) -> int:
-        """Return one bit for each frame up to the sequence `until` that a link has lost, the lowest for the newest."""
+    def missed_on(self, link: int, until: int, now: int) -> int:
+        """Return one bit for each frame up to the sequence `until` that a link has lost, the lowest for the newest.
+
+        Of frames lost in a row, one counts for each keepalive interval that has begun. Members send many more while
+        one is late ([LIFE-11]): at 500ms/3s, one outage of 1.5 s loses about 20, which would look like a bad cable.
+        """
         if link not in self.heard_on or self.changes_path:  # the frames may never have been sent on this link
             return 0
         gap = max(0, until - self.links[link].sequence)
         if gap >= wire.LEAVE_AHEAD:  # a leave frame of the guardian skips this many numbers
             return 0
+        silence_ms = max(0, now - self.links[link].at_ms)
+        intervals = silence_ms // self.keepalive_ms + 1
+        gap = min(gap, intervals * self.parts)
+
         lost_before = self.missed.get(link, 0) << gap
         lost_since = (1 << gap) - 1
         return (lost_before | lost_since) % (1 << LOSS_WINDOW)

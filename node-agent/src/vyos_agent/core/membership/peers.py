@@ -336,7 +336,7 @@ class Peers:
         if frame.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
             if link in peer.links and peer.links[link].sequence < peer.fit_since:
                 self.changed = True  # `Peer.is_heard_on` may become true
-            peer.missed[link] = peer.missed_on(link, frame.sequence - 1) << 1  # a 0 for this frame
+            peer.missed[link] = peer.missed_on(link, frame.sequence - 1, at_ms) << 1  # a 0 for this frame
             peer.links[link] = FrameStamp(frame.sequence, at_ms)
             if link not in peer.heard_on:
                 peer.heard_on |= {link}

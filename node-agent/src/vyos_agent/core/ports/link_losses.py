@@ -100,7 +100,7 @@ class LinkLosses:
                 is_edited = bool(config.former) or peer.changes_path
                 overdue = not is_edited and now >= max(peer.since_ms, self._up_ms[name]) + peer.dead_ms
                 silent = number not in peer.heard_on and ((expected and overdue) or link.is_silent)
-                missed = peer.missed_on(number, peer.newest - peer.parts)  # the newest frame may be on its way
+                missed = peer.missed_on(number, peer.newest - peer.parts, now)  # the newest frame may be on its way
                 link.update(missed, now, peer.keepalive_ms, silent=silent)
                 if now < max(link.doubt_until_ms, link.recovery_until_ms):
                     self._doubted[name, peer.id] = link
