@@ -135,6 +135,7 @@ class Checks:
         self._host = host
         self._answer: Callable[[Results, Mapping[str, Mapping[str, str]]], None] | None = None
         self._names: dict[str, list[str]] = {}
+        self.run_ms = CHECK_RUN_MS
         self.about_to_fail: tuple[str, ...] = ()
         """The groups with a check whose runs fail, but not yet `fall` times."""
 
@@ -174,7 +175,7 @@ class _OpenChecks:
 
     def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
         if group not in self._checks.about_to_fail:
-            asyncio.get_running_loop().call_later(CHECK_RUN_MS / 1000, on_passed)
+            asyncio.get_running_loop().call_later(self._checks.run_ms / 1000, on_passed)
 
     def close(self) -> None:
         pass

@@ -80,6 +80,21 @@ def test_move_does_not_wait_for_the_interval_of_a_rare_check() -> None:
 
 
 @pytest.mark.rule("CHECK-10")
+@pytest.mark.parametrize(("failing_on_b", "successor"), [((), "b"), (("g",), "c")])
+def test_first_secondary_whose_check_passes_takes_over_even_if_it_is_slower(
+    failing_on_b: tuple[str, ...], successor: str
+) -> None:
+    world = cluster("abc", checks=[check(interval_ms=20 * D, timeout_ms=D)])
+    agent = world.hosts["b"].agent
+    assert agent is not None
+    agent.checks.run_ms = D - K
+    agent.checks.about_to_fail = failing_on_b
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(2 * D)
+    assert world.holders() == {successor}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-10")
 def test_first_to_recover_from_a_common_failure_does_not_get_the_group() -> None:
     world = cluster("ab", checks=[check(interval_ms=20 * D)])
     since = world.now

@@ -215,10 +215,9 @@ class MovePolicy:
         """Return a move to the best member that has been strictly better for long enough."""
         for candidate in ready:
             in_sync = candidate.in_sync or group.connection_sync is None
-            has_rechecked = self.recheck.is_confirmed(
-                candidate.member, self._healthier.since_ms(candidate.member), snap
-            )
-            advantage = _advantage(candidate, group, snap, has_rechecked=has_rechecked)
+            better_since_ms = self._healthier.since_ms(candidate.member)
+            has_rechecked = self.recheck.is_confirmed(candidate.member, better_since_ms, snap)
+            advantage = _advantage(candidate, group, snap, has_rechecked=has_rechecked, is_best=candidate is ready[0])
             # A switch may still block the port of a member that is not heard on the LANs ([MOVE-13]).
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
             waits = [(advantage.reason, self._healthier, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
@@ -265,7 +264,9 @@ class _Advantage(NamedTuple):
     """Whether the move is worth the connections that the other member lacks."""
 
 
-def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_rechecked: bool) -> _Advantage:
+def _advantage(
+    candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_rechecked: bool, is_best: bool
+) -> _Advantage:
     """Return the reason for a move to a healthier member, by the criterion in which it is ahead of this owner."""
     mine = snap.mine
     peer = snap.view.standings[candidate.member].peer
@@ -275,7 +276,13 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_r
         case Criterion.DAMAGE | Criterion.MINOR_DAMAGE if snap.damaged or snap.down:
             return _Advantage(Reason.PORT_FAILED, soon_ms)
         case Criterion.CHECKS if snap.check_lag_ms is not None:
-            return _Advantage(Reason.CHECK_FAILED, 0 if has_rechecked else frames_ms + snap.check_lag_ms)
+            if not has_rechecked:
+                return _Advantage(Reason.CHECK_FAILED, frames_ms + snap.check_lag_ms)
+            if is_best:
+                return _Advantage(Reason.CHECK_FAILED, 0)
+            # A better standby may still be running its check. The configured order decides, and not who is faster.
+            timeouts_ms = (check.timeout_ms for check in group.checks if check.name in snap.failed_checks)
+            return _Advantage(Reason.CHECK_FAILED, frames_ms + max(timeouts_ms, default=0))
         case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:
             return _Advantage(Reason.CHECK_FAILED, soon_ms)
         case Criterion.MONITORS:
