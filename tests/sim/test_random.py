@@ -243,6 +243,14 @@ def test_failover_ready_counts_the_votes_of_three_members(fault: str, verdict: s
     assert (outcome.broken, outcome.facts[verdict]) == (None, 1)
 
 
+def test_address_that_a_guardian_keeps_can_move_to_another_group() -> None:
+    """e has just restarted, so g3 has no candidate when d freezes (docs/protocol.md [GUARD-4])."""
+    faults = (
+        "+9073 sigterm e 9181\n+10331 overflow d 22253\nquiet none\n+0 move-address g3 g4\nquiet none\nquiet placed"
+    )
+    assert episode.play(*episode.read(f"scenario 792369338/6/any\n{faults}")).broken is None
+
+
 def test_standby_that_fails_a_required_check_is_not_ready() -> None:
     transcript = "scenario 705046435/0/ready/quorum/any\n+1000 check-fails b g0 1981\nquiet owner-dies"
     outcome = episode.play(*episode.read(transcript))

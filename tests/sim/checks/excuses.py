@@ -44,12 +44,12 @@ def for_holders(world: World, address: Address, x: Host, y: Host, since: int) ->
         _relocated(world, address, x, y, since, limits),
         *(_late_write(world, h, since, limits) for h in (x, y)),
     ]
-    excuses += [_quiet(world, host, other, names, limits) for host, other in ((x, y), (y, x))]
+    excuses += [_quiet(world, address, host, other, names, limits) for host, other in ((x, y), (y, x))]
     if world.voting:
         excuses += [_counts_old_votes(host, limits) for host in (x, y)]
         return _longest(excuses, since)
     after_ms = limits.contact_ms + bounds.REMOVE_MS
-    excuses += [_down(world, host, other, names, since, limits) for host, other in ((x, y), (y, x))]
+    excuses += [_down(world, address, host, other, names, since, limits) for host, other in ((x, y), (y, x))]
     if x.runs and y.runs:
         excuses += [_apart(world, x, y, after_ms), *(_back(world, host, since, after_ms) for host in (x, y))]
         excuses += [_simultaneous(world, name, x, y, limits) for name in names]
@@ -204,7 +204,9 @@ def _counts_old_votes(host: Host, limits: Bounds) -> Excuse | None:
     return Excuse(host.resumed_ms + limits.dead_ms + limits.drift(limits.dead_ms), "machine was paused")
 
 
-def _down(world: World, host: Host, other: Host, names: set[str], since: int, limits: Bounds) -> Excuse | None:
+def _down(
+    world: World, address: Address, host: Host, other: Host, names: set[str], since: int, limits: Bounds
+) -> Excuse | None:
     """The addresses of a killed or frozen daemon expire, and usually before another member takes over ([LEASE-7])."""
     down = world.history.downs.get(host.name)
     if down is None:
@@ -216,7 +218,7 @@ def _down(world: World, host: Host, other: Host, names: set[str], since: int, li
     fast = any(d.reason is Reason.FAST_TAKEOVER for at_ms, d in other.decisions if down.at_ms <= at_ms <= since)
     if fast and world.network.echo_lost_ms >= down.at_ms - other.config.fast_takeover_ms:
         return Excuse(until, "daemon is down and kernel is silent")  # docs/tuning.md#choosing-a-fence
-    if not names.isdisjoint(down.guarded) and host.resumed_ms < down.at_ms:
+    if down.guards(address, names) and host.resumed_ms < down.at_ms:
         return None  # the guardian removes the addresses before any member can take over ([GUARD-1], [GUARD-5])
     if any(down.states.get(name) in (State.ASKING, State.GIVING, State.YIELDING) for name in names):
         return Excuse(until, "down while releasing")
@@ -230,10 +232,10 @@ def _down(world: World, host: Host, other: Host, names: set[str], since: int, li
     return Excuse(min(until, since + down.netlink_ms + limits.drift(limits.dead_ms)), "slow kernel or clock")
 
 
-def _quiet(world: World, host: Host, other: Host, names: set[str], limits: Bounds) -> Excuse | None:
+def _quiet(world: World, address: Address, host: Host, other: Host, names: set[str], limits: Bounds) -> Excuse | None:
     """Quiet addresses that no guardian removes stay until the daemon runs again, or their fence closes ([LEASE-11])."""
     down = world.history.downs.get(host.name)
-    if down is None or not down.quiet or (not names.isdisjoint(down.guarded) and host.resumed_ms < down.at_ms):
+    if down is None or not down.quiet or (down.guards(address, names) and host.resumed_ms < down.at_ms):
         return None
     lost = down.frames - world.network.pairs[host.name, other.name].delivered
     if down.fence_ms + lost * down.keepalive_ms + limits.drift(down.dead_ms) < down.dead_ms:

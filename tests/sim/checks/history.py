@@ -66,6 +66,18 @@ class Down:
     """For how long its fence lets packets pass; NEVER: it has none."""
     guarded: frozenset[str]
     """The groups that its guardian must release, because the guardian lives and a candidate was heard."""
+    group_of: dict[Address, str]
+    """The group of each address in its configuration at that time."""
+
+    def guards(self, address: Address, names: set[str]) -> bool:
+        """Return whether the guardian must remove an address, which some configuration has in each of these groups.
+
+        It knows nothing of later edits: what it keeps for lack of a candidate stays, whatever its group is now.
+        """
+        group = self.group_of.get(address)
+        if group is not None and self.states.get(group) is State.OWNER:
+            return group in self.guarded
+        return not names.isdisjoint(self.guarded)
 
 
 class History:
@@ -150,6 +162,7 @@ class History:
             quiet=self._world.now < self._quiet_until_ms.get(host.name, 0),
             fence_ms=tables.fence_life_ms if fenced and host.config.fence is Fence.NFTABLES else NEVER,
             guarded=frozenset(g.name for g in host.node.config.groups if self._is_guarded(host, g, limits)),
+            group_of={address: group.name for group in host.node.config.groups for address in group.addresses},
         )
 
     def _is_guarded(self, host: Host, group: Group, limits: bounds.Bounds) -> bool:
