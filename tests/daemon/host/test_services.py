@@ -280,6 +280,20 @@ async def test_state_is_reported_again_for_a_group_that_is_removed_and_added_aga
 
 
 @pytest.mark.rule("SERVICE-2")
+@pytest.mark.parametrize(("wanted", "state"), [((), Serving.STOPPED), (("a.service",), Serving.RUNNING)])
+async def test_state_is_reported_again_for_a_group_that_a_request_has_omitted(
+    desk: Desk, wanted: tuple[str, ...], state: Serving
+) -> None:
+    """In the simulator's scenario 306710094/6/pings/gateway/fast, the owner waited for this report forever."""
+    desk.serve(*wanted)
+    await desk.until(state)
+    desk.slot.serve({})
+    desk.reports.clear()
+    desk.serve(*wanted)
+    await desk.until(state)
+
+
+@pytest.mark.rule("SERVICE-2")
 async def test_services_of_a_group_without_this_member_are_reported_as_stopped(desk: Desk) -> None:
     desk.serve(group="of-other-members")
     await desk.until(Serving.STOPPED)

@@ -85,6 +85,12 @@ class ClusterServices:
 
     def serve(self, running: Mapping[str, tuple[str, ...]]) -> None:
         """Run exactly these units of each group. The core gets a report for every group."""
+        # The core keeps no state for a group that its request omits. So it needs a report when the group returns, even
+        # if nothing has changed. Otherwise it could never tell the owner that the services have stopped here.
+        for name, group in self._groups.items():
+            if name in running and name not in self._running:
+                group.report_again()
+
         self._running = running
         for name, wanted in running.items():
             self._serve(name, wanted)

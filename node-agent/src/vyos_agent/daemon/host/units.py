@@ -190,6 +190,12 @@ class UnitGroup:
         if self._wanted is not None:
             self.serve(self._wanted, units, life_ms)
 
+    def report_again(self) -> None:
+        """Begin a pass that reports the state, even if that has not changed."""
+        self._reported = None
+        self._changed.set()
+        self.check_soon()
+
     def manages(self, unit: str) -> bool:
         """Return whether this group may still start or stop a unit."""
         return unit in self._units
