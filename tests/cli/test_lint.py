@@ -405,15 +405,18 @@ def shipped() -> list[tuple[str, str]]:
     return texts
 
 
-@pytest.mark.parametrize("text", [pytest.param(text, id=name) for name, text in shipped()])
-def test_published_manifests_have_no_findings(text: str) -> None:
+@pytest.mark.parametrize(("name", "text"), [pytest.param(name, text, id=name) for name, text in shipped()])
+def test_published_manifests_have_no_findings(name: str, text: str) -> None:
     """Published manifests cause no advice, with some exceptions.
 
-    Most have one interface, like VyOS's own examples. The seed has the secret of the VyOS manual.
+    Most have one interface, like VyOS's own examples. The seed has the secret of the VyOS manual. The benchmarks show
+    what was measured, and warn against deploying it.
     """
     allowed = [AdviceRule.ONE_INTERFACE, AdviceRule.SINGLE_MONITOR]
     if text == (ROOT / "examples/seed.yaml").read_text():
         allowed.append(AdviceRule.WEAK_SECRET)
+    if name == "benchmarks.md":
+        allowed += [AdviceRule.WEAK_SECRET, AdviceRule.OPEN_SECRET, AdviceRule.NO_FORWARDING_CHECK]
     done = run(text, "--strict", *(o for rule in allowed for o in ("--allow", rule)))
     assert (done.exit_code, done.stdout) == (0, "0 errors, 0 advice\n")
 
