@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import re
 import socket
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -27,6 +29,11 @@ PATIENT_MANIFEST = re.sub("initDeadInterval: .*", "initDeadInterval: 30s", MANIF
 """The first daemon waits for the second one."""
 VERDICT_S = 45
 """Longer than a standby takes to report an owner that does not reply."""
+
+
+class Connection(NamedTuple):
+    client: socket.socket
+    server: socket.socket
 
 
 class Provider:
@@ -92,26 +99,41 @@ def test_owner_calls_the_provider_once_more_after_a_split_brain(routers: Lan, tm
     assert provider.calls()[2:] == [f"{owner} 1"]
 
 
-def test_move_closes_only_the_connections_on_the_shared_address(routers: Lan) -> None:
+def test_move_closes_only_the_connections_whose_clients_reuse_their_port(routers: Lan) -> None:
     run(routers)
+    owner = routers["r1"].place
     with contextlib.ExitStack() as sockets:
-        listener = netns.within(
-            routers["r1"].place, lambda: socket.create_server(("::", 2049), family=socket.AF_INET6, dualstack_ipv6=True)
-        )
-        sockets.enter_context(listener)
 
-        def connect(ip: str) -> socket.socket:
-            sockets.enter_context(netns.within(routers.place, lambda: socket.create_connection((ip, 2049), 10)))
-            return sockets.enter_context(listener.accept()[0])
+        def listen(place: str, port: int) -> socket.socket:
+            create = functools.partial(socket.create_server, ("::", port), family=socket.AF_INET6, dualstack_ipv6=True)
+            return sockets.enter_context(netns.within(place, create))
 
-        on_shared = connect(SHARED)
-        on_own = connect("192.168.0.11")
+        def connect(listener: socket.socket, ip: str, source: tuple[str, int] = ("", 0)) -> Connection:
+            port = listener.getsockname()[1]
+            place = owner if source[0] == SHARED else routers.place
+            client = netns.within(place, lambda: socket.create_connection((ip, port), 10, source))
+            server, _ = listener.accept()
+            server.settimeout(10)
+            return Connection(sockets.enter_context(client), sockets.enter_context(server))
+
+        nfs = listen(owner, 2049)
+        other = listen(owner, 5060)
+        reusing = [connect(nfs, SHARED), connect(other, SHARED, ("", 700)), connect(other, SHARED, ("", 5060))]
+        idle = connect(other, SHARED)
+        on_own_address = connect(nfs, "192.168.0.11")
+        client_ip, _ = idle.client.getsockname()
+        outgoing = connect(listen(routers.place, 443), client_ip, (SHARED, 0))
+
         routers["r1"].ask("force", to="Standby", group="cluster")
-        on_shared.settimeout(10)
-        with pytest.raises(ConnectionAbortedError):
-            on_shared.recv(1)
-        on_own.sendall(b"still open")
-        connect("192.168.0.11")
+        for connection in reusing:
+            with pytest.raises(ConnectionAbortedError):
+                connection.server.recv(1)
+
+        routers["r2"].end()
+        routers.held_by("r1")
+        for connection in (idle, on_own_address, outgoing):
+            connection.client.sendall(b"x")
+            assert connection.server.recv(1) == b"x"
 
 
 @long

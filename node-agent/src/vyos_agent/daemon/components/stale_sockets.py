@@ -1,9 +1,10 @@
-"""Close this host's TCP connections on a shared address once another member serves it.
+"""Close the connections of NFS and similar clients on a shared address once another member serves it.
 
 The new owner resets the clients, but the sockets here stay established. An NFS client reconnects from the same port.
 If the group then returns, its segments meet the old socket with other sequence numbers, and it hangs for minutes.
 
-Nothing is closed while no other owner is heard, because the connections go on if this member adds the address again.
+All other sockets stay open, because an idle connection goes on if this member adds the address again. For the same
+reason, nothing is closed while no other owner is heard.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ class StaleSocketComponent(Component):
         log = ClusterLogger(logger, self._member.desired.config.cluster)
         try:
             if count := await self._close_sockets([ipaddress.ip_address(ip) for ip in ips]):
-                log.info("closed %d TCP connections on addresses that another member serves now", count)
+                log.info("closed %d TCP connections on moved addresses, whose clients may reuse their ports", count)
         except OSError as error:
             if not self._has_warned:
                 self._has_warned = True
