@@ -281,7 +281,11 @@ def test_hooks_call_the_scripts_as_keepalived_does() -> None:
     assert "hidden" not in done.stderr
     assert execute("acquire").stdout == "[a b][$(id)]INSTANCE A MASTER 150\n"
     assert execute("acquire", AGAIN="1").stdout == ""
-    assert execute("acquire", AGAIN="1", RETRY="1").stdout == execute("acquire").stdout
+    after_failure = execute("acquire", AGAIN="1", RETRY="1")
+    assert (after_failure.stdout, after_failure.returncode) == ("", 1)
+    os.symlink("acquire", "hooks/reacquire")
+    assert execute("reacquire", AGAIN="1", RETRY="1").stdout == execute("acquire").stdout
+    assert execute("reacquire", AGAIN="1", RETRY="0").stdout == ""
     assert execute("acquire", "r2").stdout == "INSTANCE A MASTER 100\n"
     assert execute("acquire", group="S").stdout == "sync GROUP S MASTER 0\n"
     as_backup = "off\nINSTANCE A BACKUP 150\n"

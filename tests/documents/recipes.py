@@ -75,6 +75,7 @@ class Recipe:
         blocks = [fence for fence in reading.fences(PAGE) if fence.anchor == anchor]
         self.files = {block.file: block.text for block in blocks if block.file}
         self.scripts = [block.text for block in blocks if block.text.startswith("#!")]
+        self._link_commands = [block.text for block in blocks if block.text.startswith("ln ")]
         (self._manifest,) = (block.text for block in blocks if block.text.startswith("apiVersion:"))
         (group,) = yaml.safe_load(self._manifest)["spec"]["groups"]
         self.address: str = group["services"][0].partition("/")[0]
@@ -103,6 +104,8 @@ class Recipe:
             assert path.parent == hooks
             path.write_text(text)
             path.chmod(0o755)
+        for command in self._link_commands:
+            subprocess.run(command.replace("/etc/vyos-cluster", str(member.directory)).split(), check=True)
         return hooks
 
     def start_program(self, machine: Router, *command: str) -> subprocess.Popen[bytes]:

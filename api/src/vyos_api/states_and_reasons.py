@@ -482,7 +482,7 @@ class ProblemKind(enum.StrEnum):
     SERVICE = "Service"
     """A host service is not in the state that it should have."""
     HOOK = "Hook"
-    """The acquire hook of an owner fails."""
+    """The hook acquire or reacquire of an owner has failed."""
     AGENT = "Agent"
     """The daemon itself has a problem. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"
@@ -573,6 +573,7 @@ class HookEvent(enum.StrEnum):
 
     BEFORE_ACQUIRE = "before-acquire"
     ACQUIRE = "acquire"
+    REACQUIRE = "reacquire"
     RELEASE = "release"
     STANDBY = "standby"
     CONFLICT = "conflict"

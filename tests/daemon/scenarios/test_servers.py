@@ -53,6 +53,9 @@ class Provider:
         )
         hook.chmod(0o755)
 
+    def link_reacquire(self) -> None:
+        (self._hooks / "reacquire").symlink_to("acquire")
+
     def start(self, network: Lan) -> None:
         for router in network.routers.values():
             router.start(f"--hooks={self._hooks}", f"--config={self._manifest}")
@@ -62,12 +65,16 @@ class Provider:
         return self._calls.read_text().splitlines()
 
 
-def test_failed_acquire_is_reported_and_repeated(routers: Lan, tmp_path: Path) -> None:
+def test_failed_acquire_is_reported_until_reacquire_succeeds(routers: Lan, tmp_path: Path) -> None:
     provider = Provider(tmp_path)
     provider.outage.touch()
     provider.start(routers)
     wait(lambda: routers["r1"].reported("Hook"), "the failure")
     provider.outage.unlink()
+    time.sleep(1.5 * FIRST_MS / 1000)  # long enough for a repeat of acquire, which must not come
+    assert provider.calls() == []
+    assert routers["r1"].reported("Hook")
+    provider.link_reacquire()
     wait(lambda: not routers["r1"].reported("Hook"), "a repeat")
     assert provider.calls() == ["r1 1"]
 
@@ -75,6 +82,7 @@ def test_failed_acquire_is_reported_and_repeated(routers: Lan, tmp_path: Path) -
 @long
 def test_repeats_end_with_the_release(routers: Lan, tmp_path: Path) -> None:
     provider = Provider(tmp_path)
+    provider.link_reacquire()
     provider.outage.touch()
     provider.start(routers)
     wait(lambda: routers["r1"].reported("Hook"), "the failure")
@@ -88,6 +96,7 @@ def test_repeats_end_with_the_release(routers: Lan, tmp_path: Path) -> None:
 @long
 def test_owner_calls_the_provider_once_more_after_a_split_brain(routers: Lan, tmp_path: Path) -> None:
     provider = Provider(tmp_path)
+    provider.link_reacquire()
     provider.start(routers)
     routers.all_hear_all()
     routers.isolate("r2", cut=True)

@@ -19,8 +19,9 @@ from vyos_cluster.vrrp.model import Script, ScriptEvent, free_name
 _FAULT = "|".join((Reason.LINK_LOST, Reason.CHECK_FAILED, Reason.ADD_FAILED, Reason.SERVICE_FAILED))
 _STOP = "|".join((Reason.LEAVING, Reason.REMOVED))
 _ONCE = """\
-# VRRP runs a script once for each change of state. Here, it also runs again if it has failed.
+# VRRP runs a script once for each change of state. To retry one that has failed, link reacquire to this file.
 [ "$VYOS_CLUSTER_AGAIN" = 1 ] && [ "$VYOS_CLUSTER_RETRY" != 1 ] && exit 0
+[ "$VYOS_CLUSTER_AGAIN" = 1 ] && [ "$1" = acquire ] && exit 1  # the failure stays reported
 """
 
 
@@ -83,7 +84,9 @@ class HookFiles:
             bodies[hook] = f'{once}case "$2/$3/$VYOS_CLUSTER_NODE" in\n{cases}esac\n'
 
         self.directory.mkdir(0o755, parents=True, exist_ok=True)
-        ours = [p for p in self.directory.iterdir() if p.is_file() and p.read_bytes().startswith(head.encode())]
+        # A link, such as reacquire, is the administrator's.
+        files = [path for path in self.directory.iterdir() if path.is_file() and not path.is_symlink()]
+        ours = [path for path in files if path.read_bytes().startswith(head.encode())]
         for path in (self.directory / name for name in bodies):
             if path.exists() and path not in ours:
                 raise FileExistsError(f"{path} exists; name another directory, and merge the two files by hand")

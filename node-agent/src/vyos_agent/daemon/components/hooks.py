@@ -4,7 +4,8 @@ This component decides which hook is due, and `Hooks` runs the executables. For 
 
     standby          once, if this member starts as a standby
     before-acquire   when the group is offered to this member in a handover, or else when it claims the group
-    acquire          when the core reports `Acquired`; `AcquireRepeats` runs it again, for example after a failure
+    acquire          when the core reports `Acquired`
+    reacquire        when `AcquireRepeats` says so, for example after a failure of acquire
     release          when it loses the group, or when the offer for which before-acquire ran is withdrawn
 
 The hook conflict runs when another host replies for one of the addresses.
@@ -110,6 +111,9 @@ class HookComponent(Component):
     def problems(self) -> Iterator[Problem]:
         for group, repeats in self._acquired.items():
             if repeats.failure:
+                cure = "it is repeated until it succeeds"
+                if repeats.last_hook is HookEvent.ACQUIRE:
+                    cure = "a successful hook reacquire clears this, so install one if there is none"
                 yield Problem(
                     kind=ProblemKind.HOOK,
                     name=HookEvent.ACQUIRE,
@@ -117,8 +121,8 @@ class HookComponent(Component):
                     group=group,
                     reason=DegradedReason.HOOK_FAILED,
                     effect=FailoverEffect.RISKS_OUTAGE,
-                    message=f"the hook acquire fails on {self._member.desired.config.node} ({repeats.failure}), and is "
-                    f"repeated: read its output there with {hooks.READ_OUTPUT}",
+                    message=f"the hook {repeats.last_hook} has failed on {self._member.desired.config.node} "
+                    f"({repeats.failure}): read its output there with {hooks.READ_OUTPUT}; {cure}",
                     cause=repeats.failure,
                 )
 
@@ -133,7 +137,7 @@ class HookComponent(Component):
         if group not in self._acquired:
             self._acquired[group] = AcquireRepeats(
                 run=lambda: self._programs.run(
-                    self._hook_call(HookEvent.ACQUIRE, group, claim, **self._repetition(group))
+                    self._hook_call(HookEvent.REACQUIRE, group, claim, **self._repetition(group))
                 ),
                 followers=lambda: self._member.node.members.followers(group),
                 may_run=lambda: self._member.node.state(group) is State.OWNER,
@@ -143,7 +147,7 @@ class HookComponent(Component):
         self._find_suspects()
 
     def _repetition(self, group: str) -> dict[str, str]:
-        """Return the variables that tell the acquire hook about its earlier runs."""
+        """Return the variables that tell acquire and reacquire about the earlier runs."""
         if group not in self._acquired:
             return {"AGAIN": "0"}
         return {"AGAIN": "1", "RETRY": "1" if self._acquired[group].failure else "0"}

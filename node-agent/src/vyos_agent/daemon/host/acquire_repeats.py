@@ -1,13 +1,14 @@
-"""Repeat the acquire hook of one owned group until its effect holds.
+"""Run the hook reacquire of one owned group whenever the effect of its hook acquire may be missing.
 
-At a hosting provider, this hook asks an API to route the address here. Two things can undo that. The call fails, so it
-is repeated. Or a peer that did not hear this owner has called the API, too:
+At a hosting provider, acquire asks an API to route the address here. Two things can undo that. The call fails, so it
+must be repeated. Or a peer that did not hear this owner has called the API, too:
 
     r1 owns the group   |  heartbeats are lost   |  r2 is heard again, and stands by
-    r1: acquire         |  r2: acquire           |  r1: acquire, with AGAIN=1
+    r1: acquire         |  r2: acquire           |  r1: reacquire
 
-Nothing else repeats a successful run, because a hook may also send a message. An *ordinary run* is one that is no
-repeat: the daemon queues it when the kernel has the group's addresses.
+Such a *repeat* never runs acquire itself, because many scripts restart a service or send a message. The administrator
+asks for repeats by installing reacquire. An *ordinary run* is one of acquire: the daemon queues it when the kernel has
+the group's addresses.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from collections.abc import Awaitable, Callable, Iterable
 
 from vyos_agent.daemon.host.hooks import HookResult
 from vyos_api.runtime.backoff import Backoff
+from vyos_api.states_and_reasons import HookEvent
 
 FIRST_MS = 2_000
 LONGEST_MS = 60_000
@@ -37,12 +39,14 @@ class AcquireRepeats:
         may_run: Callable[[], bool],
         on_change: Callable[[], None],
     ) -> None:
-        """`run()` repeats the hook. `followers()` returns the peers that stand by, and agree on this owner.
+        """`run()` runs reacquire. `followers()` returns the peers that stand by, and agree on this owner.
 
         `may_run()` is false while another member may be taking the group. `on_change` is called when `failure` changes.
         """
         self.failure = ""
         """What went wrong in the last run; "" if nothing did."""
+        self.last_hook = HookEvent.ACQUIRE
+        """The hook of that run."""
         self._run = run
         self._followers = followers
         self._may_run = may_run
@@ -80,10 +84,9 @@ class AcquireRepeats:
 
     async def _repeat(self, ordinary_run: asyncio.Future[HookResult]) -> None:
         backoff = Backoff(FIRST_MS, LONGEST_MS)
-        result = await asyncio.shield(ordinary_run)
-        while result is not None:  # None: there is no such hook
-            self._set_failure(result)
-            if not result:  # the result is the error message, so "" is a success
+        self._record(HookEvent.ACQUIRE, await asyncio.shield(ordinary_run) or "")
+        while True:
+            if not self.failure:
                 backoff.worked()
                 await self._await_return()
             # Back off after a peer's return, too, which gives the peer's own call time to end.
@@ -91,7 +94,10 @@ class AcquireRepeats:
             await _until(self._may_run)
             self._suspects -= self._followers()
             result = await self._run()
-        self._set_failure("")
+            if result is None:
+                backoff.worked()  # there is no such hook; if it is installed to cure a failure, it must run soon
+            else:
+                self._record(HookEvent.REACQUIRE, result)
 
     async def _await_return(self) -> None:
         """Wait until a suspect agrees on this owner again."""
@@ -100,8 +106,9 @@ class AcquireRepeats:
             await self._wake.wait()
         await _until(lambda: not self._suspects.isdisjoint(self._followers()))
 
-    def _set_failure(self, failure: str) -> None:
-        if failure != self.failure:
+    def _record(self, hook: HookEvent, failure: str) -> None:
+        if (hook, failure) != (self.last_hook, self.failure):
+            self.last_hook = hook
             self.failure = failure
             self._on_change()
 

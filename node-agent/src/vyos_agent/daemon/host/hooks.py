@@ -3,8 +3,8 @@
 They are in one directory and have the following names. All are optional.
 
     before-acquire   runs before the group's addresses are added, which wait for it at most BEFORE_S
-    acquire          runs when the kernel has the group's addresses, and again whenever one had to be added again;
-                     `acquire_repeats` repeats it
+    acquire          runs when the kernel has the group's addresses, and again whenever one had to be added again
+    reacquire        runs after a failed acquire until it succeeds, and when a peer returns (`acquire_repeats`)
     release          runs when the group has been released, or a planned move is cancelled after before-acquire
     standby          runs when this member starts as a standby of the group
     conflict         runs when another host on the LAN replies for one of the group's addresses
