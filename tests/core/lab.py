@@ -7,6 +7,7 @@ A `ScriptedPeer` only does what the test requests, and may send false frames. Ti
 from __future__ import annotations
 
 import dataclasses
+import functools
 import heapq
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -270,6 +271,9 @@ class Lab:
             case effects.AskLan(addresses):
                 self.events += [(self.now, f"ask {address.ip}") for address in addresses]
                 self.at(self.now + ASK_MS, lambda: self._answer(frozenset(addresses)))
+            case effects.Recheck(numbers):
+                for name, number in numbers.items():
+                    self.at(self.now, functools.partial(self.feed, events.Rechecked(name, number)))
             case effects.Stopped():
                 self.over = effect
             case _:

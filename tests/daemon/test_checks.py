@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import os
 import socket
 import statistics
@@ -17,7 +18,7 @@ import pytest
 from daemon.support import values
 from testbed.lan.waiting import until
 from vyos_agent.core.election.damping import CALM_MS, DOUBLINGS_MAX, Damping
-from vyos_agent.core.events import Results
+from vyos_agent.core.events import Checked, Results
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health import scheduled_check as scheduled_module
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
@@ -213,11 +214,14 @@ class Desk:
         self.checks = Checks(self.hooks, HostServices().connection, lambda name: None)
         self.results: Results = {}
         self.problems: Problems = {}
+        self.recovering: frozenset[tuple[str, str]] = frozenset()
         self.answers = 0
         self.watch: ClusterChecks = self.checks.open("edge", self._note)
 
-    def _note(self, results: Results, problems: Problems) -> None:
-        self.results, self.problems = results, problems
+    def _note(self, checked: Checked, problems: Problems) -> None:
+        self.results = checked.results
+        self.recovering = checked.recovering
+        self.problems = problems
         self.answers += 1
 
     def set(self, *checks: Check) -> None:
@@ -264,6 +268,24 @@ async def test_check_without_access_to_the_host_names_the_chart_value(
         desk.watch.close()
         await desk.checks.close()
         await desk.checks.systemd().close()
+
+
+@pytest.mark.rule("CHECK-11")
+async def test_repeat_of_a_failed_check_shows_whether_it_still_fails(desk: Desk) -> None:
+    async def is_recovering_after_a_repeat() -> bool:
+        done = asyncio.get_running_loop().create_future()
+        desk.watch.repeat_failed("cluster", ["web"], lambda: done.set_result(desk.recovering))
+        return ("cluster", "web") in await done
+
+    with socket.socket() as backend:
+        backend.bind((LOCAL, 0))
+        _, port = backend.getsockname()
+        desk.set(check(TcpProbe(LOCAL, port), interval_ms=60_000, timeout_ms=10_000, fall=1))
+        await until(lambda: desk.passes() is False)
+        assert not await is_recovering_after_a_repeat()
+        backend.listen()
+        assert await is_recovering_after_a_repeat()
+    assert not await is_recovering_after_a_repeat()
 
 
 async def test_doubled_rise_ends_when_the_group_has_no_owner() -> None:
@@ -314,7 +336,7 @@ async def test_failed_check_reports_a_new_cause_that_lasts(results: list[str], r
     scheduled.start(spec, probe, 0)
     await until(lambda: not left)
     scheduled.stop()
-    assert problems == reported
+    assert [problem for problem, _ in itertools.groupby(problems)] == reported
 
 
 async def test_hanging_server_fails_the_check(desk: Desk) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from types import SimpleNamespace
 
 from vyos_agent.core.effects import AskNeighbors
-from vyos_agent.core.events import NeighborsReplied, Results
+from vyos_agent.core.events import Checked, NeighborsReplied
 from vyos_agent.daemon.components.fence import NFT
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.client import WAITS, OwnerSilent
@@ -133,13 +133,16 @@ class Checks:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._answer: Callable[[Results, Mapping[str, Mapping[str, str]]], None] | None = None
+        self._answer: Callable[[Checked, Mapping[str, Mapping[str, str]]], None] | None = None
         self._names: dict[str, list[str]] = {}
         self.run_ms = CHECK_RUN_MS
         self.about_to_fail: tuple[str, ...] = ()
         """The groups with a check whose runs fail, but not yet `fall` times."""
+        self.about_to_pass: tuple[str, ...] = ()
+        """The names of the failed checks whose next run passes."""
+        self._recovering: set[tuple[str, str]] = set()
 
-    def open(self, cluster: str, answer: Callable[[Results, Mapping[str, Mapping[str, str]]], None]) -> typing.Any:
+    def open(self, cluster: str, answer: Callable[[Checked, Mapping[str, Mapping[str, str]]], None]) -> typing.Any:
         self._answer = answer
         return _OpenChecks(self)
 
@@ -154,7 +157,12 @@ class Checks:
             errors = {
                 g: {name: "simulated" for name in names if (g, name) in failing} for g, names in self._names.items()
             }
-            self._answer(results, errors)
+            self._answer(Checked(results, frozenset(self._recovering & failing)), errors)
+
+    def end_repeat(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
+        self._recovering = {(group, name) for name in names if name in self.about_to_pass}
+        self.report()
+        on_done()
 
     async def close(self) -> None:
         pass
@@ -176,6 +184,10 @@ class _OpenChecks:
     def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
         if group not in self._checks.about_to_fail:
             asyncio.get_running_loop().call_later(self._checks.run_ms / 1000, on_passed)
+
+    def repeat_failed(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
+        run_s = self._checks.run_ms / 1000
+        asyncio.get_running_loop().call_later(run_s, self._checks.end_repeat, group, names, on_done)
 
     def close(self) -> None:
         pass

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from sim.build import check, config, group
@@ -103,6 +104,39 @@ def test_first_to_recover_from_a_common_failure_does_not_get_the_group() -> None
             world.hosts[name].check("g", "web", passes=passes)
             world.run(2 * D)
     assert moves(world, since) == [], transcript(world)
+
+
+@pytest.mark.rule("CHECK-11")
+@pytest.mark.parametrize(
+    ("web", "owner"),
+    [
+        (WEB, "a"),
+        (NEEDED, "b"),
+        (msgspec.structs.replace(WEB, when="Owner"), "b"),
+        (msgspec.structs.replace(WEB, members=("a",)), "b"),
+    ],
+)
+def test_outage_that_has_ended_moves_no_group_if_all_members_run_the_check(web: Check, owner: str) -> None:
+    world = cluster("ab", checks=[web, DNS])
+    for host in world.hosts.values():
+        assert host.agent is not None
+        host.agent.checks.about_to_pass = ("web",)
+        host.check("g", "dns", passes=False)  # a failure that lasts on both members is no reason for a move either
+    world.run(D)
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(D)
+    assert world.holders() == {owner}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-11")
+def test_group_leaves_an_owner_whose_repeated_check_never_ends() -> None:
+    world = cluster("ab", checks=[WEB])
+    owner = world.hosts["a"]
+    assert owner.agent is not None
+    owner.agent.checks.run_ms = 100 * D
+    owner.check("g", "web", passes=False)
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)
 
 
 def test_health_check_takes_precedence_over_monitors() -> None:

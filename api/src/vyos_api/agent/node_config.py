@@ -404,6 +404,16 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
         return bool(self.objects) or any(address.mac for address in self.addresses)
 
     @property
+    def common_checks(self) -> tuple[Check, ...]:
+        """The user's periodic checks that all members run, and that only rank them. They may test a shared backend."""
+        common = []
+        for check in self.checks:
+            runs_everywhere = check.when == "Always" and all(map(check.runs_on, self.members))
+            if runs_everywhere and check.periodic and check.on_failure == "Demote" and not check.of_service:
+                common.append(check)
+        return tuple(common)
+
+    @property
     def forwarding_checks(self) -> list[Check]:
         """The forwarding checks, sorted by name. Frames number them in this order."""
         return sorted((check for check in self.checks if check.of_forwarding), key=lambda check: check.name)

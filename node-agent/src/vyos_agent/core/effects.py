@@ -77,7 +77,7 @@ class Prepare:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Recheck:
-    """Run the periodic checks of each group whose number is new, and report `Rechecked` if they pass ([CHECK-10])."""
+    """Run the periodic checks of each group whose number is new, and report `Rechecked` as that describes."""
 
     numbers: Mapping[str, int]
 

@@ -143,11 +143,17 @@ class Checked:
     """The results of all health checks on this node."""
 
     results: Results
+    recovering: frozenset[tuple[str, str]] = frozenset()
+    """The group and name of each check that still counts as failed, although one of its last `fall` runs has passed."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Rechecked:
-    """Each check of a group that had not failed here has passed a run that began after `Recheck` with this number."""
+    """The result of `Recheck` with this number.
+
+    On a standby, each check of the group that had not failed has passed a new run ([CHECK-10]). On the owner, each
+    failed check has run again, and `Checked` has reported those that are recovering ([CHECK-11]).
+    """
 
     group: str
     number: int

@@ -282,6 +282,7 @@ class Groups:
             uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
             may_lack_uplink=self._health.may_lack_uplink(machine.group),
             failed_checks=self._health.failed_checks(machine.group),
+            recovering_checks=self._health.checks.recovering(machine.group),
             occupied=self._health.occupies(machine.group),
             address_links=node.config.address_links(machine.group),
         )
@@ -389,9 +390,12 @@ class Groups:
     def changed_requests(self) -> Iterator[Serve | Prepare | Recheck]:
         """Yield the wanted host services, the moves to prepare for, and the checks to run, if these have changed."""
         previous = self._serve, self._prepare, self._recheck
-        self._recheck = Recheck(
-            {name: number for name, snap in self._snapshots.items() if (number := recheck.requested(snap))}
-        )
+        numbers = {}
+        for machine, snap in self.pairs():
+            number = machine.move_policy.own_recheck.number if machine.state in OWNING else recheck.requested(snap)
+            if number:
+                numbers[machine.group.name] = number
+        self._recheck = Recheck(numbers)
         self._serve = Serve(self.serving())
         self._prepare = Prepare(
             {name: machine.offer for name, machine in self._machines.items() if machine.offer is not None}

@@ -6,7 +6,7 @@ that pass more checks (`onFailure: Demote`), or excludes it from the candidates 
 
 from __future__ import annotations
 
-from vyos_agent.core.events import Results
+from vyos_agent.core.events import Checked, Results
 from vyos_api.agent.node_config import OBJECTS_CHECK, Group
 
 
@@ -15,14 +15,20 @@ class CheckResults:
 
     def __init__(self) -> None:
         self._results: Results = {}
+        self._recovering: frozenset[tuple[str, str]] = frozenset()
         self.rechecked: dict[str, int] = {}
         """The number in the last `Rechecked` of each group."""
         self.refused: frozenset[str] = frozenset()
         """The groups with a route, rule or macvlan that the kernel has rejected, which fails a check ([CHECK-8])."""
 
-    def report(self, results: Results) -> None:
+    def report(self, checked: Checked) -> None:
         """Record all results."""
-        self._results = results
+        self._results = checked.results
+        self._recovering = checked.recovering
+
+    def recovering(self, group: Group) -> frozenset[str]:
+        """Return the names of the group's `common_checks` that count as failed, but have just passed a run."""
+        return frozenset(check.name for check in group.common_checks if (group.name, check.name) in self._recovering)
 
     def of(self, group: Group) -> dict[str, bool | None]:
         """Return the result of each check that this node runs on itself. An undecided check has the value None."""

@@ -74,8 +74,8 @@ class LocalHealth:
                 self.occupied = addresses
             case events.Monitored(reachable):
                 self.monitors = dict(reachable)
-            case events.Checked(results):
-                self.checks.report(results)
+            case events.Checked():
+                self.checks.report(event)
             case events.Rechecked(group, number):
                 self.checks.rechecked[group] = number
             case events.Unprepared(groups):

@@ -67,6 +67,11 @@ class Candidate(msgspec.Struct, frozen=True):
         criterion = self.first_difference(other)
         return criterion is not None and self.health.penalty(criterion) < other.health.penalty(criterion)
 
+    def passing(self, more_checks: int) -> Candidate:
+        """Return this member as it would be if so many of its failed checks passed."""
+        health = msgspec.structs.replace(self.health, checks=self.health.checks + more_checks)
+        return msgspec.structs.replace(self, health=health)
+
     def is_sounder(self, other: Candidate) -> bool:
         """Whether this member has less damage, and no failed check or monitor outweighs that."""
         return self.health.has_less_damage(other.health) and self.is_healthier(other)

@@ -116,7 +116,7 @@ class GroupSnapshot:
     check_lag_ms: int | None
     """How much later the other members may notice the same check failures; None if only link checks have failed."""
     rechecked: int
-    """The number of the last request of an owner after which this node's checks have passed ([CHECK-10])."""
+    """The number in the last `Rechecked`."""
     down: frozenset[str | None]
     """The interfaces of the group's addresses that have no carrier."""
     damaged: frozenset[str | None]
@@ -127,6 +127,8 @@ class GroupSnapshot:
     """This member may be unable to forward, so it must not displace an owner that is only unheard ([LINK-9])."""
     failed_checks: frozenset[str]
     """The user's checks and monitors that fail on this node, without the forwarding checks."""
+    recovering_checks: frozenset[str]
+    """Those of them that are no reason for a move, because one of their last runs has passed ([CHECK-11])."""
     occupied: bool
     """One of the group's addresses is permanently configured on this machine."""
     address_links: tuple[int, ...]

@@ -17,7 +17,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.health import Criterion
 from vyos_agent.core.model import UNICAST, Cause, MemberId
 from vyos_agent.core.ownership import handover
-from vyos_agent.core.ownership.recheck import RecheckRequest
+from vyos_agent.core.ownership.recheck import OwnRecheck, RecheckRequest
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
@@ -60,6 +60,7 @@ class MovePolicy:
         self.damper = FailureBackoff()
         """The backoff after a move that failed halfway. Only a user's request and hard reasons ignore it."""
         self.recheck = RecheckRequest()
+        self.own_recheck = OwnRecheck()
         self._tried: set[MemberId] = set()
         """The targets to which a hard move has failed. The next attempt asks another one."""
         self._refused = FailureBackoff()
@@ -135,7 +136,7 @@ class MovePolicy:
         # Track since when each member has been better, even during a backoff.
         self.recheck.update(snap)
         health_targets = handover.health_targets(group, snap)
-        healthier = [candidate.member for candidate in health_targets if _is_worth_a_move(candidate, snap.mine)]
+        healthier = [candidate.member for candidate in health_targets if _is_worth_a_move(candidate, snap)]
         self._healthier.update(healthier, snap.now)
         self._outranking.update(_failback_targets(ready, health_targets, snap) if group.auto_failback else [], snap.now)
         if self.damper.active(snap.now):
@@ -147,7 +148,24 @@ class MovePolicy:
         ]
         if snap.node.config.standby and as_sound and self._successor_has_config(group, snap):
             return ProposedMove(Reason.CORDONED, as_sound[0].member)
-        return self._better(group, health_targets, snap)
+
+        proposal = self._better(group, health_targets, snap)
+        if proposal is None:
+            self.own_recheck = OwnRecheck()
+        elif self._awaits_own_recheck(proposal, group, snap):
+            return None
+        return proposal
+
+    def _awaits_own_recheck(self, proposal: ProposedMove, group: Group, snap: GroupSnapshot) -> bool:
+        """Run the failed checks again if the move depends on them. Returns whether it must wait ([CHECK-11])."""
+        assert proposal.target is not None
+        target = snap.view.standings[proposal.target].candidate
+        failed = [check for check in group.common_checks if check.name in snap.failed_checks]
+        if not target.is_healthier(snap.mine) or target.is_healthier(snap.mine.passing(len(failed))):
+            return False
+        self.own_recheck.begin(failed, snap)
+        self._due_ms.append(self.own_recheck.limit_ms)
+        return not self.own_recheck.is_over(snap)
 
     def _requested(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
         """Return the move that a user has asked for, on this member or on a standby."""
@@ -251,6 +269,7 @@ class MovePolicy:
         return self._due_ms
 
     def _restart_watches(self) -> None:
+        self.own_recheck = OwnRecheck()
         self._healthier.restart()
         self._outranking.restart()
         self._due_ms = []
@@ -306,8 +325,9 @@ def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], s
     return targets
 
 
-def _is_worth_a_move(candidate: Candidate, mine: Candidate) -> bool:
+def _is_worth_a_move(candidate: Candidate, snap: GroupSnapshot) -> bool:
     """Whether a member is healthier. If it is known not to forward, only less damage counts ([GATEWAY-3])."""
+    mine = snap.mine.passing(len(snap.recovering_checks))  # [CHECK-11]
     if candidate.health.cannot_forward and candidate.health.damage >= mine.health.damage:
         return False
     return candidate.is_healthier(mine)

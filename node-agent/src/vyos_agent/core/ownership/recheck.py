@@ -1,21 +1,30 @@
-"""When a check fails on the owner, let the standbys run theirs at once ([CHECK-10]).
+"""When a check fails on the owner, find out whether the fault is its own ([CHECK-10], [CHECK-11]).
 
 A standby's last result may be a whole interval old, so it may have the same failure and not know it yet. Waiting for
 its next run would cost the clients that interval again. The owner therefore states a number in its frames, and a
 standby repeats the number once its checks have passed a run that began after that:
 
-    owner      check fails, states 4711                        moves the group
+    owner      check fails, states 4711                        runs it again, moves the group
     standby                     runs its checks, states 4711
 
 A standby whose run fails states nothing, and neither does one with version 0.3. The owner then waits for the interval.
+
+A standby's run also passes if a backend of both members has just recovered. So the owner runs its own check once more,
+and keeps the group if that passes. This run must begin after the standby's: an earlier one could fall into the outage.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
 from vyos_agent.core.wire import LOW_32
+from vyos_api.agent.node_config import Check
 from vyos_api.states_and_reasons import State
+
+START_MS = 500
+"""Time for the daemon to start two runs of a check, and to deliver their results, on a busy machine."""
 
 
 class RecheckRequest:
@@ -29,13 +38,13 @@ class RecheckRequest:
 
     def update(self, snap: GroupSnapshot) -> None:
         """Make a new request for each new failure, and end it when no periodic check fails any more."""
+        failed = snap.failed_checks - snap.recovering_checks
         if not snap.check_lag_ms:
             self.number = 0
-        elif not snap.failed_checks <= self._failed:
+        elif not failed <= self._failed:
             self._since_ms = snap.now
-            # The number must differ from those of earlier requests, also of other owners. 0 would mean no request.
-            self.number = max(1, (snap.node.me ^ snap.now) & LOW_32)
-        self._failed = snap.failed_checks
+            self.number = _new_number(snap)
+        self._failed = failed
 
     def is_confirmed(self, member: MemberId, better_since_ms: int | None, snap: GroupSnapshot) -> bool:
         """Whether a standby has passed its new run, and was better than this owner all the time.
@@ -45,6 +54,32 @@ class RecheckRequest:
         if not self.number or better_since_ms is None or better_since_ms > self._since_ms:
             return False
         return snap.view.standings[member].entry.recheck == self.number
+
+
+class OwnRecheck:
+    """The owner's last run of its failed checks before a move. If one passes, the standby is no longer better."""
+
+    def __init__(self) -> None:
+        self.number = 0
+        """The number of the request to the daemon; 0 if there is none."""
+        self.limit_ms = 0
+        """When the move goes ahead without a result, as with a script that hangs on a dead disk."""
+
+    def begin(self, checks: Collection[Check], snap: GroupSnapshot) -> None:
+        """Request a run of these checks, unless that has been done."""
+        if not self.number:
+            self.number = _new_number(snap)
+            timeout_ms = max(check.timeout_ms for check in checks)
+            self.limit_ms = snap.now + 2 * timeout_ms + START_MS  # a run that is in progress must end first
+
+    def is_over(self, snap: GroupSnapshot) -> bool:
+        """Whether the runs have ended, or should have."""
+        return snap.rechecked == self.number or snap.now >= self.limit_ms
+
+
+def _new_number(snap: GroupSnapshot) -> int:
+    """Return a number that differs from those of earlier requests, also of other owners. 0 would mean no request."""
+    return max(1, (snap.node.me ^ snap.now) & LOW_32)
 
 
 def requested(snap: GroupSnapshot) -> int:

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.effects import Decided, Effect, Recheck
-from vyos_agent.core.events import Checked, Monitored, Rechecked, Results
+from vyos_agent.core.events import Checked, Monitored, Rechecked
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
@@ -40,7 +40,7 @@ class HealthComponent(Component):
         self._all_checks = checks
         self._checks: ClusterChecks | None = None
         """The cluster's health checks. None until one is configured, because they need a thread."""
-        self._results: Results = {}
+        self._periodic = Checked({})
         self._problems: Problems = {}
         self._links = links
         self._carriers: dict[tuple[str, str], str] = {}
@@ -63,9 +63,15 @@ class HealthComponent(Component):
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Recheck) and self._checks is not None:
-            for group, number in effect.numbers.items():
-                if self._rechecks.get(group) != number:
-                    self._checks.recheck(group, functools.partial(self._member.turn, Rechecked(group, number)))
+            for group in self._member.desired.core.groups:
+                number = effect.numbers.get(group.name)
+                if number is None or number == self._rechecks.get(group.name):
+                    continue
+                report = functools.partial(self._member.turn, Rechecked(group.name, number))
+                if group.name in self._owned:
+                    self._checks.repeat_failed(group.name, [check.name for check in group.common_checks], report)
+                else:
+                    self._checks.recheck(group.name, report)
             self._rechecks = effect.numbers
 
     def observe(self, notice: Notice) -> None:
@@ -131,8 +137,8 @@ class HealthComponent(Component):
             return FailoverEffect.RISKS_OUTAGE
         return FailoverEffect.BLOCKS_TAKEOVER if check.on_failure == "Release" else FailoverEffect.RANKS_LOWER
 
-    def _checked(self, results: Results, problems: Problems) -> None:
-        self._results = results
+    def _checked(self, periodic: Checked, problems: Problems) -> None:
+        self._periodic = periodic
         self._problems = problems
         self._member.turn(self._all_results())
 
@@ -159,8 +165,8 @@ class HealthComponent(Component):
 
     def _all_results(self) -> Checked:
         """Return the verdicts of the periodic and the immediate checks. A check for other nodes counts as passed."""
-        results = {group: dict(verdicts) for group, verdicts in self._results.items()}
+        results = {group: dict(verdicts) for group, verdicts in self._periodic.results.items()}
         for group, check in self._configured():
             if check.immediate or not check.runs_on(self._member.desired.config.node):
                 results.setdefault(group, {})[check.name] = not self._carriers.get((group, check.name))
-        return Checked(results)
+        return Checked(results, self._periodic.recovering)

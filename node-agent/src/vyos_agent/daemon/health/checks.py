@@ -11,10 +11,10 @@ import asyncio
 import contextlib
 import functools
 import threading
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from typing import Any
 
-from vyos_agent.core.events import Results
+from vyos_agent.core.events import Checked
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.scheduled_check import Probe, ScheduledCheck
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
@@ -47,7 +47,7 @@ class Checks:
         self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
         self._started: asyncio.Future[None] | None = None
 
-    def open(self, cluster: str, on_result: Callable[[Results, Problems], None]) -> ClusterChecks:
+    def open(self, cluster: str, on_result: Callable[[Checked, Problems], None]) -> ClusterChecks:
         """Add a cluster. `on_result` is called with all results when one changes."""
         return ClusterChecks(self, cluster, on_result)
 
@@ -80,10 +80,10 @@ class Checks:
 class ClusterChecks:
     """The checks of one cluster on this node."""
 
-    def __init__(self, checks: Checks, cluster: str, on_result: Callable[[Results, Problems], None]) -> None:
+    def __init__(self, checks: Checks, cluster: str, on_result: Callable[[Checked, Problems], None]) -> None:
         self._checks = checks
         self._cluster = cluster
-        self._on_result: Callable[[Results, Problems], None] | None = on_result
+        self._on_result: Callable[[Checked, Problems], None] | None = on_result
         self._scheduled: dict[Key, ScheduledCheck] = {}
         """The scheduled checks. Only the thread of the checks uses them."""
         self._ownerless: frozenset[str] = frozenset()
@@ -108,16 +108,20 @@ class ClusterChecks:
 
     def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
         """Run a standby's checks of a group now, except those that have failed. Call `on_passed` if all pass."""
-        self._checks.post(self._start_recheck, group, on_passed)
+        self._checks.post(self._start_recheck, group, functools.partial(self._recheck, group, on_passed))
+
+    def repeat_failed(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
+        """Run those of the named checks now that have failed. Call `on_done` after their results are reported."""
+        self._checks.post(self._start_recheck, group, functools.partial(self._repeat_failed, group, names, on_done))
 
     def close(self) -> None:
         """End all checks, and report nothing afterwards."""
         self._on_result = None
         self._checks.post(self._set, {}, "", frozenset())
 
-    def _deliver(self, results: Results, problems: Problems) -> None:
+    def _deliver(self, checked: Checked, problems: Problems) -> None:
         if self._on_result is not None:
-            self._on_result(results, problems)
+            self._on_result(checked, problems)
 
     # -- called in the thread of the checks
 
@@ -152,18 +156,22 @@ class ClusterChecks:
         for (group, _), check in self._scheduled.items():
             check.set_ownerless(is_ownerless=group in groups)
 
-    def _start_recheck(self, group: str, on_passed: Callable[[], None]) -> None:
+    def _start_recheck(self, group: str, run: Callable[[], Coroutine[Any, Any, None]]) -> None:
         if group in self._rechecks:
             self._rechecks[group].cancel()
-        self._rechecks[group] = asyncio.get_running_loop().create_task(self._recheck(group, on_passed))
+        self._rechecks[group] = asyncio.get_running_loop().create_task(run())
 
     async def _recheck(self, group: str, on_passed: Callable[[], None]) -> None:
         of_group = (check for (name, _), check in self._scheduled.items() if name == group)
         of_standby = (check for check in of_group if check.spec.when != "Owner" and not check.spec.of_service)
         runs = [check.recheck() for check in of_standby if check.passes is not False]
         if all(await asyncio.gather(*runs)):
-            with contextlib.suppress(RuntimeError):  # the daemon has ended
-                self._checks.heartbeats.call_soon_threadsafe(on_passed)
+            self._call_back(on_passed)
+
+    async def _repeat_failed(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
+        named = [self._scheduled[group, name] for name in names if (group, name) in self._scheduled]
+        await asyncio.gather(*(check.recheck() for check in named if check.passes is False))
+        self._call_back(on_done)
 
     def _probe(self, group: str, spec: Check, node: str) -> Probe:
         """Return the function that runs a check once, within its timeout."""
@@ -202,8 +210,13 @@ class ClusterChecks:
                 results.setdefault(group, {})[name] = check.passes
             if check.passes is False:
                 problems.setdefault(group, {})[name] = check.problem
+        recovering = frozenset(key for key, check in self._scheduled.items() if check.is_recovering)
+        self._call_back(self._deliver, Checked(results, recovering), problems)
+
+    def _call_back(self, action: Callable[..., None], *arguments: Any) -> None:
+        """Call a function in the heartbeat thread."""
         with contextlib.suppress(RuntimeError):  # the daemon has ended
-            self._checks.heartbeats.call_soon_threadsafe(self._deliver, results, problems)
+            self._checks.heartbeats.call_soon_threadsafe(action, *arguments)
 
 
 async def _cancel_all() -> None:

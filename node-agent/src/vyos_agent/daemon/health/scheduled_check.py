@@ -35,6 +35,7 @@ class ScheduledCheck:
         self.problem = ""
         """Why the check fails; "" if it does not."""
         self._latest_result = ""
+        self._failures_in_a_row = 0
         self._log = ClusterLogger(logger, name)
         self._on_change = on_change
         self._verdict = Damping(spec.fall, spec.rise)
@@ -53,6 +54,11 @@ class ScheduledCheck:
     def passes(self) -> bool | None:
         """Whether the check passes, or None if there is no verdict yet."""
         return self._verdict.passes
+
+    @property
+    def is_recovering(self) -> bool:
+        """Whether the check counts as failed only until it has passed `rise` runs."""
+        return self.passes is False and self._failures_in_a_row < self.spec.fall
 
     def start(self, spec: Check, probe: Probe, first_s: float) -> None:
         """Run the check periodically, first after `first_s`. A check that has run before keeps its verdict."""
@@ -163,11 +169,15 @@ class ScheduledCheck:
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
 
+        was_recovering = self.is_recovering
+        self._failures_in_a_row = self._failures_in_a_row + 1 if problem else 0
         has_changed = self._verdict.record(not problem, now())
         if not has_changed:
             has_changed = self._relent()
         if has_changed or new_cause:
             self._set_problem(problem)
+        elif self.is_recovering != was_recovering:
+            self._on_change()
 
     def _set_problem(self, problem: str) -> None:
         before = self.problem
