@@ -7,7 +7,7 @@ import itertools
 import msgspec
 import pytest
 
-from sim.build import INTERNET, SHARED, group
+from sim.build import INTERNET, SHARED, check, group
 from sim.cluster import D, K, cluster, moves, transcript
 from sim.ports import (
     FAULTS,
@@ -25,12 +25,34 @@ from sim.ports import (
 )
 from sim.world import World
 from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
-from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.events import AddressUsed, DefaultRoutesDown
 from vyos_agent.core.ports.evidence import NEIGHBORS
 from vyos_agent.core.ports.history import HOLD_MS
 from vyos_agent.core.ports.port import SLOW_ROUND_MS
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason
+
+
+@pytest.mark.rule("MOVE-15")
+@pytest.mark.parametrize(
+    ("interface", "members", "owner"), [("eth2", "b", "a"), ("wan", "b", "a"), ("wan", "ab", "b"), ("wan", "", "b")]
+)
+def test_failed_check_does_not_cost_the_clients_their_default_route(interface: str, members: str, owner: str) -> None:
+    world = with_guests(checks=[check("web")])
+    world.hosts["b"].kernel.set_carrier("eth2", up=False)
+    for name in members:
+        agent = world.hosts[name].agent
+        assert agent is not None
+        world.run(K)
+        agent.feed(DefaultRoutesDown({"g": interface}))
+    world.run(LIMIT_MS)
+    assert world.holders() == {"a"}, transcript(world)
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(LIMIT_MS)
+    assert world.holders() == {owner}, transcript(world)
+    world.hosts["a"].power_off()
+    world.run(2 * D)
+    assert world.holders() == {"b"}, transcript(world)
 
 
 @pytest.mark.rule("PORT-3")

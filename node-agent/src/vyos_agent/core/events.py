@@ -79,6 +79,13 @@ class LinkChanged:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class DefaultRoutesDown:
+    """The interface without a carrier that a group's or the host's default route uses, by group ([MOVE-15])."""
+
+    interfaces: Mapping[str, str]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Occupied:
     """The cluster's addresses that are permanently configured on this machine. Initially there are none."""
 
@@ -299,7 +306,17 @@ class Listing:
     active: bool
 
 
-LocalFinding = Occupied | Monitored | Checked | Rechecked | Unprepared | ObjectsRejected | InSync | GatewaysChecked
+LocalFinding = (
+    Occupied
+    | Monitored
+    | Checked
+    | Rechecked
+    | Unprepared
+    | ObjectsRejected
+    | InSync
+    | GatewaysChecked
+    | DefaultRoutesDown
+)
 """The events that `LocalHealth` only stores for the next decision."""
 Notification = (
     Woke

@@ -116,6 +116,7 @@ _MACS = 7
 _PORT = 8
 _DIGEST = 9
 _RECHECK = 10
+_DEFAULT_ROUTE_DOWN = 11
 
 _OF_NODE = GroupId(0)
 _GROUP_ID_BYTES = 4
@@ -592,6 +593,8 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return msgspec.structs.replace(entry, profile=entry.profile + value)
     if kind == _FAVORED:
         return msgspec.structs.replace(entry, health=msgspec.structs.replace(entry.health, favored=True))
+    if kind == _DEFAULT_ROUTE_DOWN:
+        return msgspec.structs.replace(entry, health=msgspec.structs.replace(entry.health, default_route_down=True))
     if kind == _KEEPING:
         return msgspec.structs.replace(entry, keeping=True)
     if kind == _RECHECK and len(value) >= _RECHECK_BYTES:
@@ -631,6 +634,8 @@ def _pack_options(entry: GroupEntry) -> list[bytes]:
         options.append((_WITHHELD, entry.withheld.to_bytes((entry.withheld.bit_length() + 7) // 8, "big")))
     if entry.health.favored:
         options.append((_FAVORED, b""))
+    if entry.health.default_route_down:
+        options.append((_DEFAULT_ROUTE_DOWN, b""))
     if entry.keeping:
         options.append((_KEEPING, b""))
     if entry.recheck:

@@ -45,6 +45,7 @@ from vyos_agent.daemon.components.addresses import AddressComponent
 from vyos_agent.daemon.components.component import Change, Component, Notice, PeerAddress
 from vyos_agent.daemon.components.configuration import ConfigurationComponent
 from vyos_agent.daemon.components.connections import ConnectionComponent
+from vyos_agent.daemon.components.default_route import DefaultRouteComponent
 from vyos_agent.daemon.components.fast_takeover import FastTakeoverComponent
 from vyos_agent.daemon.components.fence import FenceComponent
 from vyos_agent.daemon.components.gateway import GatewayComponent
@@ -69,6 +70,7 @@ from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Link
@@ -111,6 +113,7 @@ class SharedResources:
     worker: AddressWorker
     links: Links
     addresses: NodeAddresses
+    default_routes: DefaultRoutes
     ruleset: Ruleset
     announcer: Announcer
     state: StateStore
@@ -170,6 +173,7 @@ class Cluster:
             ),
             LanComponent(self, shared.prober, shared.announcer, shared.state, self._gateways.replying_next_hops),
             PortComponent(self, shared.neighborhood),
+            DefaultRouteComponent(self, shared.links, shared.default_routes),
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
             self._gateways,
             ConfigurationComponent(self),

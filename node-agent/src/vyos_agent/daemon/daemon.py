@@ -33,6 +33,7 @@ from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.host.unit_ledger import SavedUnits
 from vyos_agent.daemon.kernel.addresses.interface_lookup import InterfaceFinder
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.routing import objects
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.lan import socket_closer
@@ -117,7 +118,7 @@ class Daemon:
         self._links = system.links(
             on_links=self._links_changed,
             on_address=self._address_moved,
-            on_routing=self._worker.check_objects,
+            on_routing=self._routing_changed,
             on_subnet_route=self._worker.check,
             on_topology=lambda: self._shared.announcer.budget.forget_ports(),
             is_routed=lambda index: self._shared.addresses.is_routed(index),
@@ -136,6 +137,7 @@ class Daemon:
             worker=self._worker,
             links=self._links,
             addresses=addresses,
+            default_routes=DefaultRoutes(self._links, system.kernel),
             ruleset=system.ruleset(self._links.run),
             announcer=announcer,
             state=state,
@@ -168,6 +170,7 @@ class Daemon:
         self._state.start()
         self._shared.services.restorer.load(self._state.units(), self._save_units)
         self._links.start()
+        self._spawn(self._shared.default_routes.watch())
         self._shared.ruleset.start()
         self._worker.start()
         self._shared.hooks.start()
@@ -455,6 +458,10 @@ class Daemon:
             supervisor.call(Cluster.addresses_changed)
         if any(supervisor.desired.unlocated for supervisor in self._supervisors.values()):
             self._spawn(self._locate_again())
+
+    def _routing_changed(self) -> None:
+        self._worker.check_objects()
+        self._shared.default_routes.read_soon()
 
     def _address_moved(self, index: int | None, port: int) -> None:
         """Handle an address event of the interface `index`, or of any. `port` is the netlink port ID that caused it."""

@@ -63,6 +63,8 @@ class LocalHealth:
         self.in_sync: frozenset[str] = frozenset()
         """Groups whose conntrack entries this node has."""
         self.monitors: Mapping[str, bool] = {}
+        self.default_routes_down: Mapping[str, str] = {}
+        """See `events.DefaultRoutesDown`."""
         self.checks = CheckResults()
         self.gateways: Mapping[str, GatewayHealth] = {}
         self.ports: Mapping[str | None, PortHealth] = {}
@@ -72,6 +74,8 @@ class LocalHealth:
         match event:
             case events.Occupied(addresses):
                 self.occupied = addresses
+            case events.DefaultRoutesDown(interfaces):
+                self.default_routes_down = interfaces
             case events.Monitored(reachable):
                 self.monitors = dict(reachable)
             case events.Checked():
@@ -158,7 +162,11 @@ class LocalHealth:
         total += sum(Damage.PARTIAL for port in ports.values() if port.is_unstable and not port.damage)
         total = min(total, PORTS_DAMAGE_MAX)
         main_lan = lans[0] if lans else Damage.NONE
-        return PortDamage(total, minor=max(0, total - sum(uplinks) - main_lan))
+        major = sum(uplinks) + main_lan
+        if self.default_routes_down.get(group.name, "") in ports:
+            # This outweighs a failed check. It weighs less than a dead main LAN, whose clients may need no route.
+            major += Damage.PARTIAL
+        return PortDamage(total, minor=max(0, total - major))
 
     def may_lack_uplink(self, group: Group) -> bool:
         """Whether this member is known not to forward, or has lost a link that may be its way out ([LINK-9]).
@@ -193,6 +201,7 @@ class LocalHealth:
             monitors=len(reached),
             unserved=self.checks.unserved(group),
             favored=me in map(wire_id, group.favored),
+            default_route_down=group.name in self.default_routes_down,
         )
         check_names = (*self.checks.own(group), *(check.name for check in group.forwarding_checks))
         return Candidate(me, rank, health, list_hash(group.monitors, check_names), in_sync)

@@ -135,7 +135,11 @@ class MovePolicy:
 
         # Track since when each member has been better, even during a backoff.
         self.recheck.update(snap)
-        health_targets = handover.health_targets(group, snap)
+        health_targets = [
+            target
+            for target in handover.health_targets(group, snap)
+            if not _would_lose_default_route(target, snap.mine)
+        ]
         healthier = [candidate.member for candidate in health_targets if _is_worth_a_move(candidate, snap)]
         self._healthier.update(healthier, snap.now)
         self._outranking.update(_failback_targets(ready, health_targets, snap) if group.auto_failback else [], snap.now)
@@ -323,6 +327,13 @@ def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], s
         if not any(other.is_healthier(candidate) for other in health_targets):
             targets.append(candidate.member)
     return targets
+
+
+def _would_lose_default_route(target: Candidate, mine: Candidate) -> bool:
+    """Whether a move would cost the clients their default route, only for a check or a failback ([MOVE-15])."""
+    if not target.health.default_route_down or mine.health.default_route_down:
+        return False
+    return target.first_difference(mine) in (Criterion.CHECKS, Criterion.SERVICES, None)
 
 
 def _is_worth_a_move(candidate: Candidate, snap: GroupSnapshot) -> bool:

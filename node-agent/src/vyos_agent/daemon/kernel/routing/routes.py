@@ -48,6 +48,8 @@ NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
 """The errors of a lookup that finds no route, or an unreachable, prohibit or blackhole route."""
 _ANY_IPV6_HOST = "3fff::1"
 """An address for documentation (RFC 9637), which only a default route should cover. Nothing is sent to it."""
+_ANY_IPV4_HOST = "192.0.0.8"
+"""The same for IPv4: the dummy address of RFC 7600."""
 
 EVENT_GROUPS: int = rtnl.RTMGRP_IPV4_ROUTE | rtnl.RTMGRP_IPV6_ROUTE
 IGNORED_EVENTS: tuple[tuple[tuple[int, int], ...], ...] = (
@@ -184,6 +186,19 @@ def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
     """Return the route that this node's packets to an address match; None if they are dropped. Raises OSError."""
     reply = _lookup_reply(netlink, address)
     return decode(reply) if reply else None
+
+
+def default_interface(netlink: NetlinkSocket, version: int) -> int | None:
+    """Return the index of the interface of the host's own default route, if it has exactly one. Raises OSError."""
+    try:
+        used = lookup(netlink, _ANY_IPV4_HOST if version == 4 else _ANY_IPV6_HOST)
+    except OSError as error:
+        if error.errno == errno.EOPNOTSUPP:  # the kernel has no IPv6
+            return None
+        raise
+    if used is None or used.multipath or used.protocol == PROTOCOL:
+        return None
+    return used.link_index
 
 
 def matching_prefix(netlink: NetlinkSocket, address: str) -> int:
