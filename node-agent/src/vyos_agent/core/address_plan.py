@@ -85,11 +85,14 @@ class AddressPlan:
 
     def due_ms(self) -> list[int]:
         """When to call `top_up` and `announcements` if no event comes before."""
-        due = self._repeats.due_ms()
-        due += self._groups.summary.announce_ms
+        due = self.announcements_ms()
         if self.lease.end_ms and self._groups.summary.renews:
             due.append(self.lease.top_up_ms)
         return due
+
+    def announcements_ms(self) -> list[int]:
+        """When the next announcements are due."""
+        return [*self._repeats.due_ms(), *self._groups.summary.announce_ms]
 
     # -- holding
 

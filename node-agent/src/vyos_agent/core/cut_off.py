@@ -32,6 +32,7 @@ ARP or neighbor discovery. Beacons go to the ports without heartbeats.
     who is cut off   field       meaning
     this member      ceded       the addresses that it must not hold, because a beacon has arrived on their port
     this member      held_back   the groups that it must neither claim nor keep
+    this member      unused      the groups in which its claim must lose, because it has served nobody (`UnusedClaims`)
     a peer           overruled   the peers whose claims this member ignores
     a peer           replaced    those of them from which it may take over, after 2 s
 """
@@ -51,6 +52,7 @@ from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.port import ROUND_MS, SLOW_ROUND_MS
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.ports.survey import PortSurvey
+from vyos_agent.core.ports.unused_claims import UnusedClaims
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Quorum, Reason
 
@@ -143,6 +145,7 @@ class CutOff:
         """NEVER_MS while the fault lasts. After a repair, the member stays cut off until frames settle the claims."""
 
         # While this member is cut off.
+        self.unused_claims = UnusedClaims()
         self._beacon_heard_ms: dict[tuple[str, str | None], int] = {}
         """When a peer last announced an address while this member was alone, by group and interface."""
         self._ceded_ms: dict[str, int] = {}
@@ -171,6 +174,7 @@ class CutOff:
             self._forget_beacons(machines)
         held_back, ceded = self._left_to_peers(machines if self.is_cut_off else (), now)
 
+        self._track_unused_claims(machines, now)
         self._overrule_peers(config, now)
 
         if lans and self._peer_needs_beacons(now):
@@ -184,6 +188,7 @@ class CutOff:
             replaced=frozenset(peer for peer, at_ms in self._overruled_since_ms.items() if now >= at_ms + REPLACE_MS),
             held_back=held_back,
             ceded=ceded,
+            unused=self._losing_claims(config, now),
         )
         return (self.is_cut_off, self.view) != before
 
@@ -308,6 +313,23 @@ class CutOff:
             (group, port): at_ms for (group, port), at_ms in self._beacon_heard_ms.items() if group in unsettled
         }
         self._ceded_ms.clear()
+
+    def _track_unused_claims(self, machines: Iterable[GroupMachine], now: int) -> None:
+        # With a short dead interval, the claim comes before the survey's result.
+        has_no_reply_yet = self._survey_is_pending and not self._neighbor_replies
+        reaches_nobody = self._may_be_deaf and (self.is_cut_off or has_no_reply_yet)
+        owned = frozenset(machine.group.name for machine in machines if machine.state in OWNING)
+        self.unused_claims.update(owned, now, reaches_nobody=reaches_nobody)
+
+    def _losing_claims(self, config: Config, now: int) -> frozenset[str]:
+        """Return the groups with unused claims while the frames of an owner with clients arrive ([PORT-13]).
+
+        Without such frames, the claims must still win. The previous owner's port may receive but not send, or this may
+        be a provider's network, in which no member can ask a neighbor.
+        """
+        peers = (*self._ports.heard, *self._ports.missing)
+        hears_owner = any(peer.has_clients and now < peer.cut_off_ms + config.dead_ms for peer in peers)
+        return self.unused_claims.groups if hears_owner else frozenset()
 
     # -- 3. a peer says that it is cut off, and this member overrules it ([PORT-8])
 

@@ -485,6 +485,8 @@ class Node:
             turn.effects += self._address_plan.top_up(now)
 
         turn.effects += self._address_plan.announcements(now)
+        if self._cut_off.unused_claims.groups:
+            self._sender.look_for_owner(self._address_plan.announcements_ms(), now)
         if self._stall_guard.awake:
             turn.effects += self._ports.requests(now)
         if self._cut_off.is_due(now):

@@ -25,6 +25,7 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.send_schedule import SendSchedule
 from vyos_agent.core.model import Config
 from vyos_agent.core.ownership.handover import RESEND_MS
+from vyos_agent.core.ports import unused_claims
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumRule
 
@@ -87,6 +88,12 @@ class HeartbeatSender:
         self._stated_ports = (self._ports.reports, self._cut_off.is_cut_off)
         if self._stated_ports != before and self._ports.heard:
             self._schedule.request_reply(now)
+
+    def look_for_owner(self, announcements_ms: list[int], now: int) -> None:
+        """Schedule the extra frames of a member with an unused claim ([PORT-13])."""
+        times_ms = [at_ms - unused_claims.FRAME_LEAD_MS for at_ms in announcements_ms]
+        times_ms.append(now + unused_claims.FRAME_GAP_MS)
+        self._schedule.send_by(min(at_ms for at_ms in times_ms if at_ms > now))
 
     @property
     def request_ms(self) -> int:

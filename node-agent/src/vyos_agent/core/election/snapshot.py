@@ -37,6 +37,8 @@ class CutOffView(msgspec.Struct, frozen=True):
     """The groups that a peer announces on several ports, while this member is cut off."""
     ceded: frozenset[Address] = frozenset()
     """The addresses on each port on which a peer announces their group, while this member is cut off."""
+    unused: frozenset[str] = frozenset()
+    """The groups that this member has claimed without serving anybody, while it hears an owner that has clients."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

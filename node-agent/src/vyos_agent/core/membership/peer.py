@@ -121,6 +121,8 @@ class Peer:
     cut_off: bool = False
     cut_off_ms: int = FOREVER_AGO
     """When `cut_off` was last stated. For a dead peer, that frame is not verified."""
+    has_clients: bool = False
+    """Whether that frame shows an owner that knows hosts on a LAN, because it names them in a survey."""
     unverified_macs: tuple[bytes, ...] = ()
     """The MAC addresses in that frame. After a restart of this node, a deaf peer has stated no others."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)

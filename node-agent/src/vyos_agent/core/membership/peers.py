@@ -230,8 +230,7 @@ class Peers:
                 self.revised = True
             peer.options = frame.node
         peer.changes_path = frame.changes_path
-        peer.cut_off = frame.cut_off
-        peer.cut_off_ms = at_ms
+        _record_lan_contact(peer, frame, at_ms)
         if not frame.leaving:  # the guardian's leave frame has no other flag
             peer.knows_trust_order = frame.knows_trust_order
         if frame.consent is not peer.consent:
@@ -357,9 +356,10 @@ class Peers:
         Several incarnations are remembered, because replays could otherwise displace the living one forever.
         """
         heard = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
-        if not peer.alive:  # a replay can only cause announcements of this node's own addresses ([PORT-8])
-            peer.cut_off = frame.cut_off
-            peer.cut_off_ms = at_ms
+        # A replay can only cause announcements of this node's own addresses ([PORT-8]), or weaken a claim that serves
+        # nobody ([PORT-13]).
+        if not peer.alive:
+            _record_lan_contact(peer, frame, at_ms)
             peer.unverified_macs = frame.node.macs or peer.unverified_macs
         if peer.was_alive and frame.incarnation == peer.incarnation:
             assert peer.listed is not None
@@ -497,3 +497,10 @@ def _entry(member: MemberId, heard: LastFrame, now: int, *, alive: bool) -> wire
         age_ms=min(wire.AGE_MS_MAX, now - heard.at_ms + 1),  # rounded up, because both times were rounded down
         state=wire.PeerState.ALIVE if alive else wire.PeerState.UNPROVED,
     )
+
+
+def _record_lan_contact(peer: Peer, frame: wire.Frame, at_ms: int) -> None:
+    peer.cut_off = frame.cut_off
+    peer.cut_off_ms = at_ms
+    if frame.part == 0:  # only that has the port reports
+        peer.has_clients = any(port.leads and port.replies for port in frame.node.ports)

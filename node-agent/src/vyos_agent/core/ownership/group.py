@@ -270,9 +270,10 @@ class GroupMachine:
         """Whether this owner withholds all addresses, and so loses against an owner that holds any ([SETTLE-8]).
 
         Always false during a handover, which the target must win, and with a quorum rule, where the votes decide. An
-        owner that has ceded a port says the same, because the peer is the one that serves the clients.
+        owner that has ceded a port, or whose claim is unused, says the same, because the peer serves the clients.
         """
-        if self.ceded and self.state in OWNING:
+        is_unused = self.group.name in snap.node.cut_off.unused and not self.is_overridden
+        if (self.ceded or is_unused) and self.state in OWNING:
             return True
         withheld = self.first_use.withheld
         if not withheld or self.state not in OWNING or self.accepted is not None or snap.node.voting:

@@ -1,0 +1,52 @@
+"""A switch passes nothing for half a minute, with its carriers up. The pair has a single link."""
+
+from __future__ import annotations
+
+import pytest
+
+from sim.build import SHARED
+from sim.cluster import cluster, transcript
+from sim.ports import HOSTS, connect, run
+from sim.world import World
+
+pytestmark = pytest.mark.rule("PORT-13")
+
+BLOCKED_MS = 30_000
+CLIENT = HOSTS[0]
+
+
+@pytest.fixture(params=[(5_000, 20_000), (1_000, 3_000)], ids=["5s/20s", "1s/3s"])
+def world(request: pytest.FixtureRequest) -> World:
+    keepalive_ms, dead_ms = request.param
+    # The invariants allow no move without a fault that they know.
+    world = cluster("ab", keepalive_ms=keepalive_ms, dead_ms=dead_ms, check=False)
+    connect(world, [CLIENT])
+    world.neighbors.known["b", "eth0"][CLIENT] = None
+    return world
+
+
+@pytest.mark.parametrize("blocked", ["b", "ab"])
+@pytest.mark.parametrize("longer_ms", [0, 1_300, 2_600])
+def test_standby_that_reached_nobody_draws_no_client(world: World, blocked: str, longer_ms: int) -> None:
+    assert run(world, BLOCKED_MS + longer_ms, **dict.fromkeys(blocked, "silent")) == "b"
+    for _ in range(3_000):
+        run(world, 2)
+        assert world.neighbors.caches[CLIENT, SHARED] == "a", transcript(world)
+    assert world.holders() == {"a"}, transcript(world)
+
+
+def test_standby_loses_even_if_multicast_returns_a_second_after_its_neighbors(world: World) -> None:
+    run(world, BLOCKED_MS, b="silent")
+    world.network.cut_on = {("a", "b", "eth0"), ("b", "a", "eth0")}
+    run(world, 1_000)
+    world.network.cut_on = set()
+    run(world)
+    assert world.holders() == {"a"}, transcript(world)
+
+
+@pytest.mark.parametrize("fault", ["silent", "no-tx"])
+def test_standby_that_has_served_the_clients_keeps_them(world: World, fault: str) -> None:
+    run(world, BLOCKED_MS, a="silent", b="silent")
+    run(world, a=fault)
+    run(world)
+    assert world.holders() == {"b"}, transcript(world)
