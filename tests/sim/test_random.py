@@ -251,6 +251,14 @@ def test_address_that_a_guardian_keeps_can_move_to_another_group() -> None:
     assert episode.play(*episode.read(f"scenario 792369338/6/any\n{faults}")).broken is None
 
 
+def test_standby_removes_a_leftover_address_that_an_edit_brings_back() -> None:
+    transcript = (
+        "scenario 23050165/2/fast\n+319 remove-member g1 c 176\n+218 toggle-failback g1\nquiet placed\n"
+        "+0 remove-address g1 5912\n+0 kill-forget b 546\n+0 reorder-members g1 2180539521\nquiet none\nquiet placed"
+    )
+    assert episode.play(*episode.read(transcript)).broken is None
+
+
 def test_standby_that_fails_a_required_check_is_not_ready() -> None:
     transcript = "scenario 705046435/0/ready/quorum/any\n+1000 check-fails b g0 1981\nquiet owner-dies"
     outcome = episode.play(*episode.read(transcript))

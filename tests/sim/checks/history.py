@@ -99,7 +99,9 @@ class History:
         self.relocated: dict[tuple[Address, str], int] = {}
         """When the host last held the address for the owner of another group, by (address, host)."""
         self.unnamed_ms: dict[tuple[Address, str], int] = {}
-        """When a host that held the address received a configuration without it, by (address, host)."""
+        """When a host that held the address changed to or from a configuration without it, by (address, host)."""
+        self._named: dict[str, set[Address]] = {}
+        """The addresses in the configuration that each daemon uses."""
         self.generations: dict[str, list[int]] = collections.defaultdict(list)
         """The generations that each host has been reconfigured with."""
         self.configured_ms: dict[str, int] = {}
@@ -132,6 +134,7 @@ class History:
 
     def started(self, host: Host) -> None:
         self.started_ms[host.name] = self._world.now
+        self._named[host.name] = {address for group in host.config.groups for address in group.addresses}
         self._failing -= {(host.name, group.name) for group in host.config.groups}
         for states in self.states.values():
             states.pop(host.name, None)
@@ -234,8 +237,11 @@ class History:
         self.configured_ms[host.name] = self._world.now
         self.generations[host.name].append(host.node.config.generation)
         named = {address for group in host.node.config.groups for address in group.addresses}
-        for address in self._world.held[host.name] - named:
+        # An address that an edit removed while the daemon was dead stays until it expires. If another edit brings it
+        # back first, a standby must remove it, which is no part of a move.
+        for address in self._world.held[host.name] - (named & self._named[host.name]):
             self.unnamed_ms[address, host.name] = self._world.now
+        self._named[host.name] = named
         for group in host.node.config.groups:
             if self.states[group.name].get(host.name, State.NONE) in (State.NONE, State.STANDBY):
                 for address in self._world.held[host.name].intersection(group.addresses):
