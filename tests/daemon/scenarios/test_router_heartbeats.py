@@ -210,15 +210,11 @@ def test_member_joins_the_group_again_when_the_kernel_has_dropped_it(tmp_path: P
 
 @pytest.mark.parametrize("path", ["multicast", pytest.param("IPv6", marks=pytest.mark.e2e_long)])
 def test_documented_rules_suffice_behind_a_snooping_switch(tmp_path: Path, path: str) -> None:
-    """The switch asks every second, which is Linux's minimum, and forgets a member after 2.5 s, instead of 260 s.
-
-    A member that hears nobody leaves the group and joins it again. After a leave, the switch asks nothing for two
-    "last member intervals", so these must be shorter, too.
-    """
+    """The switch asks every second, which is Linux's minimum, and forgets a member after 2.5 s, instead of 260 s."""
     rules = next(block.text for block in reading.fences("docs/platforms.md") if "# heartbeats.nft" in block.text)
     chains = (f"chain {h} {{ type filter hook {h} priority 0; policy drop\n{rules}\n}}" for h in ("input", "output"))
     firewall = "table inet own {{\n{}\n}}".format("\n".join(chains))
-    timers_cs = {"query": 100, "startup_query": 100, "query_response": 20, "membership": 250, "last_member": 25}
+    timers_cs = {"query": 100, "startup_query": 100, "query_response": 20, "membership": 250}
     with gateway(tmp_path, **PATHS[path]) as routers:
         for name, value in timers_cs.items():
             routers.lan.bridge("link", "set", "br0", "type", "bridge", f"mcast_{name}_interval", str(value))

@@ -17,6 +17,7 @@ from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.transport import heartbeats as module
 from vyos_agent.daemon.transport.endpoints import endpoints_of
 from vyos_agent.daemon.transport.heartbeats import Heartbeats
+from vyos_agent.daemon.transport.memberships import Memberships, refresh
 from vyos_agent.daemon.transport.unicast import Unicast
 
 T = TypeVar("T")
@@ -46,7 +47,9 @@ def links(monkeypatch: pytest.MonkeyPatch) -> Links:
 async def opened(links: Links) -> Heartbeats:
     desired = values.desired()
     fake: Any = links
-    heartbeats = Heartbeats(desired, endpoints_of(desired), fake, NodeAddresses(fake), Unicast(), lambda: None)
+    heartbeats = Heartbeats(
+        desired, endpoints_of(desired), fake, NodeAddresses(fake), Unicast(), Memberships(fake, refresh), lambda: None
+    )
     await heartbeats.apply(desired, endpoints_of(desired))
     heartbeats.listen()
     return heartbeats

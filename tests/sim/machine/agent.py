@@ -103,6 +103,7 @@ class Agent:
             "ruleset": lambda run: Ruleset(host.kernel),
             "profile_reader": lambda *arguments: surroundings.ProfileReader(host),
             "multicast_socket": lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port),
+            "refresh_membership": lambda sock, membership: None,  # the simulated switches do not snoop
             "close_sockets": _close_no_sockets,
             "poll": Poll,
             "fence_socket": lambda: FenceSocket(host.kernel),

@@ -5,7 +5,6 @@ from __future__ import annotations
 import collections
 import errno
 import select
-import socket
 import typing
 
 from vyos_agent.daemon.transport.datagrams import STAMP
@@ -21,8 +20,6 @@ PORT = 694
 
 class Socket:
     """A multicast socket on one interface. It is its own file descriptor."""
-
-    family = socket.AF_INET
 
     def __init__(self, host: Host, interface: str, port: int) -> None:
         self._host = host
@@ -44,9 +41,6 @@ class Socket:
     def sendmsg(self, parts: list[bytes], ancillary: object, flags: int, target: tuple[str, int]) -> None:
         if not self._host.world.network.send(self._host.name, self.place[0], parts[0], target[1]):
             raise OSError(errno.ENETUNREACH, "Network is unreachable")
-
-    def setsockopt(self, *option: object) -> None:
-        """Memberships in multicast groups are never lost here."""
 
     def fileno(self) -> Socket:
         return self

@@ -86,6 +86,7 @@ from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.daemon.transport.heartbeats import Heartbeats
 from vyos_agent.daemon.transport.link_state import LinkStates
+from vyos_agent.daemon.transport.memberships import Memberships
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.daemon.witness import WitnessQueue
@@ -121,6 +122,7 @@ class SharedResources:
     checks: Checks
     services: HostServices
     unicast: Unicast
+    memberships: Memberships
     prober: Prober
     neighborhood: Neighborhood
     hooks: Hooks
@@ -276,6 +278,7 @@ class Cluster:
             shared.links,
             shared.addresses,
             shared.unicast,
+            shared.memberships,
             self.turn,
             shared.system.multicast_socket,
             shared.system.poll,

@@ -47,6 +47,7 @@ from vyos_agent.daemon.system import LINUX, System
 from vyos_agent.daemon.telemetry.revision import ReportRevision
 from vyos_agent.daemon.telemetry.status import awaits_target, lacking_copies
 from vyos_agent.daemon.transport.link_state import watched
+from vyos_agent.daemon.transport.memberships import Memberships
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.daemon.witness import WitnessQueue
 from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
@@ -145,6 +146,7 @@ class Daemon:
             checks=system.checks(programs, services.connection, self._links.get),
             services=services,
             unicast=Unicast(),
+            memberships=Memberships(self._links, system.refresh_membership),
             prober=prober,
             neighborhood=system.neighborhood(self._links, addresses, announcer, prober),
             hooks=programs,
@@ -250,6 +252,7 @@ class Daemon:
         await self._shared.services.close()
         await self._shared.addresses.close()
         await self._shared.ruleset.close()
+        await self._shared.memberships.close()
         await self._links.close()
         await asyncio.to_thread(self._worker.stop)
         await asyncio.to_thread(socket_closer.finish)

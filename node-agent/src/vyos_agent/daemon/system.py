@@ -28,7 +28,7 @@ from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import cluster_lock, sole_ownership
 from vyos_agent.daemon.process.clock import Clock
 from vyos_agent.daemon.runner import Runner
-from vyos_agent.daemon.transport import multicast
+from vyos_agent.daemon.transport import memberships, multicast
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -47,6 +47,7 @@ class System:
     close_sockets: CloseSockets = tcp_sockets.close_stale
     # Sockets:
     multicast_socket: multicast.OpenSocket = multicast.open_socket
+    refresh_membership: memberships.Refresh = memberships.refresh
     poll: Callable[[], select.poll] = select.poll
     fence_socket: Callable[[], socket.socket] = fence.open_socket
     lock: Callable[[str], socket.socket] = cluster_lock.lock

@@ -25,6 +25,7 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process.readers import BatchingReader
 from vyos_agent.daemon.transport.endpoints import Endpoints
+from vyos_agent.daemon.transport.memberships import Membership, Memberships
 from vyos_agent.daemon.transport.multicast import Multicast, OpenSocket, open_socket
 from vyos_agent.daemon.transport.sources import Sources
 from vyos_agent.daemon.transport.unicast import Unicast
@@ -37,8 +38,6 @@ RETRY_S = 1.0
 """Delay before a failed socket is opened again."""
 LATE_MS = 50
 """How late a frame may be before it counts as missing."""
-REJOIN_MAX_MS = 60_000
-"""The longest time between two attempts to join the group again on an interface where no frame arrives."""
 
 
 class Heartbeats:
@@ -51,6 +50,7 @@ class Heartbeats:
         links: Links,
         addresses: NodeAddresses,
         hub: Unicast,
+        memberships: Memberships,
         wake: Callable[[], None],
         open_socket: OpenSocket = open_socket,
         poll: Callable[[], select.poll] = select.poll,
@@ -60,8 +60,9 @@ class Heartbeats:
         self._links = links
         self._addresses = addresses
         self._sources = Sources()
-        self._silences: dict[LinkName, tuple[int, int]] = {}
-        """For each silent interface, when its silence began and when to rejoin the multicast group."""
+        self._memberships = memberships
+        self._heard_ms: dict[LinkName, int] = {}
+        """When each interface's multicast socket last received a frame, or was first read."""
         self._wake = wake
         self._open_socket = open_socket
         self._multicast = Multicast(endpoints, poll)
@@ -116,8 +117,8 @@ class Heartbeats:
         """Return the frames that have arrived, oldest first."""
         multicast = self._multicast.drain(at_ms)
         for frame in multicast:
-            self._silences.pop(frame.interface, None)
-        self._rejoin_if_silent(at_ms)
+            self._heard_ms[frame.interface] = at_ms
+        self._report_if_silent(at_ms)
         unicast = self._unicast.drain(at_ms)
         return tuple(sorted(multicast + unicast, key=lambda frame: frame.at_ms)) if unicast else multicast
 
@@ -184,10 +185,8 @@ class Heartbeats:
         return self._multicast.index(name) == index
 
     def addresses_changed(self) -> None:
-        """Handle a change of the node's own addresses. The kernel may also have dropped multicast memberships."""
+        """Handle a change of the node's own addresses."""
         self._choose_sources()
-        # End the backoff, so that silent interfaces rejoin at once.
-        self._silences = {name: (since_ms, 0) for name, (since_ms, _) in self._silences.items()}
 
     def _choose_sources(self) -> None:
         core = self._desired.core
@@ -210,15 +209,14 @@ class Heartbeats:
         source = self.source_for(name, address)
         return (source, link.index) if link and source else None
 
-    def _rejoin_if_silent(self, at_ms: int) -> None:
-        """Rejoin the multicast group on interfaces where two frames in a row are missing, with exponential backoff."""
+    def _report_if_silent(self, at_ms: int) -> None:
+        """Send membership reports on the interfaces where two frames in a row are missing."""
         timeout_ms = 2 * self._desired.core.keepalive_ms + LATE_MS
-        for name in self._multicast.interfaces:
-            since_ms, due_ms = self._silences.setdefault(name, (at_ms, 0))
-            if at_ms >= max(due_ms, since_ms + timeout_ms):
-                backoff_ms = min(at_ms - since_ms, REJOIN_MAX_MS)  # as long again as the silence so far
-                self._silences[name] = (since_ms, at_ms + backoff_ms)
-                self._links.soon(self._multicast.rejoining(name))
+        for name, (index, sock) in self._multicast.attached.items():
+            if at_ms >= self._heard_ms.setdefault(name, at_ms) + timeout_ms:
+                self._memberships.start_reports(sock, Membership(self._multicast.endpoints.group, index))
+            else:
+                self._memberships.stop_reports(sock)
 
     def _frames_came(self) -> None:
         if self._listening:
@@ -236,8 +234,9 @@ class Heartbeats:
         if interface in self._readers:
             self._readers.pop(interface).close()
         sock = self._multicast.detach(interface)
-        self._silences.pop(interface, None)
+        self._heard_ms.pop(interface, None)
         if sock is not None:
+            self._memberships.stop_reports(sock)
             self._links.soon(sock.close)
 
     def _cancel_retry(self) -> None:

@@ -53,15 +53,16 @@ def open_socket(endpoints: Endpoints, cluster_id: bytes, index: int) -> socket.s
 def join_again(sock: socket.socket, group: str, index: int) -> None:
     """Leave the group and join it again. Blocks. Errors are ignored, because the caller repeats this.
 
-    The kernel can drop a membership without telling the socket, for example when the MTU is briefly too small. Joining
-    also sends an IGMP or MLD report, from which a snooping switch learns the membership again.
+    The kernel can drop a membership without telling the socket, for example when the MTU is briefly too small.
     """
     for member in (False, True):
         with contextlib.suppress(OSError):
             _set_membership(sock, group, index, member=member)
 
 
-class _Attached(NamedTuple):
+class Attached(NamedTuple):
+    """A socket, and the interface on which it has joined the group."""
+
     link_index: int
     sock: socket.socket
 
@@ -73,7 +74,7 @@ class Multicast:
         self.endpoints = endpoints
         self.errors: collections.Counter[str] = collections.Counter()
         """The number of send errors, by errno name."""
-        self._sockets: dict[str, _Attached] = {}
+        self._sockets: dict[str, Attached] = {}
         self._ancillary: dict[str, Ancillary] = {}
         """The interface, source address and TTL of the frames, for each socket that has a source."""
         self.failing: dict[str, str] = {}
@@ -96,7 +97,7 @@ class Multicast:
     def attach(self, interface: str, index: int, sock: socket.socket) -> None:
         """Use this socket for an interface that has none. It sends nothing until `address` is called."""
         assert interface not in self._sockets, interface
-        self._sockets[interface] = _Attached(index, sock)
+        self._sockets[interface] = Attached(index, sock)
         self._reader.add(interface, sock)
 
     def detach(self, interface: str) -> socket.socket | None:
@@ -112,10 +113,10 @@ class Multicast:
         """Return the index of the interface that the socket is bound to."""
         return self._sockets[interface].link_index if interface in self._sockets else None
 
-    def rejoining(self, interface: str) -> Callable[[], None]:
-        """Return a function that rejoins the multicast group on an interface. Run the function in a worker thread."""
-        index, sock = self._sockets[interface]
-        return lambda: join_again(sock, self.endpoints.group, index)
+    @property
+    def attached(self) -> Mapping[str, Attached]:
+        """The open sockets by interface."""
+        return self._sockets
 
     def fileno(self, interface: str) -> int:
         """Return the socket's descriptor, or -1 if the interface has none."""
