@@ -211,7 +211,7 @@ class Desk:
     def __init__(self, hooks: Path | None = None) -> None:
         self.directory = hooks
         self.hooks = Hooks(hooks, ChildProcesses())
-        self.checks = Checks(self.hooks, HostServices().connection, lambda name: None)
+        self.checks = Checks(self.hooks, HostServices(), lambda name: None)
         self.results: Results = {}
         self.problems: Problems = {}
         self.recovering: frozenset[tuple[str, str]] = frozenset()
@@ -267,7 +267,7 @@ async def test_check_without_access_to_the_host_names_the_chart_value(
     finally:
         desk.watch.close()
         await desk.checks.close()
-        await desk.checks.systemd().close()
+        await desk.checks.services.close()
 
 
 @pytest.mark.rule("CHECK-11")

@@ -166,7 +166,9 @@ async def test_lease_of_a_killed_daemon_does_not_leave_the_unit_stopped(run: Run
     killed = HostServices(address=host.address)
     await killed.connection().tried()
     async with run() as desk:
-        await ServiceLease(killed.connection(), "edge", "cluster").arm((unit,), 700, 0)
+        lease = ServiceLease(killed.connection(), "edge", "cluster")
+        await lease.arm((unit,), 700)
+        lease.abandon()
         await killed.close()
         await delete(desk, unit)
         await until(lambda: not host.ctl("list-units", "--all", "--no-legend", "vyos-cluster-*"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import functools
 import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -15,9 +16,11 @@ from daemon.support.host_services import TIMES, Desk, config
 from daemon.support.hosts import Host
 from testbed.lan.waiting import until
 from vyos_agent.core.events import Served
-from vyos_agent.daemon.host import service_lease
+from vyos_agent.daemon.health import probes
+from vyos_agent.daemon.host import service_lease, systemd
 from vyos_agent.daemon.host import units as module
 from vyos_agent.daemon.host.services import HostServices
+from vyos_api.agent.node_config import UnitProbe
 from vyos_api.host_units import HostUnits
 from vyos_api.states_and_reasons import Serving
 
@@ -345,11 +348,8 @@ async def test_dbus_restart_is_not_a_failure(desk: Desk, host: Host) -> None:
 
 
 @pytest.mark.e2e_long
-async def test_long_dbus_outage_is_a_failure(host: Host) -> None:
-    """A bus that stays away is a failure.
-
-    The long dead interval keeps the service lease from ending meanwhile, which would stop the unit.
-    """
+async def test_long_dbus_outage_is_a_failure(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(systemd, "BUSY_S", 2)
     desk = Desk(host, "sleeper.service", keepalive_ms=1_000, dead_ms=29_000)
     try:
         await desk.run("sleeper.service")
@@ -403,7 +403,8 @@ async def test_restarted_agent_takes_over_the_lease(host: Host) -> None:
         (lease,) = host.leases()
         await second.run("sleeper.service")
         first.alive = False  # not earlier: on a busy machine, a new agent may start later than the lease ends
-        assert host.leases() == [lease]
+        await until(lambda: lease not in host.leases())
+        assert len(host.leases()) == 1
         await asyncio.sleep(SHORT_LIFE_S + 0.5)
         assert host.active("sleeper") == "active"
     finally:
@@ -413,13 +414,77 @@ async def test_restarted_agent_takes_over_the_lease(host: Host) -> None:
     await first.close()
 
 
-@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+@pytest.mark.parametrize("command", ["daemon-reload", pytest.param("daemon-reexec", marks=pytest.mark.e2e_long)])
+async def test_busy_systemd_stops_no_service_and_fails_no_check(
+    host: Host, command: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    desk = Desk(host, "sleeper.service", **SHORT)
+    try:
+        await desk.run("sleeper.service")
+        monkeypatch.setattr(systemd, "CALL_S", 1)  # the reload outlasts the requests, too
+        pid = host.ctl("show", "-P", "MainPID", "sleeper")
+        reload = asyncio.create_task(asyncio.to_thread(host.slowly, command, SHORT_LIFE_S + 1))
+        check = functools.partial(probes.unit, UnitProbe("sleeper.service"), desk.services.connection(), 0.5)
+        while (result := await check()) == "":  # noqa: ASYNC110 - this is how a check polls
+            await asyncio.sleep(0.1)
+        assert result is None
+        desk.slot.check_soon()
+        await reload
+        await until(lambda: not desk.services.is_systemd_busy())
+        assert host.ctl("show", "-P", "MainPID", "sleeper") == pid
+        assert [report.state for report in desk.reports] == [Serving.STARTING, Serving.RUNNING]
+    finally:
+        await desk.close()
+
+
 @pytest.mark.e2e_long
-async def test_lease_is_renewed_only_when_needed(desk: Desk, host: Host) -> None:
-    await desk.run("sleeper.service")
-    started = host.ctl("show", "-P", "ActiveEnterTimestampMonotonic", *host.leases())
-    await asyncio.sleep(1.5)
-    assert host.ctl("show", "-P", "ActiveEnterTimestampMonotonic", *host.leases()) == started
+@pytest.mark.parametrize("command", ["daemon-reload", "daemon-reexec"])
+async def test_lease_that_expires_while_systemd_is_busy_stops_the_services(host: Host, command: str) -> None:
+    desk = Desk(host, "sleeper.service", times=dataclasses.replace(TIMES, again_s=1000), **SHORT)
+    try:
+        await desk.run("sleeper.service")
+        desk.alive = False
+        await asyncio.to_thread(host.slowly, command, SHORT_LIFE_S + 1)
+        await until(lambda: host.active("sleeper") == "inactive")
+    finally:
+        await desk.close()
+
+
+@pytest.mark.e2e_long
+async def test_released_services_stop_without_a_bus(host: Host) -> None:
+    desk = Desk(host, "sleeper.service", **SHORT)
+    try:
+        await desk.run("sleeper.service")
+        host.ctl("stop", "dbus.socket", "dbus.service")
+        desk.serve()
+        await until(lambda: host.active("sleeper") == "inactive")
+    finally:
+        host.ctl("start", "dbus.service")
+        await desk.close()
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize(
+    "rule",
+    [
+        '<policy context="mandatory"><deny send_destination="org.freedesktop.systemd1" min_fds="1"/></policy>',
+        '<limit name="max_message_unix_fds">0</limit>',
+    ],
+    ids=["error", "disconnect"],
+)
+async def test_lease_works_on_a_bus_that_passes_no_sockets(tmp_path: Path, rule: str) -> None:
+    with hosts.host(tmp_path / "host", bus_conf=hosts.BUS_CONF.replace("</busconfig>", f"{rule}</busconfig>")) as host:
+        unit = host.service("sleeper", FOREVER)
+        desk = Desk(host, unit, **SHORT)
+        try:
+            await desk.run(unit)
+            assert host.ctl("show", "-P", "RuntimeMaxUSec", *host.leases()) != "infinity"
+            await asyncio.sleep(1.5 * SHORT_LIFE_S)
+            assert [report.state for report in desk.reports] == [Serving.STARTING, Serving.RUNNING]
+            desk.alive = False
+            await until(lambda: host.active(unit) == "inactive")
+        finally:
+            await desk.close()
 
 
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)

@@ -185,7 +185,7 @@ async def test_refused_lease_is_reported_once(desk: Desk, caplog: pytest.LogCapt
     desk.fake.refuses["StartTransientUnit"] = "org.freedesktop.DBus.Error.AccessDenied"
     lease = ServiceLease(desk.systemd, "edge", "cluster")
     for _ in range(3):
-        await lease.arm(("a.service",), 1500, 0)
+        await lease.arm(("a.service",), 1500)
     lease.renew(10_000, 500)
     assert caplog.text.count("not you") == 1
     assert "RestartUnit" not in desk.fake.calls
@@ -215,10 +215,11 @@ async def test_guardian_ends_a_lease_without_the_daemon(tmp_path: Path) -> None:
         client.start()
         await client.tried()
         lease = ServiceLease(client, "edge", "cluster")
-        await lease.arm((unit,), 60_000, 0)
+        await lease.arm((unit,), 60_000)
         assert lease.unit is not None
         assert machine.active(unit) == "active"
         path, messages = systemd.socket_path(machine.address), systemd.prepared_kills((lease.unit, "nothing.service"))
         await asyncio.to_thread(guardian.call, path, messages)
         wait(lambda: machine.active(unit) == "inactive", "the lease's end to stop the service")
+        lease.abandon()
         await client.close()

@@ -11,6 +11,7 @@ import os
 import secrets
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -27,6 +28,7 @@ mount -t tmpfs none /run
 mkdir -p /run/systemd/system /run/user
 mount --bind "$1" /run/user
 export XDG_RUNTIME_DIR=/run/user
+export SYSTEMD_GENERATOR_PATH=/run/user/generators
 unset DBUS_SESSION_BUS_ADDRESS
 /lib/systemd/systemd --user &
 wait
@@ -76,6 +78,18 @@ class Host:
         command = ["nsenter", "-t", inside[0], "-m", "-p", "env", "XDG_RUNTIME_DIR=/run/user", *SYSTEMCTL, *args]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
+    def slowly(self, command: str, seconds: float) -> None:
+        """Run `daemon-reload` or `daemon-reexec` with a generator that takes this long."""
+        generator = self.directory / "generators/slow"
+        generator.parent.mkdir(exist_ok=True)
+        generator.write_text(f"#!/bin/sh\nexec sleep {seconds}\n")
+        generator.chmod(0o755)
+        end_s = time.monotonic() + seconds
+        self.ctl(command)
+        wait(lambda: self.active("basic.target") == "active", "systemd to reply")
+        assert time.monotonic() >= end_s, "systemd has not waited for the generator"
+        generator.unlink()
+
     def active(self, unit: str) -> str:
         return self.ctl("is-active", unit)
 
@@ -96,14 +110,14 @@ class Host:
 
 
 @contextlib.contextmanager
-def host(directory: Path, netns: str | None = None) -> Iterator[Host]:
+def host(directory: Path, netns: str | None = None, bus_conf: str = BUS_CONF) -> Iterator[Host]:
     """Start a host, optionally in a named network namespace. All its processes end with the context."""
     units = directory / "systemd/user"
     units.mkdir(parents=True)
     directory.chmod(0o700)
     (units / "dbus.socket").write_text(DBUS_SOCKET)
     (units / "dbus.service").write_text(DBUS_SERVICE)
-    (directory / "bus.conf").write_text(BUS_CONF)
+    (directory / "bus.conf").write_text(bus_conf)
     cgroup = CGROUPS / f"vyos-test-{secrets.token_hex(4)}"
     cgroup.mkdir()
     enter = f"nsenter --net=/run/netns/{netns} " if netns else ""

@@ -5,12 +5,13 @@ It survives the daemon, and its jobs continue while the daemon is killed or froz
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import fnmatch
 import typing
 from collections.abc import Callable, Sequence
 
-from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, UNIT_EXISTS, AffectedUnits, Properties, SystemdError, UnitState
+from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, AffectedUnits, Properties, SystemdError, UnitState
 from vyos_agent.daemon.host.units import UnitTimeouts
 
 if typing.TYPE_CHECKING:
@@ -94,6 +95,25 @@ class Systemd:
         self.on_unit(unit)
 
 
+class Watchdog:
+    """The socket through which the daemon renews a lease."""
+
+    def __init__(self, systemd: Systemd, timeout_ms: int) -> None:
+        self._systemd = systemd
+        self.timeout_ms = timeout_ms
+        self.unit = ""
+        self.reader = contextlib.nullcontext(self)
+
+    def feed(self) -> bool:
+        lease = self._systemd.leases.get(self.unit)
+        if lease is not None:
+            self._systemd.start_lease(self.unit, lease.units, lease.life_ms)
+        return lease is not None
+
+    def close(self) -> None:
+        pass
+
+
 class Connection:
     """The daemon's connection to systemd, in place of `systemd.Systemd`."""
 
@@ -133,17 +153,15 @@ class Connection:
     async def reset_failed(self, unit: str) -> None:
         self._systemd.failed.discard(unit)
 
-    async def start_transient(self, unit: str, properties: Properties, aux: Sequence[tuple[str, Properties]]) -> None:
-        if unit in self._systemd.leases:
-            raise SystemdError(UNIT_EXISTS, unit)
-        stopped = dict(aux)[properties["OnFailure"].value[0]]["Conflicts"].value
-        self._systemd.start_lease(unit, tuple(stopped), properties["RuntimeMaxUSec"].value // 1000)
+    def watchdog(self, timeout_ms: int) -> Watchdog:
+        return Watchdog(self._systemd, timeout_ms)
 
-    async def restart_unit(self, unit: str) -> None:
-        lease = self._systemd.leases.get(unit)
-        if lease is None:
-            raise SystemdError(NO_SUCH_UNIT, unit)
-        self._systemd.start_lease(unit, lease.units, lease.life_ms)
+    async def start_transient(
+        self, unit: str, properties: Properties, aux: Sequence[tuple[str, Properties]], stdin: Watchdog
+    ) -> None:
+        stopped = dict(aux)[properties["OnFailure"].value[0]]["Conflicts"].value
+        stdin.unit = unit
+        self._systemd.start_lease(unit, tuple(stopped), stdin.timeout_ms)
 
     async def names(self, pattern: str) -> list[str]:
         return fnmatch.filter(self._systemd.leases, pattern)

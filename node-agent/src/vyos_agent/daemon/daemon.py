@@ -143,7 +143,7 @@ class Daemon:
             announcer=announcer,
             state=state,
             monitors=system.monitors(),
-            checks=system.checks(programs, services.connection, self._links.get),
+            checks=system.checks(programs, services, self._links.get),
             services=services,
             unicast=Unicast(),
             memberships=Memberships(self._links, system.refresh_membership),

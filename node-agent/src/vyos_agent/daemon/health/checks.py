@@ -18,7 +18,7 @@ from vyos_agent.core.events import Checked
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.scheduled_check import Probe, ScheduledCheck
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
-from vyos_agent.daemon.host.systemd import Systemd
+from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process import realtime
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, NodeConfig, TcpProbe, UnitProbe
@@ -36,9 +36,9 @@ Problems = Mapping[str, Mapping[str, str]]
 class Checks:
     """The checks of all clusters. There is one per daemon; use it in the heartbeat thread."""
 
-    def __init__(self, hooks: Hooks, systemd: Callable[[], Systemd], links: Callable[[str], Link | None]) -> None:
+    def __init__(self, hooks: Hooks, services: HostServices, links: Callable[[str], Link | None]) -> None:
         self.hooks = hooks
-        self.systemd = systemd
+        self.services = services
         self.links = links
         self.heartbeats = asyncio.get_running_loop()
         """The event loop of the heartbeat thread."""
@@ -138,7 +138,9 @@ class ClusterChecks:
             if check is not None and check.spec == spec:
                 continue
             if check is None:
-                check = ScheduledCheck(f"{self._cluster}/{group}", spec, self._report)
+                check = ScheduledCheck(
+                    f"{self._cluster}/{group}", spec, self._report, self._checks.services.is_systemd_busy
+                )
                 self._scheduled[key] = check
                 check.own(owns=group in owned)
                 check.set_ownerless(is_ownerless=group in self._ownerless)
@@ -196,8 +198,8 @@ class ClusterChecks:
     ) -> str | None:
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(run(*arguments), self._checks.heartbeats))
 
-    async def _unit(self, probe: UnitProbe, limit_s: float) -> str:
-        return await probes.unit(probe, self._checks.systemd(), limit_s)
+    async def _unit(self, probe: UnitProbe, limit_s: float) -> str | None:
+        return await probes.unit(probe, self._checks.services.connection(), limit_s)
 
     async def _link(self, probe: LinkProbe) -> str:
         return probes.link(probe, self._checks.links)

@@ -78,16 +78,18 @@ def link(probe: LinkProbe, links: Callable[[str], Link | None]) -> str:
     return "" if interface.up else f"{probe.interface} is down"
 
 
-async def unit(probe: UnitProbe, systemd: Systemd, limit_s: float) -> str:
-    """Ask systemd for the state of a unit. Returns what is wrong with it, or "" if it is active."""
+async def unit(probe: UnitProbe, systemd: Systemd, limit_s: float) -> str | None:
+    """Ask for the state of a unit. Returns what is wrong with it, "" if it is active, or None if systemd is busy."""
     try:
         async with asyncio.timeout(limit_s):
             await systemd.tried()
             row = await systemd.state(probe.name, watch=False)
     except TimeoutError:  # the next attempt to connect may be seconds away
+        if systemd.is_busy:
+            return None
         return f"cannot ask systemd: {systemd.problem}" if systemd.problem else f"timed out after {limit_s:g} s"
     except (SystemdError, SystemdUnreachable) as error:
-        return f"cannot ask systemd: {error}"
+        return None if systemd.is_busy else f"cannot ask systemd: {error}"
     if row.active in ("active", "reloading"):
         return ""
     return f"{probe.name} does not exist" if row.load == "not-found" else f"{probe.name} is {row.active}"

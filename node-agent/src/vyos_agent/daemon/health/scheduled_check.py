@@ -29,7 +29,9 @@ Probe = Callable[[], Awaitable[str | None]]
 class ScheduledCheck:
     """One check of one group on this node."""
 
-    def __init__(self, name: str, spec: Check, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self, name: str, spec: Check, on_change: Callable[[], None], is_systemd_busy: Callable[[], bool] = lambda: False
+    ) -> None:
         """`name` is CLUSTER/GROUP, for the log."""
         self.spec = spec
         self.problem = ""
@@ -38,6 +40,7 @@ class ScheduledCheck:
         self._failures_in_a_row = 0
         self._log = ClusterLogger(logger, name)
         self._on_change = on_change
+        self._is_systemd_busy = is_systemd_busy
         self._verdict = Damping(spec.fall, spec.rise)
         self._owned = asyncio.Event()
         self._is_ownerless = False
@@ -149,7 +152,8 @@ class ScheduledCheck:
                 done, _ = await asyncio.wait({running}, timeout=limit_s + GRACE_S)
                 if done:
                     break
-                self._record(f"no result in {limit_s:g} s")
+                if not self._is_systemd_busy():  # in a pod, systemd runs the executables
+                    self._record(f"no result in {limit_s:g} s")
             self._record(running.result())
             return running.result() == ""
         except Exception:

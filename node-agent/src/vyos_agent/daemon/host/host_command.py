@@ -66,6 +66,8 @@ async def _run(systemd: Systemd, purpose: str, argv: list[str], properties: Prop
                 await _end(systemd, unit, limit_s)
         raise
     except TimeoutError:
+        if systemd.is_busy:
+            raise SystemdUnreachable("it is busy") from None
         return f"{unit} did not stop after its timeout"
     except SystemdError as error:
         return f"systemd rejected the request: {error}"

@@ -1,9 +1,13 @@
 """Let systemd stop a group's host services if this process dies. Unlike addresses, they have no lifetime in the kernel.
 
-There are two transient units. The lease is a sleeping process that systemd ends as failed after `RuntimeMaxSec`. Its
-`OnFailure` starts the second unit, which conflicts with the services, so systemd stops them first. Restarting the lease
-renews it. A timer unit would take 2.5 ms of CPU time per renewal instead of 4 ms, but also write three lines to the
-journal. A service's lines can be suppressed with `LogLevelMax`.
+There are two transient units. The *lease* fails unless it is renewed in time. Its `OnFailure` starts the *stopper*,
+which conflicts with the services, so systemd stops them first.
+
+A renewal must not pass through systemd, which reads no request during a `daemon-reload`, and handles its expired timers
+first afterwards. So the lease is a process that reads from a `Watchdog` socket, and fails when a read times out.
+
+A security policy such as SELinux may forbid passing that socket over D-Bus. The lease is then a sleeping process with
+`RuntimeMaxSec`, and restarting it renews it.
 """
 
 from __future__ import annotations
@@ -11,31 +15,29 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+import secrets
 
 from dbus_fast import Variant
 
-from vyos_agent.daemon.host.systemd import (
-    NO_SUCH_UNIT,
-    UNIT_EXISTS,
-    Properties,
-    Systemd,
-    SystemdError,
-    SystemdUnreachable,
-)
+from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, Properties, Systemd, SystemdError, SystemdUnreachable
+from vyos_agent.daemon.host.watchdog import Watchdog
 from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
 MARGIN_MS = 500
 """Time for systemd to stop the services before another member starts them."""
+LATE_MS = 250
+"""The part of that margin by which the lease may expire late. It is the default accuracy of systemd's timers."""
 STALL_MS = 600
-"""How late a renewal may be. Half of this time allows for a busy machine, and the other half for a slow systemd."""
+"""How late a renewal may be on a busy machine."""
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
+READ = ["/bin/dd", "of=/dev/null"]
+"""Some versions of cat would try splice(2) first, and so wait twice."""
 SLEEP = ["/bin/sleep", "2147483647"]
 NOTHING = ["/bin/true"]
 USEC_PER_MS = 1000
-TRIES = 3
 STOPPER_PREFIX = "vyos-cluster-stop-"
 
 
@@ -50,118 +52,153 @@ def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
     The time is never shorter than the interval between renewals. With a dead interval below about 2 s, or close to two
     keepalives, the services may therefore overlap briefly with those of the next owner.
     """
-    return max(dead_ms - 2 * keepalive_ms - MARGIN_MS, keepalive_ms + STALL_MS)
+    limit_ms = dead_ms - 2 * keepalive_ms - MARGIN_MS
+    # The kernel rounds a socket's timeout up by as much as an eighth (kernel/time/timer.c).
+    before_rounding_ms = (limit_ms + LATE_MS) * 8 // 9
+    return max(min(limit_ms, before_rounding_ms), keepalive_ms + STALL_MS)
 
 
 class ServiceLease:
-    """The lease of one group. Use it in the event loop's thread."""
+    """The lease of one group. Use it in the event loop's thread, and call `abandon` at the end."""
 
     def __init__(self, systemd: Systemd, cluster: str, group: str) -> None:
+        self.unit: str | None = None
+        """The lease's unit, or None if the lease is not armed. Killing this unit makes systemd stop the services."""
+        self.has_expired = False
+        """Whether a renewal has come too late. Reset it when the services are started again."""
         self._systemd = systemd
         self._group = f"{cluster}/{group}"
         self._log = ClusterLogger(logger, self._group)
-        self._name = f"{cluster}-{group}-{_digest(cluster, group)}"
+        digest = hashlib.sha256(f"{cluster}\0{group}".encode()).hexdigest()[:8]
+        self._name = f"{cluster}-{group}-{digest}"
         self._units: tuple[str, ...] = ()
         self._life_ms = 0
-        self._armed: str | None = None
-        """The lease's unit, while there is one."""
-        self._armed_ms = 0
-        """When the lease was created or last renewed."""
-        self._renewal: asyncio.Task[None] | None = None
+        self._watchdogs: dict[str, Watchdog] = {}
+        """The socket of each lease that systemd may have. All are renewed, because a busy systemd may be slow to
+        confirm a new lease, or to end the previous one."""
+        self._socket_error = ""
+        """Why the last attempt to pass a socket has failed, if it has."""
+        self._restarted_ms = 0
+        """When a lease without a socket was last renewed."""
+        self._restart_task: asyncio.Task[None] | None = None
         self._logged = False
         """Whether the current failure to arm the lease has been logged."""
 
-    async def arm(self, units: tuple[str, ...], life: int, at_ms: int) -> None:
+    async def arm(self, units: tuple[str, ...], life: int) -> None:
         """Let systemd stop these units unless `renew` is called within `life` ms. Raises SystemdUnreachable."""
-        if (units, life) == (self._units, self._life_ms) and self._armed is not None:
+        if (units, life) == (self._units, self._life_ms) and self.unit is not None:
             return
         try:
-            await self.disarm()
+            # The new lease comes first, so that running services are never without one.
+            self._units = ()
+            self.unit = await self._make(units, life)
+            await self._end_others()
             self._units = units
             self._life_ms = life
-            lease = f"vyos-cluster-lease-{self._name}-{_digest(*units, str(life))}.service"
-            await self.sweep(but=lease)
-            await self._make(lease, units, life)
-            self._armed = lease
-            self._armed_ms = at_ms
             self._logged = False
         except SystemdError as error:
             if not self._logged:
                 self._logged = True
                 self._log.error("the host services will not be stopped if this process dies: %s", error)
 
-    @property
-    def unit(self) -> str | None:
-        """The lease's unit, or None if the lease is not armed. Killing this unit makes systemd stop the services."""
-        return self._armed
-
     def renew(self, at_ms: int, keepalive_ms: int) -> None:
-        """Renew the lease if it is due. Never waits."""
-        # The next call may come a keepalive interval later, plus a stall. The lease must last until then.
-        after_ms = min(self._life_ms // 4, self._life_ms - keepalive_ms - STALL_MS)
-        if self._armed is None or self._renewal is not None or at_ms - self._armed_ms < after_ms:
+        """Renew the lease. Never waits."""
+        for lease, watchdog in self._watchdogs.items():
+            if not watchdog.feed():
+                self._record_expiry(lease)
+
+        if self.unit is None or self.unit in self._watchdogs or self._restart_task is not None:
             return
-        self._renewal = asyncio.get_running_loop().create_task(self._renew(self._armed, at_ms))
+        # A restart takes 4 ms of CPU time. It can wait if the lease lasts for another keepalive interval and a stall.
+        after_ms = min(self._life_ms // 4, self._life_ms - keepalive_ms - STALL_MS)
+        if at_ms - self._restarted_ms >= after_ms:
+            self._restart_task = asyncio.get_running_loop().create_task(self._restart(self.unit, at_ms))
 
     async def disarm(self) -> None:
-        """End the lease without stopping the services. Raises SystemdUnreachable."""
-        if self._renewal is not None:
-            await asyncio.gather(self._renewal, return_exceptions=True)
-        lease = self._armed
-        self._armed = None
-        if lease is not None:
-            await self._end(lease)
+        """End the lease without stopping the services. Raises SystemdUnreachable or SystemdError."""
+        if self.unit is not None or self._watchdogs:
+            await self.sweep()
 
-    async def _make(self, lease: str, units: tuple[str, ...], life: int) -> None:
-        """Create the lease. A lease from before a restart may be about to expire, and is renewed instead."""
-        stopper = f"{STOPPER_PREFIX}{self._name}-{_digest(*units, str(life))}.service"
-        for attempt in range(TRIES):
-            try:
-                await self._systemd.start_transient(
-                    lease, self._lease(stopper, life), [(stopper, self._stopper(units))]
-                )
-                return
-            except SystemdError as error:
-                if error.name != UNIT_EXISTS:
-                    raise
-            try:
-                await self._systemd.restart_unit(lease)
-                return
-            except SystemdError as error:
-                if error.name != NO_SUCH_UNIT or attempt + 1 == TRIES:
-                    raise
+    async def sweep(self) -> None:
+        """End all leases of this group, also those from before a restart. Raises SystemdUnreachable or SystemdError."""
+        self.unit = None
+        await self._end_others()
 
-    async def _renew(self, lease: str, at_ms: int) -> None:
+    def abandon(self) -> None:
+        """End the renewals, so that the lease expires. That needs no connection to systemd."""
+        self.unit = None
+        self._close_other_watchdogs()
+
+    async def _end_others(self) -> None:
+        """End all leases of this group except `unit`."""
+        if self._restart_task is not None:
+            await asyncio.gather(self._restart_task, return_exceptions=True)
+        for lease in await self._systemd.names(f"vyos-cluster-lease-{self._name}-*.service"):
+            if lease == self.unit:
+                continue
+            try:
+                await self._systemd.stop_unit(lease)
+            except SystemdError as error:
+                if error.name != NO_SUCH_UNIT:
+                    self._log.warning("cannot end %s: %s", lease, error)
+        self._close_other_watchdogs()
+
+    def _close_other_watchdogs(self) -> None:
+        for lease in self._watchdogs.keys() - {self.unit}:
+            self._watchdogs.pop(lease).close()
+
+    async def _make(self, units: tuple[str, ...], life: int) -> str:
+        """Start a lease, and return its unit. Raises SystemdUnreachable or SystemdError."""
+        name = f"{self._name}-{secrets.token_hex(4)}.service"
+        lease = f"vyos-cluster-lease-{name}"
+        stopper = f"{STOPPER_PREFIX}{name}"
+        auxiliary = [(stopper, self._stopper(units))]
+
+        if not self._socket_error:
+            watchdog = self._systemd.watchdog(life)
+            self._watchdogs[lease] = watchdog
+            try:
+                with watchdog.reader as reader:
+                    await self._systemd.start_transient(lease, self._lease(READ, stopper), auxiliary, reader)
+                return lease
+            except SystemdUnreachable as error:  # a bus may reject the socket by closing the connection
+                self._socket_error = str(error)
+                raise
+            except SystemdError as error:
+                self._socket_error = str(error)
+                self._watchdogs.pop(lease).close()
+
+        timer = {"RuntimeMaxUSec": Variant("t", life * USEC_PER_MS)}
+        await self._systemd.start_transient(lease, self._lease(SLEEP, stopper) | timer, auxiliary)
+        self._log.warning(
+            "cannot pass a socket to systemd (%s): a slow daemon-reload may stop the host services", self._socket_error
+        )
+        self._socket_error = ""  # the cause may have been temporary
+        return lease
+
+    async def _restart(self, lease: str, at_ms: int) -> None:
         try:
             await self._systemd.restart_unit(lease)
-            self._armed_ms = at_ms
+            self._restarted_ms = at_ms
         except SystemdError as error:
-            if error.name == NO_SUCH_UNIT and self._armed == lease:
-                self._armed = None
-                self._log.warning("the host services were stopped because the lease was renewed too late")
+            if error.name == NO_SUCH_UNIT:
+                self._record_expiry(lease)
         except SystemdUnreachable:
             pass  # `Systemd` reports the lost connection; the lease expires if it is not restored
         finally:
-            self._renewal = None
+            self._restart_task = None
 
-    async def sweep(self, *, but: str = "") -> None:
-        """End this group's leases from before a restart, except the lease `but`. Raises SystemdUnreachable."""
-        for lease in await self._systemd.names(f"vyos-cluster-lease-{self._name}-*.service"):
-            if lease != but:
-                await self._end(lease)
+    def _record_expiry(self, lease: str) -> None:
+        if lease == self.unit:
+            self.unit = None
+            self.has_expired = True
+            self._log.warning("the host services were stopped because the lease was renewed too late")
 
-    async def _end(self, lease: str) -> None:
-        try:
-            await self._systemd.stop_unit(lease)
-        except SystemdError as error:
-            if error.name != NO_SUCH_UNIT:
-                self._log.warning("cannot end %s: %s", lease, error)
-
-    def _lease(self, stopper: str, life: int) -> Properties:
+    def _lease(self, command: list[str], stopper: str) -> Properties:
         return {
             "Description": Variant("s", f"Lets the host services of {self._group} run while the heartbeat daemon runs"),
-            "ExecStart": Variant("a(sasb)", [[SLEEP[0], SLEEP, False]]),
-            "RuntimeMaxUSec": Variant("t", life * USEC_PER_MS),
+            "ExecStart": Variant("a(sasb)", [[command[0], command, False]]),
+            "StandardOutput": Variant("s", "null"),
             "OnFailure": Variant("as", [stopper]),
             "LogLevelMax": Variant("i", WARNING),
             "StartLimitIntervalUSec": Variant("t", 0),
@@ -176,7 +213,3 @@ class ServiceLease:
             "Conflicts": Variant("as", list(units)),
             "CollectMode": Variant("s", "inactive-or-failed"),
         }
-
-
-def _digest(*words: str) -> str:
-    return hashlib.sha256("\0".join(words).encode()).hexdigest()[:8]

@@ -314,6 +314,10 @@ class HostServices:
             self._systemd.start()
         return self._systemd
 
+    def is_systemd_busy(self) -> bool:
+        """See `Systemd.is_busy`. This opens no connection."""
+        return self._systemd is not None and self._systemd.is_busy
+
     def _unconnected(self) -> Systemd:
         return self._client(self._address or systemd.address(), self._check_soon, self._link)
 

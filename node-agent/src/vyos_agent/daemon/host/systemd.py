@@ -13,12 +13,15 @@ import errno
 import functools
 import os
 import signal
+import socket
+import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any
 
 from dbus_fast import Message, MessageType, Variant
 from dbus_fast.aio import MessageBus
 
+from vyos_agent.daemon.host.watchdog import Watchdog
 from vyos_api.host_units import ENABLE_HINT
 from vyos_api.runtime.backoff import Backoff
 
@@ -34,6 +37,8 @@ PROPERTIES = "org.freedesktop.DBus.Properties"
 UNITS = "org.freedesktop.systemd1.Unit"
 CALL_S = 10.0
 """Timeout for a reply from systemd."""
+BUSY_S = 90.0
+"""How long a silent systemd counts as busy, and not as broken. That is its timeout for the generators of a reload."""
 RETRY_MS = 200
 RETRY_MAX_MS = 5_000
 """The longest delay between attempts to connect."""
@@ -42,7 +47,6 @@ STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "Propagate
 AFFECTED_MAX = 256
 """The maximum number of dependent units that `Systemd.affected` follows."""
 NO_SUCH_UNIT = "org.freedesktop.systemd1.NoSuchUnit"
-UNIT_EXISTS = "org.freedesktop.systemd1.UnitExists"
 ABSENT = frozenset({"org.freedesktop.DBus.Error.NoReply", "org.freedesktop.DBus.Error.ServiceUnknown"})
 """Errors with which the bus itself replies while systemd restarts (`systemctl daemon-reexec`)."""
 
@@ -128,6 +132,9 @@ class Systemd:
     Requests raise SystemdUnreachable or SystemdError.
     """
 
+    watchdog = Watchdog
+    """Creates the standard input of a unit that must fail when this process hangs."""
+
     def __init__(self, address: str, on_unit: Callable[[], None], on_link: Callable[[str | None], None]) -> None:
         """`on_unit` is called when a unit may have changed. `on_link` gets a connection error, or None on success."""
         self._address = address
@@ -135,6 +142,8 @@ class Systemd:
         self._on_link = on_link
         self._bus: MessageBus | None = None
         self._error = "not connected yet"
+        self._silent_since_s: float | None = None
+        """When the first request since the last reply was sent, or the connection was lost."""
         self._watched: set[str] = set()
         self._task: asyncio.Task[None] | None = None
         self._tried = asyncio.Event()
@@ -157,6 +166,15 @@ class Systemd:
     def problem(self) -> str:
         """Why there is no connection, or "" while there is one."""
         return self._error if self._bus is None else ""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a reply is outstanding, as during a `daemon-reload` or a restart of the bus, for less than BUSY_S.
+
+        That says nothing about the units, which keep running. Any thread may ask.
+        """
+        since_s = self._silent_since_s
+        return since_s is not None and time.monotonic() < since_s + BUSY_S
 
     async def tried(self) -> None:
         """Wait for a connection or for the end of the next attempt: at most RETRY_MAX_MS plus CALL_S."""
@@ -232,11 +250,19 @@ class Systemd:
             await self._call("ResetFailedUnit", "s", [unit])
 
     async def start_transient(
-        self, unit: str, properties: Properties, aux: Sequence[tuple[str, Properties]] = ()
+        self,
+        unit: str,
+        properties: Properties,
+        aux: Sequence[tuple[str, Properties]] = (),
+        stdin: socket.socket | None = None,
     ) -> None:
         """Create a transient unit and queue its start. `aux` units are created, but not started."""
+        descriptors = []
+        if stdin is not None:
+            descriptors.append(stdin.fileno())
+            properties = properties | {"StandardInputFileDescriptor": Variant("h", 0)}  # an index into that list
         body = [unit, "replace", _pairs(properties), [[name, _pairs(more)] for name, more in aux]]
-        await self._call("StartTransientUnit", "ssa(sv)a(sa(sv))", body)
+        await self._call("StartTransientUnit", "ssa(sv)a(sa(sv))", body, descriptors)
 
     async def names(self, pattern: str) -> list[str]:
         """Return the names of loaded units that match a pattern."""
@@ -277,14 +303,22 @@ class Systemd:
     async def _match(self, rule: str) -> None:
         await self._send(Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
 
-    async def _call(self, member: str, signature: str, body: list[Any]) -> list[Any]:
-        return await self._send(Message(SYSTEMD, PATH, MANAGER, member, signature=signature, body=body))
+    async def _call(self, member: str, signature: str, body: list[Any], descriptors: Sequence[int] = ()) -> list[Any]:
+        return await self._send(
+            Message(SYSTEMD, PATH, MANAGER, member, signature=signature, body=body, unix_fds=list(descriptors))
+        )
 
     async def _send(self, message: Message) -> list[Any]:
         bus = self._bus
         if bus is None:
             raise SystemdUnreachable(self._error)
+        if message.destination == SYSTEMD:
+            self._begin_silence()
         return await _call_on(bus, message)
+
+    def _begin_silence(self) -> None:
+        if self._silent_since_s is None:
+            self._silent_since_s = time.monotonic()
 
     # -- connection
 
@@ -302,6 +336,8 @@ class Systemd:
             except Exception as error:  # includes any error that dbus-fast raises for invalid data
                 self._error = _text(error)
             finally:
+                if self._bus is not None:
+                    self._begin_silence()
                 self._bus = None
                 self._watched.clear()
                 self._tried.set()  # wakes those who wait now; later callers wait for the next attempt
@@ -310,6 +346,8 @@ class Systemd:
             await asyncio.sleep(backoff.failed() / 1000)
 
     def _on_message(self, message: Message) -> None:
+        if message.sender != BUS:
+            self._silent_since_s = None
         if message.message_type is not MessageType.SIGNAL:
             return
         if message.member == "JobRemoved" or (message.member == "PropertiesChanged" and message.path in self._watched):
@@ -326,7 +364,7 @@ async def _connected(address: str, on_message: Callable[[Message], None]) -> Asy
     bus = None  # a cancelled `connect` closes the socket itself, but may not reset `bus.connected`
     try:
         async with asyncio.timeout(CALL_S):
-            bus = await MessageBus(bus_address=address).connect()
+            bus = await MessageBus(bus_address=address, negotiate_unix_fd=True).connect()
             bus.add_message_handler(on_message)
             await _call_on(bus, Message(SYSTEMD, PATH, MANAGER, "Subscribe"))
             rule = f"type='signal',sender='{BUS}',member='NameOwnerChanged',arg0='{SYSTEMD}'"

@@ -158,6 +158,7 @@ class UnitGroup:
         self._backoff = Backoff(round(1000 * times.again_s), round(1000 * times.again_max_s))
         self._clock = asyncio.get_running_loop().time
         self.task = asyncio.get_running_loop().create_task(self._run(), name=f"services of {name}")
+        self.task.add_done_callback(lambda _: lease.abandon())
 
     def serve(self, wanted: tuple[str, ...], units: tuple[str, ...], life_ms: int) -> None:
         """Of the group's `units`, run only those in `wanted`. They stop unless the lease is renewed in `life_ms`."""
@@ -256,9 +257,16 @@ class UnitGroup:
         await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
 
     async def _unreachable(self, text: str) -> None:
-        """Report a failure unless the connection to the bus returns within `link_s`."""
+        """Report a failure unless the connection to the bus returns within `link_s`.
+
+        Units that run need nothing from systemd, so they are left alone for as long as it may only be busy.
+        """
+        if not self._wanted:
+            self.lease.abandon()  # its expiry is now the only way to stop the units
         self._signaled.clear()
         await self._wait(self._signaled, self.times.link_s)
+        while not self._signaled.is_set() and self._reported == (Serving.RUNNING, "") and self._systemd.is_busy:
+            await self._wait(self._signaled, self.times.link_s)
         if not self._signaled.is_set():
             self._report(Serving.FAILED, f"cannot communicate with systemd: {text}")
             await self._signaled.wait()
@@ -329,7 +337,7 @@ class UnitGroup:
                 await self._stop(unit, problems, [])
             raise UnitError(Serving.FAILED if problems else Serving.ABSENT, "; ".join(problems + missing))
 
-        await self.lease.arm(wanted, self._life_ms, int(self._clock() * 1000))
+        await self.lease.arm(wanted, self._life_ms)
         for unit in wanted:
             await self._start(unit)
             if unit not in self.started and self._clock() >= self._ran[unit] + self.times.started_s:
@@ -441,6 +449,7 @@ class UnitGroup:
             self._acted = True
             if state.active == "failed":
                 await self._systemd.reset_failed(unit)
+            self.lease.has_expired = False
             await self._systemd.start_unit(unit)
 
         was_down = state.active not in UP
@@ -465,6 +474,8 @@ class UnitGroup:
     async def _how_it_ended(self, unit: str, state: UnitState) -> str:
         if state.active == "failed":
             return f"{unit} has failed: {await self._result(unit)}"
+        if self.lease.has_expired:
+            return f"{unit} was stopped, because this daemon renewed its lease too late"
         return f"{unit} has ended, or was stopped by another program or a user"
 
     async def _how_it_started(self, unit: str, state: UnitState) -> str:

@@ -1,0 +1,34 @@
+"""A socket whose reader fails unless this process keeps writing. The kernel keeps the time."""
+
+from __future__ import annotations
+
+import errno
+import socket
+import struct
+
+_TIMEVAL = struct.Struct("ll")
+"""Seconds and microseconds (socket(7))."""
+
+
+class Watchdog:
+    """Pass `reader` to another process, close it here, and call `feed` at least once in each timeout."""
+
+    def __init__(self, timeout_ms: int) -> None:
+        # A datagram socket has no end of file. So the reader also waits for its timeout if this process ends, which
+        # gives a restarted daemon the time to keep its services running.
+        self._writer, self.reader = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self._writer.setblocking(False)
+        seconds, milliseconds = divmod(timeout_ms, 1000)
+        self.reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, _TIMEVAL.pack(seconds, 1000 * milliseconds))
+
+    def feed(self) -> bool:
+        """Begin the timeout again. Returns whether the reader still exists. Never blocks."""
+        try:
+            self._writer.send(b".")
+        except OSError as error:  # a full queue only shows that the reader has not started yet
+            return error.errno not in (errno.ECONNREFUSED, errno.ENOTCONN)
+        return True
+
+    def close(self) -> None:
+        """Let the timeout expire."""
+        self._writer.close()
