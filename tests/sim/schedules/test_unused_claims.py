@@ -9,8 +9,6 @@ from sim.cluster import cluster, transcript
 from sim.ports import HOSTS, connect, run
 from sim.world import World
 
-pytestmark = pytest.mark.rule("PORT-13")
-
 BLOCKED_MS = 30_000
 CLIENT = HOSTS[0]
 
@@ -27,6 +25,7 @@ def world(request: pytest.FixtureRequest) -> World:
 
 @pytest.mark.parametrize("blocked", ["b", "ab"])
 @pytest.mark.parametrize("longer_ms", [0, 1_300, 2_600])
+@pytest.mark.rule("PORT-13")
 def test_standby_that_reached_nobody_draws_no_client(world: World, blocked: str, longer_ms: int) -> None:
     assert run(world, BLOCKED_MS + longer_ms, **dict.fromkeys(blocked, "silent")) == "b"
     for _ in range(3_000):
@@ -35,6 +34,7 @@ def test_standby_that_reached_nobody_draws_no_client(world: World, blocked: str,
     assert world.holders() == {"a"}, transcript(world)
 
 
+@pytest.mark.rule("PORT-13")
 def test_standby_loses_even_if_multicast_returns_a_second_after_its_neighbors(world: World) -> None:
     run(world, BLOCKED_MS, b="silent")
     world.network.cut_on = {("a", "b", "eth0"), ("b", "a", "eth0")}
@@ -45,6 +45,7 @@ def test_standby_loses_even_if_multicast_returns_a_second_after_its_neighbors(wo
 
 
 @pytest.mark.parametrize("fault", ["silent", "no-tx"])
+@pytest.mark.rule("PORT-13")
 def test_standby_that_has_served_the_clients_keeps_them(world: World, fault: str) -> None:
     run(world, BLOCKED_MS, a="silent", b="silent")
     run(world, a=fault)

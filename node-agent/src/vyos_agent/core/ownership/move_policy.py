@@ -169,7 +169,7 @@ class MovePolicy:
             return False
         self.own_recheck.begin(failed, snap)
         self._due_ms.append(self.own_recheck.limit_ms)
-        return not self.own_recheck.is_over(snap)
+        return not self.own_recheck.has_ended(snap)
 
     def _requested(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
         """Return the move that a user has asked for, on this member or on a standby."""

@@ -72,7 +72,7 @@ class OwnRecheck:
             timeout_ms = max(check.timeout_ms for check in checks)
             self.limit_ms = snap.now + 2 * timeout_ms + START_MS  # a run that is in progress must end first
 
-    def is_over(self, snap: GroupSnapshot) -> bool:
+    def has_ended(self, snap: GroupSnapshot) -> bool:
         """Whether the runs have ended, or should have."""
         return snap.rechecked == self.number or snap.now >= self.limit_ms
 
