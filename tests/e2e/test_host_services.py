@@ -12,7 +12,8 @@ from e2e import plugin
 from e2e.watch import Holders, stays_available
 from testbed.layout import netns
 from testbed.machines import network, seed
-from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
+from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE, OPTIONAL_FEATURES, Product, group, manifest
+from vyos_api import names
 from vyos_operator.controllers.rollout.decision import REDETECTION_S
 
 pytestmark = pytest.mark.e2e
@@ -200,3 +201,24 @@ def test_standby_whose_sshd_has_failed_holds_a_rollout_until_a_drill(product: Pr
         assert drill.returncode == 0, drill.stdout + drill.stderr
         product.wait_rollout()
         product.wait_condition(name, "Ready", reason="Healthy")
+
+
+@pytest.mark.e2e_long
+def test_uninstall_right_after_the_deletion_leaves_ssh_running(product: Product) -> None:
+    testbed = product.testbed
+    with product.cluster(example("trial")) as name:
+        testbed.wait(lambda: serving(product) == {"node1"}, 20, "ssh to run at the owner only")
+        # This finalizer keeps the ConfigMaps, as a garbage collector does that has not yet learned of the CRD.
+        config_maps = [f"configmap/{names.config_map(name, node)}" for node in PAIR]
+        patch = ("patch", f"--namespace={AGENTS_NAMESPACE}", *config_maps, "--type=merge", "--patch")
+        testbed.kubectl(*patch, '{"metadata": {"finalizers": ["example.org/keep"]}}')
+        try:
+            testbed.kubectl("delete", "vyoscluster", name, "--wait=false")
+            testbed.helm("uninstall", NAME, f"--namespace={NAMESPACE}")
+            pods = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
+            testbed.wait(lambda: not testbed.read(pods)["items"], 90, "the agents to go")
+            with_ssh = serving(product)
+        finally:
+            testbed.kubectl(*patch, '{"metadata": {"finalizers": null}}')
+        product.install(OPTIONAL_FEATURES)
+        assert with_ssh == set(PAIR)

@@ -15,6 +15,7 @@ from typing import Any
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.kube_client import (
     ApiProblem,
+    ClusterEvent,
     Counts,
     NoSuchCluster,
     NoSuchType,
@@ -145,6 +146,8 @@ class FakeApi:
         self.version = "1"
         """The resource version of lists."""
         self.counts = Counts()
+        self.cluster_events: asyncio.Queue[ClusterEvent] = asyncio.Queue()
+        """What the watch of a cluster receives. Only tests add events."""
         self._keys: dict[str, node_config.KeySet] = {}
         self._objects: dict[WatchedKind, dict[str, WatchedObject]] = {k: {} for k in WatchedKind}
         self._events: dict[WatchedKind, list[asyncio.Queue[tuple[str, WatchedObject]]]] = {k: [] for k in WatchedKind}
@@ -153,7 +156,8 @@ class FakeApi:
         """Create or replace a ConfigMap."""
         kind = WatchedKind(manifest["kind"])
         meta = manifest["metadata"]
-        watched = WatchedObject(meta["name"], meta["labels"], manifest["data"])
+        owner = self.clusters.get(meta["labels"][names.LABEL_CLUSTER], {}).get("metadata", {}).get("uid", "")
+        watched = WatchedObject(meta["name"], meta["labels"], manifest["data"], owner=owner)
         self._objects[kind][watched.name] = watched
         self._tell(kind, "MODIFIED", watched)
         self._seal(watched.labels[names.LABEL_CLUSTER])
@@ -214,6 +218,10 @@ class FakeApi:
                 self._check()
         finally:
             self._events[kind].remove(queue)
+
+    async def watch_cluster(self, name: str) -> AsyncIterator[ClusterEvent]:
+        while True:
+            yield await self.cluster_events.get()
 
     async def cluster(self, name: str) -> Mapping[str, Any]:
         self._check()

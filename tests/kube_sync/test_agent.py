@@ -20,7 +20,7 @@ from testbed.lan.waiting import until
 from vyos_agent.kube_sync import configurer, http_server
 from vyos_agent.kube_sync.api import cluster_cache
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
-from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, ClusterEvent
 from vyos_agent.kube_sync.app import KubeSync
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import now_ms
@@ -98,6 +98,19 @@ class TestConfigure:
             assert unlisted() == {"removed.service"}
             del api.clusters["edge"]
             await until(lambda: unlisted() == set(daemon.listed_units["edge"]))
+
+    async def test_deleted_cluster_returns_with_a_backup_of_etcd(self, api: FakeApi, daemon: Daemon) -> None:
+        daemon.listed_units = {"edge": ["ssh.service"]}
+        api.add(config())
+        async with daemon.life(), running(api, daemon) as agent:
+            await until(lambda: daemon.generations == {"edge": 1})
+            backup = api.clusters.pop("edge")
+            api.cluster_events.put_nowait(ClusterEvent(config().uid, removed=True))
+            daemon.listed_units = {}
+            await until(lambda: agent.shared.report and not agent.shared.report.clusters)
+            api.clusters["edge"] = backup
+            api.cluster_events.put_nowait(ClusterEvent(config().uid))
+            await until(lambda: daemon.generations == {"edge": 1})
 
     async def test_restarted_agent_gets_its_keys_again(self, api: FakeApi, daemon: Daemon) -> None:
         """The operator encrypts the keys for the new public key. Until then, the daemon keeps those that it has."""

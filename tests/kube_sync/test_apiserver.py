@@ -1,213 +1,27 @@
 """The kube-sync process with a real API server: permissions, admission policy, watches and garbage collection."""
 
 import asyncio
-import contextlib
-import dataclasses
-import os
-import sys
-import threading
-import time
-from collections.abc import AsyncIterator, Callable
-from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
 import pytest
 
-from chart.helm import AGENT_NAMESPACE
 from kube_sync import fakes
-from testbed.apiserver import CLUSTERS, ApiServer, Refused
-from testbed.fake_daemon import Daemon
+from kube_sync.live import CLUSTER, CONFIG_MAP, Operator, own_and_publish, shows
+from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.instruments.refusing import refusing
-from testbed.lan.proxy import Proxy
 from testbed.lan.waiting import until
 from vyos_agent.kube_sync.status.status_entries import StatusEntry
 from vyos_api import names
-from vyos_api.agent import node_config, node_config_render
-from vyos_api.keys import sealed_keys
-from vyos_api.models.v1alpha1 import VyosCluster
+from vyos_api.agent import node_config
 
 pytestmark = pytest.mark.apiserver
 RSS_MAX_KIB = 64 * 1024
 """The memory that the chart requests for kube-sync."""
-CONFIG_MAP = f"/api/v1/namespaces/{AGENT_NAMESPACE}/configmaps/{names.config_map('edge', 'node1')}"
-"""The configuration of node1."""
 REFUSED_S = 10
 REQUESTS_PER_S_MAX = 5
 """Maximum for one agent during an outage. The watches and the status are retried, each after at most 1.5 s."""
 NOT_WRITTEN = {"observedGeneration": 0}
 """The status of a new cluster, which the API server sets."""
-CLUSTER = {
-    "apiVersion": "cluster.vyos.io/v1alpha1",
-    "kind": "VyosCluster",
-    "metadata": {"name": "edge"},
-    "spec": {
-        "interfaces": ["eth0"],
-        "preSharedSecret": {"value": "x"},
-        "groups": [{"name": "g1", "primary": "node1", "secondaries": ["node2"], "services": ["192.168.0.123/24/eth0"]}],
-    },
-}
-
-
-class Operator:
-    """Replaces the operator: creates the resource and its ConfigMaps, and gives each agent the heartbeat keys."""
-
-    def __init__(self, api: ApiServer) -> None:
-        self.api = api
-        self._fill = 7
-        self._sealed: dict[str, tuple[str, int]] = {}
-        """The public key and the heartbeat key for which a ConfigMap was written last, by the ConfigMap's uid."""
-
-    def create(self) -> dict[str, Any]:
-        """Create the cluster and its children, and return the resource as the API shows it."""
-        self.apply(CLUSTER)
-        return self.follow()
-
-    def follow(self, *nodes: str, fill: int = 7) -> dict[str, Any]:
-        """Write the ConfigMaps for the resource's present generation, and change the key if `fill` is another one."""
-        resource = self.show()
-        model = VyosCluster.model_validate(resource)
-        for node in nodes or model.spec.members:
-            self.apply(self._owned(resource, fakes.config_map(node_config_render.render(model, node))))
-        self._fill = fill
-        return resource
-
-    def seal(self, stop: threading.Event) -> None:
-        """Encrypt the keys for each public key in the status, until `stop` is set."""
-        while not stop.wait(0.05):
-            with contextlib.suppress(Refused):  # there is no cluster, or no ConfigMap yet
-                resource = self.show()
-                for entry in resource.get("status", {}).get("nodes", []):
-                    self._seal(resource["metadata"]["uid"], entry["name"], entry["publicKey"])
-
-    def _seal(self, uid: str, node: str, public_key: str) -> None:
-        path = f"/api/v1/namespaces/{AGENT_NAMESPACE}/configmaps/{names.config_map('edge', node)}"
-        there, wanted = self.api.get(path)["metadata"]["uid"], (public_key, self._fill)
-        if self._sealed.get(there) != wanted:
-            text = sealed_keys.seal(fakes.keys(uid, wanted[1]), node, public_key, "1")
-            change = {"data": {names.SEALED_KEYS_KEY: text}}
-            self.api.request("PATCH", path, change, "application/merge-patch+json")
-            self._sealed[there] = wanted
-
-    def show(self) -> dict[str, Any]:
-        resource: dict[str, Any] = self.api.get(f"{CLUSTERS}/edge")
-        return resource
-
-    def status(self) -> dict[str, Any]:
-        status: dict[str, Any] = self.show().get("status", {})
-        return status
-
-    def group(self) -> dict[str, Any]:
-        return next(iter(self.status().get("groups", [])), {})
-
-    def node(self, name: str) -> dict[str, Any]:
-        return next((n for n in self.status().get("nodes", []) if n["name"] == name), {})
-
-    def delete(self) -> None:
-        """Delete the cluster and its children. The garbage collector would notice a new type only after 30 s."""
-        with contextlib.suppress(Refused):
-            self.api.request("DELETE", f"{CLUSTERS}/edge")
-        selector = f"labelSelector={names.LABEL_CLUSTER}%3Dedge"
-        self.api.request("DELETE", f"/api/v1/namespaces/{AGENT_NAMESPACE}/configmaps?{selector}")
-
-    def apply(self, manifest: dict[str, Any]) -> None:
-        """Create or change a VyosCluster or a ConfigMap of the agents."""
-        folder = f"/api/v1/namespaces/{AGENT_NAMESPACE}/configmaps" if manifest["kind"] == "ConfigMap" else CLUSTERS
-        path = f"{folder}/{manifest['metadata']['name']}?fieldManager=test&force=true"
-        self.api.request("PATCH", path, manifest, "application/apply-patch+yaml")
-
-    def _owned(self, owner: dict[str, Any], manifest: dict[str, Any]) -> dict[str, Any]:
-        reference = {
-            "apiVersion": owner["apiVersion"],
-            "kind": "VyosCluster",
-            "name": "edge",
-            "uid": owner["metadata"]["uid"],
-            "controller": True,
-            "blockOwnerDeletion": False,
-        }
-        metadata = manifest["metadata"] | {"namespace": AGENT_NAMESPACE, "ownerReferences": [reference]}
-        return manifest | {"metadata": metadata}
-
-
-@dataclasses.dataclass
-class Agent:
-    """One node: its daemon, its kube-sync process, and its proxy to the API server."""
-
-    daemon: Daemon
-    process: asyncio.subprocess.Process
-    proxy: Proxy
-    log: Path
-
-    def rss_kib(self) -> int:
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        return int(next(line for line in status.splitlines() if line.startswith("VmRSS")).split()[1])
-
-
-@pytest.fixture
-def operator(apiserver: ApiServer, agents: dict[str, Path]) -> Any:
-    made = Operator(apiserver)
-    made.delete()
-    stop = threading.Event()
-    sealing = threading.Thread(target=made.seal, args=(stop,))
-    sealing.start()
-    yield made
-    stop.set()
-    sealing.join()
-    made.delete()
-
-
-@pytest.fixture
-def node(
-    apiserver: ApiServer, agents: dict[str, Path], tmp_path: Path, unused_tcp_port_factory: Callable[[], int]
-) -> Callable[..., contextlib.AbstractAsyncContextManager[Agent]]:
-    @contextlib.asynccontextmanager
-    async def start(
-        name: str = "node1", *, reachable: bool = True, relist_s: int = 60, way_port: int = 0
-    ) -> AsyncIterator[Agent]:
-        folder = tmp_path / name
-        folder.mkdir(exist_ok=True)
-        upstream = way_port or urlsplit(apiserver.url).port
-        assert upstream is not None
-        way = Proxy(("127.0.0.1", upstream))
-        kubeconfig = agents[name].with_name(f"proxied-{name}.conf")
-        kubeconfig.write_text(agents[name].read_text().replace(apiserver.url, f"https://127.0.0.1:{way.port}"))
-        daemon = Daemon(folder / "control.sock", name)
-        environ = {
-            "PATH": os.environ["PATH"],
-            "KUBECONFIG": str(kubeconfig),
-            "NODE_NAME": name,
-            "AGENT_NAMESPACE": AGENT_NAMESPACE,
-            "CONTROL_SOCKET": str(daemon.path),
-            "HEALTH_PORT": str(unused_tcp_port_factory()),
-            "RELIST_SECONDS": str(relist_s),
-            "LOG_LEVEL": "DEBUG",
-        }
-        with contextlib.closing(way), await asyncio.to_thread(open, folder / "log", "wb") as log:
-            async with daemon.life():
-                if not reachable:
-                    way.cut()
-                process = await asyncio.create_subprocess_exec(
-                    sys.executable, "-m", "vyos_agent.kube_sync", env=environ, stdout=log, stderr=log
-                )
-                try:
-                    yield Agent(daemon, process, way, folder / "log")
-                finally:
-                    if process.returncode is None:
-                        process.kill()
-                    await process.wait()
-        text = (folder / "log").read_text()
-        assert "BwcHBwcH" not in text  # the key in Base64
-        assert "Traceback" not in text
-
-    return start
-
-
-async def shows(condition: Callable[[], object], timeout_s: float = 30.0, what: str = "") -> None:
-    """Wait until kubectl shows the expected state, without blocking the daemon."""
-    end = time.monotonic() + timeout_s
-    while not await asyncio.to_thread(condition):
-        assert time.monotonic() < end, f"not within {timeout_s} s: {what}"
-        await asyncio.sleep(0.05)
 
 
 async def test_applied_cluster_is_configured_and_reported(operator: Operator, node: Any) -> None:
@@ -260,13 +74,6 @@ async def test_edit_and_new_key_reach_the_daemon(operator: Operator, node: Any) 
         await asyncio.to_thread(operator.follow, fill=8)
         await until(lambda: len(agent.daemon.requests) > before)
         await shows(lambda: operator.node("node1").get("configGeneration") == 2)
-
-
-async def own_and_publish(operator: Operator, agent: Agent) -> None:
-    """Make node1 the owner, and wait for both of its entries. A late node entry could reach a recreated cluster."""
-    await agent.daemon.own("edge", "g1", epoch=7)
-    await shows(lambda: operator.group().get("epoch") == 7)
-    await shows(lambda: operator.node("node1").get("groups") == [{"name": "g1", "state": "Owner", "owner": "node1"}])
 
 
 async def test_recreated_cluster_replaces_the_deleted_one(operator: Operator, node: Any) -> None:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import secrets
+import signal
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
@@ -102,6 +105,26 @@ async def test_owner_does_not_interrupt_the_unit(run: Run, host: Host, unit: str
         await until(lambda: not state_store.StateStore(tmp_path).units().records)
         assert not host.leases()
     assert (host.active(unit), host.started_s(unit)) == ("active", started_s)
+
+
+@pytest.mark.parametrize("role", [OWNER, STANDBY], ids=["owner", "standby"])
+@pytest.mark.parametrize("busy_s", [0, pytest.param(4, marks=pytest.mark.e2e_long)])
+async def test_daemon_that_stops_right_after_the_deletion_restores_the_unit(
+    run: Run, host: Host, unit: str, role: dict[str, int], busy_s: int
+) -> None:
+    children = Path(f"/proc/{host.process.pid}/task/{host.process.pid}/children")
+    systemd_pid = int(await asyncio.to_thread(children.read_text))
+    resume = threading.Timer(busy_s, os.kill, (systemd_pid, signal.SIGCONT))
+    async with run() as desk:
+        if role is OWNER:
+            await own(desk, listing(unit, role=OWNER))
+        else:
+            await stand_by(desk, host, unit)
+        os.kill(systemd_pid, signal.SIGSTOP)
+        resume.start()
+        await desk.ask("configure", clusters=[], unlistedUnits={"edge": [unit]})
+    resume.join()
+    await until(lambda: host.active(unit) == "active" and not host.leases(), 5)
 
 
 @pytest.mark.parametrize(("before", "meanwhile"), [("stop", "enable"), ("disable", "enable"), ("enable", "disable")])

@@ -15,6 +15,7 @@ from collections.abc import Mapping
 
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
+from vyos_agent.kube_sync.api.deletions import Deletions
 from vyos_agent.kube_sync.api.informer import Informer
 from vyos_agent.kube_sync.api.kube_client import Api, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.configurer import Configurer
@@ -47,7 +48,10 @@ class KubeSync:
         self._settings = settings
         self._api = api
         self.shared = SharedState()
-        self._clusters = Clusters(api, settings.node, self.shared.changed)
+        self._my_config_maps: Mapping[str, WatchedObject] | None = None
+        """This node's ConfigMaps by cluster; None until the first complete list."""
+        self._deletions = Deletions(api, self.shared, settings.relist_s, self._decode)
+        self._clusters = Clusters(api, settings.node, self.shared.changed, self._deletions.is_deleted)
         activity = LoopActivity()
         idle_ms = max(STUCK_MS, 2 * settings.relist_s * 1000)
         socket = settings.control_socket
@@ -81,6 +85,7 @@ class KubeSync:
                 group.create_task(self._publisher.run(), name="publish"),
                 group.create_task(renewal, name="renew"),
                 group.create_task(self._witness.run(), name="witness"),
+                group.create_task(self._deletions.run(), name="deletions"),
                 group.create_task(self._informer.run(), name=WatchedKind.CONFIG_MAP.value),
             ]
             if self._settings.health_port:
@@ -121,13 +126,21 @@ class KubeSync:
         self.shared.changed.notify()
 
     def _config_maps(self, objects: Mapping[str, WatchedObject]) -> None:
-        """Decode this node's ConfigMaps into the shared state, and wake the loops if that has changed."""
         node = self._settings.node
         mine = {}
         for watched in objects.values():
             cluster = watched.labels.get(names.LABEL_CLUSTER)
             if cluster and watched.name == names.config_map(cluster, node):
                 mine[cluster] = watched
+        self._my_config_maps = mine
+        self._decode()
+
+    def _decode(self) -> None:
+        """Decode this node's ConfigMaps into the shared state, and wake the loops if that has changed."""
+        if self._my_config_maps is None:
+            return
+        node = self._settings.node
+        mine = self._deletions.without_garbage(self._my_config_maps)
         configs = {cluster: desired.config_of(watched.labels, watched.data, node) for cluster, watched in mine.items()}
         keys = {
             cluster: desired.keys_of(config, mine[cluster].data, self._private_key)

@@ -112,7 +112,7 @@ class Configurer:
         unlisted = {}
         try:
             for cluster, units in left.items():
-                if self._units_due_ms[cluster] <= now_ms():
+                if self._units_due_ms[cluster] <= now_ms() or self._clusters.seen_deleted(cluster):
                     self._units_due_ms[cluster] = now_ms() + ASK_AGAIN_MS
                     if removed := units - await self._clusters.listed_units(cluster):
                         unlisted[cluster] = removed
@@ -177,9 +177,9 @@ class Configurer:
         """Ask the API whether the orphans are gone. Returns the delay until the next run, in milliseconds."""
         self._stays = {key: until_ms for key, until_ms in self._stays.items() if key in orphans}
         for orphan in sorted(orphans):
-            if self._stays.get(orphan, 0) > now_ms():
-                continue
             cluster, _ = orphan
+            if self._stays.get(orphan, 0) > now_ms() and not self._clusters.seen_deleted(cluster):
+                continue
             if not await self._clusters.is_member(cluster):
                 ClusterLogger(logger, cluster).info("deleted, or this node is no longer a member: releasing it")
                 self._gone.add(orphan)

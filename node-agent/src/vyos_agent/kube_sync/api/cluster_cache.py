@@ -1,12 +1,13 @@
 """Keep the VyosClusters as last read from the API, and determine whether a cluster was deleted.
 
-VyosClusters are not watched, because every agent would receive every status write of every other agent. They are read
-before a write and periodically.
+VyosClusters are read before a write and periodically. With a watch, every agent would receive every status write of
+every other agent. `deletions.py` accepts that cost only for the clusters that have host services on this node.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
+from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, NoSuchCluster, NoSuchType
@@ -28,7 +29,9 @@ class _Cached(NamedTuple):
 class Clusters:
     """The clusters as last read from the API."""
 
-    def __init__(self, api: Api, node: str, changed: Signal) -> None:
+    def __init__(self, api: Api, node: str, changed: Signal, seen_deleted: Callable[[str], bool]) -> None:
+        self.seen_deleted = seen_deleted
+        """Returns whether the latest event of a cluster's watch was its deletion."""
         self._api = api
         self._node = node
         self._changed = changed
@@ -112,6 +115,11 @@ class Clusters:
             if now_ms() - self._no_type_since_ms < NO_TYPE_MS:
                 raise ApiProblem("VyosClusters are not served", 404) from None
             return None
+        except ApiProblem as problem:
+            # `helm uninstall` removes the agent's permissions and its ServiceAccount before the agent stops.
+            if problem.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) and self.seen_deleted(cluster):
+                return None
+            raise
         self._no_type_since_ms = None
         return None if status_entries.view(resource, self._node).deleting else resource
 

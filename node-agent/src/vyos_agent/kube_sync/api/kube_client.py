@@ -33,7 +33,7 @@ CONNECT_S = 2.0
 READ_S = 5.0
 """Read timeout. An apply to a cluster of 64 nodes and 32 groups took up to 0.6 s on a busy machine."""
 WATCH_S = 1.0
-"""The minimum time between two watch requests for one kind, because a server may close each watch immediately."""
+"""The minimum time between two watches of the same objects, because a server may close each watch immediately."""
 MICRO_TIME = "%Y-%m-%dT%H:%M:%S.%fZ"
 CONFLICT = 409
 """HTTP status: the object has changed since it was read."""
@@ -62,6 +62,8 @@ class WatchedObject:
     name: str
     labels: Mapping[str, str]
     data: Mapping[str, str] = dataclasses.field(repr=False)
+    owner: str = dataclasses.field(default="", kw_only=True)
+    """The uid of the VyosCluster to which the object belongs, if any."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -71,8 +73,6 @@ class Lease(WatchedObject):
     uid: str
     version: str
     """The resourceVersion."""
-    owner: str
-    """The uid of the VyosCluster to which the Lease belongs."""
     generation: int
     """The newest generation of the configuration, as recorded by the operator."""
     holder: str
@@ -86,6 +86,18 @@ class Lease(WatchedObject):
     def released(self) -> bool:
         """Whether the last holder released the Lease."""
         return not self.holder and self.renewed is not None
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ClusterEvent:
+    """What a watch event says about the deletion of a VyosCluster."""
+
+    uid: str
+    removed: bool = False
+    """Whether the cluster no longer exists."""
+    deleting: bool = False
+    """Whether it has a deletionTimestamp."""
+    finalizers: tuple[str, ...] = ()
 
 
 @dataclasses.dataclass(slots=True)
@@ -128,9 +140,9 @@ class _Transport(httpx2.AsyncHTTPTransport):
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         if "watch" in request.url.params:
-            path = request.url.path
-            await asyncio.sleep(self._next_watch_s.get(path, 0.0) - time.monotonic())
-            self._next_watch_s[path] = time.monotonic() + WATCH_S
+            objects = f"{request.url.path}?{request.url.params.get('fieldSelector', '')}"
+            await asyncio.sleep(self._next_watch_s.get(objects, 0.0) - time.monotonic())
+            self._next_watch_s[objects] = time.monotonic() + WATCH_S
         response = await super().handle_async_request(request)
         response.headers.setdefault("Content-Type", "")
         return response
@@ -188,6 +200,20 @@ class Api:
             async with contextlib.aclosing(watching) as events:
                 async for event, changed in events:
                     yield event, _object(changed)
+
+    async def watch_cluster(self, name: str) -> AsyncIterator[ClusterEvent]:
+        """Yield the state of a VyosCluster if it exists, and then each change, until the caller stops."""
+        with self._problems():
+            watching: Any = self._client.watch(VyosCluster, fields={"metadata.name": name})
+            async with contextlib.aclosing(watching) as events:
+                async for event, changed in events:
+                    meta = changed.metadata
+                    yield ClusterEvent(
+                        meta.uid,
+                        removed=event == "DELETED",
+                        deleting=bool(meta.deletionTimestamp),
+                        finalizers=tuple(meta.finalizers or ()),
+                    )
 
     async def cluster(self, name: str) -> Mapping[str, Any]:
         """Return a VyosCluster. Raises NoSuchCluster or NoSuchType."""
@@ -275,7 +301,12 @@ class Api:
 def _object(resource: Any) -> WatchedObject:
     if isinstance(resource, coordination_v1.Lease):
         return _lease(resource)
-    return WatchedObject(name=resource.metadata.name, labels=resource.metadata.labels or {}, data=resource.data or {})
+    meta = resource.metadata
+    return WatchedObject(name=meta.name, labels=meta.labels or {}, data=resource.data or {}, owner=_owner(meta))
+
+
+def _owner(meta: Any) -> str:
+    return next((owner.uid for owner in meta.ownerReferences or () if owner.kind == names.KIND), "")
 
 
 def _lease(resource: Any) -> Lease:
@@ -288,7 +319,7 @@ def _lease(resource: Any) -> Lease:
         data={},
         uid=meta.uid,
         version=meta.resourceVersion,
-        owner=next((owner.uid for owner in meta.ownerReferences or () if owner.kind == names.KIND), ""),
+        owner=_owner(meta),
         generation=int(generation) if generation.isdecimal() else 0,
         holder=(spec and spec.holderIdentity) or "",
         duration_ms=1000 * ((spec and spec.leaseDurationSeconds) or 0),

@@ -1,0 +1,126 @@
+"""kube-sync lets the host services of a deleted cluster run again, without the operator and the garbage collector."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+
+import pytest
+
+from chart import helm
+from kube_sync.live import CLUSTER, CONFIG_MAP, Agent, Operator, own_and_publish
+from testbed.apiserver import CLUSTERS, ApiServer, Refused
+from testbed.apiserver import apiserver as run_apiserver
+from testbed.lan.waiting import until
+from vyos_agent.kube_sync.configurer import ASK_AGAIN_MS
+from vyos_operator.kube.kube_client import MERGE
+
+pytestmark = pytest.mark.apiserver
+
+EDGE = f"{CLUSTERS}/edge"
+BINDING = f"/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{helm.AGENT}"
+UNITS = {"edge": ["ssh.service"]}
+QUIET_S = 0.5
+"""How long an agent must do nothing. It reacts to a deletion within a tenth of that."""
+
+
+@pytest.fixture(scope="module")
+def apiserver() -> Iterator[ApiServer]:
+    """An API server that collects no garbage, as in the first 30 s after an installation."""
+    with run_apiserver() as server:
+        yield server
+
+
+@pytest.fixture
+async def agent(operator: Operator, node: Any) -> AsyncIterator[Agent]:
+    """An agent whose cluster has a host service."""
+    await asyncio.to_thread(operator.create)
+    async with node() as started:
+        started.daemon.listed_units = UNITS
+        await own_and_publish(operator, started)
+        yield started
+    with contextlib.suppress(Refused):
+        remove_finalizers(operator.api)
+
+
+def remove_finalizers(api: ApiServer) -> None:
+    api.request("PATCH", EDGE, {"metadata": {"finalizers": None}}, MERGE)
+
+
+@contextlib.contextmanager
+def without_permissions(api: ApiServer) -> Iterator[None]:
+    """Deny the agents' requests for VyosClusters, as `helm uninstall` does before the agents stop."""
+    subjects = api.get(BINDING)["subjects"]
+    api.request("PATCH", BINDING, {"subjects": None}, MERGE)
+    try:
+        yield
+    finally:
+        api.request("PATCH", BINDING, {"subjects": subjects}, MERGE)
+
+
+async def assert_restores(agent: Agent) -> None:
+    """One request must remove the cluster and its units, or the owner would stop them first."""
+    await until(lambda: not agent.daemon.generations, ASK_AGAIN_MS / 2000)
+    removal = next(request for request in agent.daemon.requests if not request["clusters"])
+    assert removal["unlistedUnits"] == UNITS
+
+
+async def assert_keeps_serving(agent: Agent) -> None:
+    await asyncio.sleep(QUIET_S)
+    assert all(request["clusters"] and not request.get("unlistedUnits") for request in agent.daemon.requests)
+
+
+async def test_deletion_counts_although_the_permissions_are_gone(agent: Agent, operator: Operator) -> None:
+    with without_permissions(operator.api):
+        operator.api.request("DELETE", EDGE)
+        await assert_restores(agent)
+    await asyncio.to_thread(operator.create)
+    await until(lambda: agent.daemon.generations, what="a new cluster of the same name runs")
+
+
+async def test_missing_permissions_are_no_deletion(agent: Agent, apiserver: ApiServer) -> None:
+    with without_permissions(apiserver):
+        apiserver.request("DELETE", CONFIG_MAP)
+        await assert_keeps_serving(agent)
+
+
+async def test_orphaned_cluster_keeps_running(agent: Agent, apiserver: ApiServer) -> None:
+    """The ConfigMap keeps its owner here, as it does for an agent whose watch of ConfigMaps is late."""
+    apiserver.request("DELETE", EDGE, {"propagationPolicy": "Orphan"})
+    remove_finalizers(apiserver)
+    await assert_keeps_serving(agent)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("policy", ["Background", "Foreground"])
+async def test_deletion_needs_no_garbage_collector(agent: Agent, apiserver: ApiServer, policy: str) -> None:
+    apiserver.request("DELETE", EDGE, {"propagationPolicy": policy})
+    await assert_restores(agent)
+
+
+@pytest.mark.e2e_long
+async def test_deletion_does_not_wait_for_the_next_periodic_check(agent: Agent, apiserver: ApiServer) -> None:
+    apiserver.request("DELETE", CONFIG_MAP)
+    await assert_keeps_serving(agent)
+    apiserver.request("DELETE", EDGE)
+    await assert_restores(agent)
+
+
+@pytest.mark.e2e_long
+async def test_config_map_without_an_owner_stays_in_use(agent: Agent, apiserver: ApiServer) -> None:
+    apiserver.request("PATCH", CONFIG_MAP, {"metadata": {"ownerReferences": None}}, MERGE)
+    await assert_keeps_serving(agent)
+    apiserver.request("DELETE", EDGE)
+    await assert_keeps_serving(agent)
+
+
+@pytest.mark.e2e_long
+async def test_late_deletion_does_not_release_a_recreated_cluster(agent: Agent, operator: Operator) -> None:
+    agent.process.send_signal(signal.SIGSTOP)
+    operator.api.request("DELETE", EDGE)
+    operator.apply(CLUSTER)
+    agent.process.send_signal(signal.SIGCONT)
+    await assert_keeps_serving(agent)
