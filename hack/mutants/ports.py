@@ -8,6 +8,14 @@ _ROW = "sim/test_matrix.py::test_hard_row"
 
 PORTS = (
     Mutant(
+        "ports-unused-claim-wins",
+        "a member that has reached nobody loses against the owner that has the clients",
+        "CutOff._losing_claims",
+        "self.unused_claims.groups",
+        "frozenset()",
+        "sim/schedules/test_unused_claims.py::draws_no_client",
+    ),
+    Mutant(
         "ports-deaf-member-claims",
         "a member that is cut off leaves the group to an owner that announces it",
         "CutOff.update",

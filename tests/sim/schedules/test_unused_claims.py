@@ -51,3 +51,25 @@ def test_standby_that_has_served_the_clients_keeps_them(world: World, fault: str
     run(world, a=fault)
     run(world)
     assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("PORT-13")
+def test_only_a_used_claim_answers_an_address_conflict(world: World) -> None:
+    node = world.hosts["b"].node
+    assert node is not None
+    run(world, BLOCKED_MS, b="silent")
+    assert not node.may_defend(SHARED, world.hosts["a"].mac)
+    run(world, a="silent")
+    assert node.may_defend(SHARED, world.hosts["a"].mac)
+
+
+@pytest.mark.rule("PORT-13")
+@pytest.mark.parametrize("unplugged_ms", [8_000, 9_500, 11_000])
+def test_standby_claims_nothing_if_its_port_forwards_just_in_time(unplugged_ms: int) -> None:
+    """After the carrier's return, it waits for 37 s ([LINK-4]). The owner's next frame may come later than that."""
+    world = cluster("ab", keepalive_ms=5_000, dead_ms=20_000, init_dead_ms=30_000, check=False)
+    world.hosts["b"].kernel.set_carrier("eth0", up=False)
+    run(world, unplugged_ms, b="silent")
+    world.hosts["b"].kernel.set_carrier("eth0", up=True)
+    assert run(world, 36_900, b="silent") == ""
+    assert run(world) == "", transcript(world)

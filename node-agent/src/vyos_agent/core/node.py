@@ -485,8 +485,7 @@ class Node:
             turn.effects += self._address_plan.top_up(now)
 
         turn.effects += self._address_plan.announcements(now)
-        if self._cut_off.unused_claims.groups:
-            self._sender.look_for_owner(self._address_plan.announcements_ms(), now)
+        self._look_for_owner(now)
         if self._stall_guard.awake:
             turn.effects += self._ports.requests(now)
         if self._cut_off.is_due(now):
@@ -498,6 +497,14 @@ class Node:
             self._continue_leaving(turn)
         if self._quorum.voting and (request := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
             turn.effects.append(request)
+
+    def _look_for_owner(self, now: int) -> None:
+        """Schedule extra frames before this member draws clients that an unheard owner may serve ([PORT-13])."""
+        if self._cut_off.unused_claims.groups:
+            self._sender.send_ahead_of(self._address_plan.announcements_ms(), now)
+        has_no_peer = self._ports.alone and not self._peers.living()
+        if has_no_peer and any(machine.state in (State.LISTENING, State.STANDBY) for machine in self._groups.all):
+            self._sender.send_ahead_of([self._decide_ms], now)  # that decision may be a claim
 
     def _continue_leaving(self, turn: _Turn) -> None:
         """Send the final frames once the groups are released or the time is up, and then stop ([SEND-5])."""
@@ -578,7 +585,13 @@ class Node:
         return self._address_plan.serves(address, now)
 
     def may_defend(self, address: Address, mac: bytes) -> bool:
-        """Whether to announce an address that `mac` also uses. A deaf owner would hold back a peer ([PORT-9])."""
+        """Whether to announce an address that `mac` also uses.
+
+        A deaf owner would hold back a peer ([PORT-9]), and an unused claim would draw the peer's clients ([PORT-13]).
+        """
+        is_unused = self.config.group_of(address) in self._cut_off.unused_claims.groups
+        if is_unused and address.interface in self.config.interfaces:
+            return False
         must_not_repeat = address in self._cut_off.not_to_repeat(self._groups.all, self.config)
         return not (must_not_repeat and self._cut_off.senders(address, mac))
 

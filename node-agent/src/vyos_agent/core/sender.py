@@ -89,9 +89,9 @@ class HeartbeatSender:
         if self._stated_ports != before and self._ports.heard:
             self._schedule.request_reply(now)
 
-    def look_for_owner(self, announcements_ms: list[int], now: int) -> None:
-        """Schedule the extra frames of a member with an unused claim ([PORT-13])."""
-        times_ms = [at_ms - unused_claims.FRAME_LEAD_MS for at_ms in announcements_ms]
+    def send_ahead_of(self, steps_ms: list[int], now: int) -> None:
+        """Schedule a frame soon, and just before these times, so that an unheard owner can reply ([PORT-13])."""
+        times_ms = [at_ms - unused_claims.FRAME_LEAD_MS for at_ms in steps_ms]
         times_ms.append(now + unused_claims.FRAME_GAP_MS)
         self._schedule.send_by(min(at_ms for at_ms in times_ms if at_ms > now))
 

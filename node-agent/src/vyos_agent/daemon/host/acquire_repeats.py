@@ -84,7 +84,8 @@ class AcquireRepeats:
 
     async def _repeat(self, ordinary_run: asyncio.Future[HookResult]) -> None:
         backoff = Backoff(FIRST_MS, LONGEST_MS)
-        self._record(HookEvent.ACQUIRE, await asyncio.shield(ordinary_run) or "")
+        result = await asyncio.shield(ordinary_run)
+        self._record(HookEvent.ACQUIRE, result or "")
         while True:
             if not self.failure:
                 backoff.worked()
