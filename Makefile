@@ -163,14 +163,19 @@ chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (
 	@$(RUN) hack.chaos --minutes $${MINUTES:-10} $${SEED:+--seed $$SEED}
 
 .PHONY: matrix
-matrix: setup ## cause each fault of a router pair, or ROWS, judge the clients' traffic, and write docs/matrix.md (ON=sim: all pairs)
+matrix: setup ## judge what clients notice of faults and of routine events (TABLE=faults or healthy; ROWS; ON=sim: all pairs of faults)
 ifeq ($(ON),sim)
 	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_matrix.py
 else
 	@$(TESTBED) deps
-	@set -f; $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \
-	  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD -- ':!docs' ':!*.md'; } | sha256sum | cut -c1-8)
+	@set -f; $(call choice,MATRIX,TABLE)
 endif
+TABLE = $(if $(PRODUCT),healthy,$(if $(ROWS),faults,both))
+MATRIX_faults = $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \
+  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD -- ':!docs' ':!*.md'; } | sha256sum | cut -c1-8)
+MATRIX_healthy = $(RUN) testbed.matrix.healthy $(ROWS) $(call option,SITES,sites) $(call option,PRODUCT,product) \
+  --results build/matrix/healthy-$$(date +%Y%m%d-%H%M%S)
+MATRIX_both = code=0; $(MATRIX_faults) || code=$$?; $(MATRIX_healthy); exit $$code
 
 .PHONY: soak
 soak: ON = testbed

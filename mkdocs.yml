@@ -70,6 +70,7 @@ nav:
       - cli.md
       - conditions.md
       - matrix.md
+      - healthy-owner.md
       - limits.md
       - benchmarks.md
       - stability.md

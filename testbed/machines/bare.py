@@ -34,20 +34,20 @@ def install(node: str) -> None:
 
 def power_on(node: str) -> None:
     """Switch a node on. Its interfaces are down, and are named enp1s0 to enp3s0."""
-    nodes.power_on(node, bare_tree=_tree())
+    nodes.power_on(node, bare_tree=tree())
 
 
-def _tree() -> Path:
+def tree(*more_packages: str) -> Path:
     """Return the directory with the root file system. Build it if it is not in the cache."""
     prepared = node_tree()
-    out = prepared.with_name(f"bare-{digest(prepared.name, *_PACKAGES)}")
+    out = prepared.with_name(f"bare-{digest(prepared.name, *_PACKAGES, *more_packages)}")
     with locked("tree"):
         if not out.exists():
             with step("root file system of bare nodes"), tempfile.TemporaryDirectory(dir=cache()) as work:
                 root = Path(work) / "root"
-                debian.bootstrap(root, _PACKAGES)
+                debian.bootstrap(root, [*_PACKAGES, *more_packages])
                 for folder in ("opt/k8s", "opt/images", "mnt/old", "etc/ssh"):  # for node-init
-                    (root / folder).mkdir(parents=True)
+                    (root / folder).mkdir(parents=True, exist_ok=True)
                 # Mask the same units as on other nodes. Sysctls are safe, because only the node's own are writable.
                 for unit in (prepared / _UNITS).iterdir():
                     if unit.is_char_device() and unit.name != "systemd-sysctl.service":

@@ -21,18 +21,22 @@ from testbed.shell import progress
 _RESTART = -signal.SIGHUP
 
 
+def boot_command(namespace: str, cgroup: str) -> list[str]:
+    """Return the command line that runs node-init. The machine ends with the thread that starts it."""
+    namespaces = "--mount --uts --ipc --pid --fork --kill-child=KILL --propagation private --mount-proc"
+    # Only PID 1 enters the cgroup: it becomes the root of the node's cgroups, in which systemd must be alone (v2)
+    script = f"{cgroups.enter_script(cgroup)}; exec unshare --cgroup {HERE / 'node-init'}"
+    boot = ["unshare", *namespaces.split(), "--", "sh", "-c", script]
+    return ["setpriv", "--pdeathsig=KILL", "--", *network.inside(namespace, *boot)]
+
+
 def supply(node: str, environment: dict[str, str]) -> None:
     """Run the node until it powers itself off."""
     cable = network.cable_bare if environment["BARE"] else network.cable
     while True:
         cable(node)
         cgroups.make(node)
-        namespaces = "--mount --uts --ipc --pid --fork --kill-child=KILL --propagation private --mount-proc"
-        # Only PID 1 enters the cgroup: it becomes the root of the node's cgroups, in which systemd must be alone (v2)
-        script = f"{cgroups.enter_script(node)}; exec unshare --cgroup {HERE / 'node-init'}"
-        boot = ["unshare", *namespaces.split(), "--", "sh", "-c", script]
-        command = network.inside(netns(node), *boot)
-        code = subprocess.run(["setpriv", "--pdeathsig=KILL", "--", *command], env=environment).returncode
+        code = subprocess.run(boot_command(netns(node), node), env=environment).returncode
         progress(f"{node} ended with code {code}")
         network.uncable(node)
         cgroups.end(node)

@@ -76,7 +76,7 @@ def _differences(outcomes: Outcomes) -> str:
                 if row in HEALABLE and leader(row, outcomes) == better:
                     losses = (f"{outcomes[system][row].lost_s:g} s" for system in COMPARED)
                     lines.append([f"{heading}: {label}", *losses, COMPARED[better]])
-    return _table(["fault", *COMPARED.values(), "better"], lines) if lines else "There are none in this run."
+    return table(["fault", *COMPARED.values(), "better"], lines) if lines else "There are none in this run."
 
 
 def _configurations(ours: Outcomes) -> str:
@@ -84,7 +84,7 @@ def _configurations(ours: Outcomes) -> str:
     for system, by_row in ours.items():
         right = sum(not outcome.marks for outcome in by_row.values())
         lines.append([f"{SYSTEMS[system].title} (`{system}`)", f"{right} of {len(by_row)}"])
-    return _table(["configuration", "right rows"], lines)
+    return table(["configuration", "right rows"], lines)
 
 
 def _not_kept(ours: Outcomes) -> str:
@@ -103,7 +103,7 @@ def _figures(outcomes: Outcomes) -> str:
         for labels in sections().values()
         for fault in labels
     )
-    return _table(["fault", *COMPARED.values()], lines)
+    return table(["fault", *COMPARED.values()], lines)
 
 
 def _cell(row: Row, outcome: Outcome) -> str:
@@ -111,5 +111,5 @@ def _cell(row: Row, outcome: Outcome) -> str:
     return f"{lost} ({outcome.repair_lost_s:g})" if outcome.repair_lost_s else lost
 
 
-def _table(headings: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
+def table(headings: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in (headings, ["---"] * len(headings), *lines))
