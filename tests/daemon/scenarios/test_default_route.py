@@ -23,9 +23,9 @@ MOVE_S = 2
 @pytest.mark.rule("MOVE-15")
 @pytest.mark.parametrize(
     ("has_shared_address", "is_route_removed"),
-    [(False, False), pytest.param(True, False, marks=long), pytest.param(True, True, marks=long)],
+    [(False, True), pytest.param(False, False, marks=long), pytest.param(True, True, marks=long)],
 )
-def test_group_moves_only_when_the_default_route_has_a_carrier(
+def test_group_stays_away_from_a_default_route_without_a_carrier(
     tmp_path: Path, has_shared_address: bool, is_route_removed: bool
 ) -> None:
     addresses = [f"{SHARED}/24/eth0"]
@@ -46,10 +46,16 @@ def test_group_moves_only_when_the_default_route_has_a_carrier(
         wait(lambda: standby.reported(state="Down"), "the lost carrier")
         if is_route_removed:
             standby.ip("route", "delete", "default")
+            standby.end()
+            standby.start()
+            network.all_hear_all()
         network.cable("r1", plugged=False, link=2)
         wait(lambda: network["r1"].reported("Check"), "the failed check")
         time.sleep(MOVE_S)
         assert standby.state() == "Standby"
 
-        standby.ip("route", "replace", "default", "via", "192.168.0.1")
+        if has_shared_address:
+            standby.ip("route", "replace", "default", "via", "192.168.0.1")
+        else:
+            standby.ip("link", "set", "eth1", "down")
         network.held_by("r2")

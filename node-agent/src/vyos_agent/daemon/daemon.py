@@ -172,7 +172,7 @@ class Daemon:
         self._state.start()
         self._shared.services.restorer.load(self._state.units(), self._save_units)
         self._links.start()
-        self._spawn(self._shared.default_routes.watch())
+        self._spawn(self._shared.default_routes.watch(self._state.default_routes(), self._state.save_default_routes))
         self._shared.ruleset.start()
         self._worker.start()
         self._shared.hooks.start()

@@ -49,6 +49,8 @@ LAST_VALID = "last-valid"
 """The file with the configuration that was last read from --config."""
 UNITS = "units"
 """The file with the ledger of host services. It outlives the files of their clusters."""
+DEFAULT_ROUTES = "default-routes"
+"""The file with the interfaces that the host's default routes have used last."""
 FILE_MAX = 4 << 20
 """Maximum size of a state file in bytes. The largest configuration is smaller."""
 RETRY_S = 30.0
@@ -75,6 +77,10 @@ class _SavedEpochs(msgspec.Struct, frozen=True):
 
 class _Pod(msgspec.Struct, frozen=True):
     uid: str = ""
+
+
+class _SavedDefaultRoutes(msgspec.Struct, frozen=True):
+    interfaces: Mapping[int, str]
 
 
 class _SavedEndpoints(msgspec.Struct, frozen=True):
@@ -177,6 +183,13 @@ class StateStore:
                 configs.append(_read(path, Saved).config)
         return SavedUnits.assumed(configs)
 
+    def default_routes(self) -> Mapping[int, str]:
+        """Return the interfaces of `save_default_routes`; none if there is no usable file."""
+        if self._directory is not None:
+            with contextlib.suppress(OSError, StateError):
+                return _read(self._directory / DEFAULT_ROUTES, _SavedDefaultRoutes).interfaces
+        return {}
+
     def epochs(self, cluster_id: bytes) -> dict[str, int]:
         """Return the highest epoch that this node knew of, for each group."""
         path = self._path(cluster_id, EPOCHS)
@@ -233,6 +246,11 @@ class StateStore:
         """Store the ledger of host services."""
         if self._directory is not None:
             self._write(self._directory / UNITS, units)
+
+    def save_default_routes(self, interfaces: Mapping[int, str]) -> None:
+        """Store the interface of the host's default route by IP version, for a start at which it has no carrier."""
+        if self._directory is not None:
+            self._write(self._directory / DEFAULT_ROUTES, _SavedDefaultRoutes(interfaces))
 
     def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
         """Store the highest epoch of each group. The name `cluster` is stored only for people who read the file."""

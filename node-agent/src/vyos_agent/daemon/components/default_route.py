@@ -12,7 +12,6 @@ from vyos_agent.core.events import DefaultRoutesDown
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Route
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
@@ -27,8 +26,6 @@ class DefaultRouteComponent(Component):
         self._member = member
         self._links = links
         self._host_routes = host_routes
-        self._last_interfaces: dict[int, Link] = {}
-        """The interface that the host's default route has used last, by IP version."""
         self._reported = DefaultRoutesDown({})
         host_routes.listeners.append(self._report_changes)
 
@@ -52,8 +49,8 @@ class DefaultRouteComponent(Component):
                 group=group,
                 reason=DegradedReason.INTERFACE_DOWN,
                 effect=FailoverEffect.IMPAIRS_SERVICE,
-                message=f"the default route of {core.me} uses {interface}, which has no carrier: connect it, or remove "
-                "the route",
+                message=f"the default route of {core.me} uses {interface}, which has no carrier: connect it, or set it "
+                "down if it is unused",
             )
 
     async def close(self, *, keep: bool) -> None:
@@ -66,7 +63,6 @@ class DefaultRouteComponent(Component):
             self._member.turn(examined)
 
     def _examine(self) -> DefaultRoutesDown:
-        self._last_interfaces.update(self._host_routes.interfaces)
         down = {}
         for group in self._member.desired.core.my_groups:
             for version in sorted({address.version for address in group.addresses}):
@@ -79,7 +75,7 @@ class DefaultRouteComponent(Component):
         if group.uplinks:  # the gateway's profile covers these
             return None
         ports = {address.interface: self._links.get(address.interface) for address in group.addresses}
-        down_ports = {name: link for name, link in ports.items() if link is not None and not link.up}
+        down_ports = {name for name, link in ports.items() if link is not None and not link.up}
 
         own_routes = [
             obj for obj in group.objects if isinstance(obj, Route) and obj.to == DEFAULT_DESTINATIONS[version]
@@ -88,11 +84,11 @@ class DefaultRouteComponent(Component):
             are_all_down = all(route.interface in down_ports for route in own_routes)
             return own_routes[0].interface if are_all_down else None
 
-        # NetworkManager and systemd-networkd remove the route with the carrier, so on a port, the last route counts.
-        # Another interface may be down on purpose, like a modem that only the owner starts.
-        last = self._last_interfaces.get(version)
-        for name, link in down_ports.items():
-            if last is not None and link.index == last.index:
-                return name
-        current = self._host_routes.interfaces.get(version)
-        return current.name if current is not None and not current.up else None
+        outgoing = self._host_routes.interfaces.get(version)
+        if outgoing is None:
+            return None
+        for name, link in ports.items():
+            if link is not None and link.index == outgoing.index:
+                return name if name in down_ports else None
+        # Another interface may be set down on purpose, like a modem that only the owner starts.
+        return outgoing.name if outgoing.details.enabled and not outgoing.up else None
