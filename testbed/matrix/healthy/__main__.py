@@ -93,7 +93,15 @@ def main() -> int:
     if len(observations) == len(ROWS):
         directory = REPO / "docs" if commit and not options.product else options.results
         print(f"wrote {page.write(observations, commit or 'unknown', directory)}")
-    return 0 if right == len(rows) else 1
+    return 0 if all(_is_expected(row, observations.get(row)) for row in rows) else 1
+
+
+def _is_expected(row: EventRow, observation: Observation | None) -> bool:
+    if observation is None:
+        return False
+    if row.may_move:
+        observation = msgspec.structs.replace(observation, moves=0, hook_runs=[])
+    return not observation.harm()
 
 
 def _judge_all(rows: list[EventRow], product: str | None, sites: int, results: Path) -> dict[EventRow, Observation]:

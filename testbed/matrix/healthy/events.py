@@ -35,6 +35,11 @@ class EventRow(NamedTuple):
     def event(self) -> str:
         return self.action.__name__.replace("_", "-")
 
+    @property
+    def may_move(self) -> bool:
+        """Whether a move is intended. The row is wrong nevertheless, but does not fail the run. The page says why."""
+        return self.action is target_down
+
     def __str__(self) -> str:
         return f"{self.event}:{self.installation}:{self.switch}"
 
