@@ -27,6 +27,8 @@ def world(request: pytest.FixtureRequest) -> World:
 @pytest.mark.parametrize("longer_ms", [0, 1_300, 2_600])
 @pytest.mark.rule("PORT-13")
 def test_standby_that_reached_nobody_draws_no_client(world: World, blocked: str, longer_ms: int) -> None:
+    if "a" in blocked:  # otherwise, the member to which a neighbor replies first may stay
+        world.neighbors.known["b", "eth0"].clear()
     assert run(world, BLOCKED_MS + longer_ms, **dict.fromkeys(blocked, "silent")) == "b"
     for _ in range(3_000):
         run(world, 2)
@@ -35,16 +37,18 @@ def test_standby_that_reached_nobody_draws_no_client(world: World, blocked: str,
 
 
 @pytest.mark.rule("PORT-13")
-def test_standby_loses_even_if_multicast_returns_a_second_after_its_neighbors(world: World) -> None:
-    run(world, BLOCKED_MS, b="silent")
-    world.network.cut_on = {("a", "b", "eth0"), ("b", "a", "eth0")}
-    run(world, 1_000)
-    world.network.cut_on = set()
+@pytest.mark.parametrize("longer_ms", range(0, 4_000, 800))
+def test_standby_draws_no_client_if_multicast_returns_a_second_after_arp(world: World, longer_ms: int) -> None:
+    run(world, BLOCKED_MS + longer_ms, b="silent")
+    world.network.mute = {("b", "eth0")}
+    for _ in range(500):
+        run(world, 2)
+        assert world.neighbors.caches[CLIENT, SHARED] == "a", transcript(world)
+    world.network.mute = set()
     run(world)
     assert world.holders() == {"a"}, transcript(world)
 
 
-@pytest.mark.parametrize("fault", ["silent", "no-tx"])
 @pytest.mark.rule("PORT-13")
 def test_standby_that_has_served_the_clients_keeps_them(world: World, fault: str) -> None:
     run(world, BLOCKED_MS, a="silent", b="silent")
@@ -73,3 +77,15 @@ def test_standby_claims_nothing_if_its_port_forwards_just_in_time(unplugged_ms: 
     world.hosts["b"].kernel.set_carrier("eth0", up=True)
     assert run(world, 36_900, b="silent") == ""
     assert run(world) == "", transcript(world)
+
+
+@pytest.mark.rule("PORT-13")
+def test_owner_whose_port_returns_just_after_the_takeover_does_not_get_the_clients_back(world: World) -> None:
+    world.neighbors.known["b", "eth0"].clear()
+    while not run(world, 100, a="silent"):
+        assert world.now < 10 * BLOCKED_MS
+    run(world, 100, a="silent")
+    connect(world, [CLIENT])
+    run(world, 1_200, a="silent")
+    run(world)
+    assert world.holders() == {"b"}, transcript(world)

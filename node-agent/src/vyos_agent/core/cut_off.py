@@ -326,10 +326,16 @@ class CutOff:
 
         Without such frames, the claims must still win. The previous owner's port may receive but not send, or this may
         be a provider's network, in which no member can ask a neighbor.
+
+        Once a neighbor replies here, clients may have opened connections. A claim then loses only if the other owner
+        has had replies all along, and not if its own port has just returned.
         """
         peers = (*self._ports.heard, *self._ports.missing)
-        hears_owner = any(peer.has_clients and now < peer.cut_off_ms + config.dead_ms for peer in peers)
-        return self.unused_claims.groups if hears_owner else frozenset()
+        senders = [peer for peer in peers if now < peer.cut_off_ms + config.dead_ms]
+        clients = [replies for peer in senders for replies in peer.client_replies]
+        if self._neighbor_replies:
+            clients = [replies for replies in clients if replies.replied.bit_count() > max(replies.missed, 1)]
+        return self.unused_claims.groups if clients else frozenset()
 
     # -- 3. a peer says that it is cut off, and this member overrules it ([PORT-8])
 

@@ -504,7 +504,7 @@ class Node:
             self._sender.send_ahead_of(self._address_plan.announcements_ms(), now)
         has_no_peer = self._ports.alone and not self._peers.living()
         if has_no_peer and any(machine.state in (State.LISTENING, State.STANDBY) for machine in self._groups.all):
-            self._sender.send_ahead_of([self._decide_ms], now)  # that decision may be a claim
+            self._sender.send_ahead_of([self._decide_ms, self._listening_until_ms], now)  # a claim may follow either
 
     def _continue_leaving(self, turn: _Turn) -> None:
         """Send the final frames once the groups are released or the time is up, and then stop ([SEND-5])."""
@@ -515,6 +515,12 @@ class Node:
             turn.effects += self._sender.frame_if_due(turn.now, has_news=True)
         if self._graceful_leave.over:
             turn.effects.append(Stopped())
+
+    @property
+    def _listening_until_ms(self) -> int:
+        if self._listening_since_ms is None:
+            return NEVER_MS
+        return self._listening_since_ms + self.config.init_dead_ms
 
     def _next_deadline(self, now: int) -> int:
         """Return the earliest future time at which a part needs a turn. Parts may also list times that have passed."""
@@ -527,8 +533,7 @@ class Node:
         due += self._graceful_leave.due_ms()
         due += self._fast_takeover.due_ms()
         due += self._quorum.due_ms(self.config)
-        if self._listening_since_ms is not None:
-            due.append(self._listening_since_ms + self.config.init_dead_ms)
+        due.append(self._listening_until_ms)
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)
         first_ms = min(due)
@@ -584,13 +589,17 @@ class Node:
         """Whether an address is among `served`."""
         return self._address_plan.serves(address, now)
 
+    def is_unused(self, address: Address) -> bool:
+        """Whether an address is on a heartbeat LAN where this member's claim has reached nobody yet ([PORT-13])."""
+        groups = self._cut_off.unused_claims.groups
+        return bool(groups) and address.interface in self.config.interfaces and self.config.group_of(address) in groups
+
     def may_defend(self, address: Address, mac: bytes) -> bool:
         """Whether to announce an address that `mac` also uses.
 
         A deaf owner would hold back a peer ([PORT-9]), and an unused claim would draw the peer's clients ([PORT-13]).
         """
-        is_unused = self.config.group_of(address) in self._cut_off.unused_claims.groups
-        if is_unused and address.interface in self.config.interfaces:
+        if self.is_unused(address):
             return False
         must_not_repeat = address in self._cut_off.not_to_repeat(self._groups.all, self.config)
         return not (must_not_repeat and self._cut_off.senders(address, mac))

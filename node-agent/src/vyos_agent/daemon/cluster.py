@@ -173,7 +173,14 @@ class Cluster:
             RoutingComponent(
                 self, shared.links, shared.addresses, try_again=shared.worker.check_objects, review=shared.worker.review
             ),
-            LanComponent(self, shared.prober, shared.announcer, shared.state, self._gateways.replying_next_hops),
+            LanComponent(
+                self,
+                shared.prober,
+                shared.announcer,
+                shared.neighborhood,
+                shared.state,
+                self._gateways.replying_next_hops,
+            ),
             PortComponent(self, shared.neighborhood),
             DefaultRouteComponent(self, shared.links, shared.default_routes),
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),

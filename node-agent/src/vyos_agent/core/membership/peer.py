@@ -14,7 +14,7 @@ import msgspec
 from vyos_agent.core import wire
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.promises import Promises
-from vyos_agent.core.model import GroupId, MemberId
+from vyos_agent.core.model import GroupId, MemberId, Replies
 from vyos_api.states_and_reasons import State
 
 FOREVER_AGO = -(2**62)
@@ -121,8 +121,8 @@ class Peer:
     cut_off: bool = False
     cut_off_ms: int = FOREVER_AGO
     """When `cut_off` was last stated. For a dead peer, that frame is not verified."""
-    has_clients: bool = False
-    """Whether that frame shows an owner that knows hosts on a LAN, because it names them in a survey."""
+    client_replies: tuple[Replies, ...] = ()
+    """How the neighbors that the peer names as an owner reply to it, by that frame."""
     unverified_macs: tuple[bytes, ...] = ()
     """The MAC addresses in that frame. After a restart of this node, a deaf peer has stated no others."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)

@@ -503,4 +503,4 @@ def _record_lan_contact(peer: Peer, frame: wire.Frame, at_ms: int) -> None:
     peer.cut_off = frame.cut_off
     peer.cut_off_ms = at_ms
     if frame.part == 0:  # only that has the port reports
-        peer.has_clients = any(port.leads and port.replies for port in frame.node.ports)
+        peer.client_replies = tuple(replies for port in frame.node.ports if port.leads for replies in port.replies)

@@ -11,12 +11,14 @@ This component connects one cluster to the daemon's `Announcer` and `Prober`:
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import functools
+import ipaddress
 import logging
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, Decided, Effect
+from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, AskNeighbors, Decided, Effect
 from vyos_agent.core.events import AddressUsed, ConflictEnded, Held, LanAnswered
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.components.component import (
@@ -31,6 +33,7 @@ from vyos_agent.daemon.components.component import (
 from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.neighborhood import WAITS_S, Members, Neighborhood
 from vyos_agent.daemon.lan.prober import ProbeFailure, Prober
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
@@ -56,6 +59,8 @@ table of a switch that has forgotten the address, or has learned it on the port 
 ECHO_MS = 50
 """For how long a frame from a virtual MAC address may be the reflection of this member's own announcement. It is also
 the shortest time between two equal reports to the core, because the frames may be forged."""
+PEER_REPLY_S = 1.5 * WAITS_S[0]
+"""How long a repeat waits for a peer's reply. It must be short, because the port may begin to forward meanwhile."""
 
 
 class LanComponent(Component):
@@ -66,12 +71,16 @@ class LanComponent(Component):
         member: LocalMember,
         prober: Prober,
         announcer: Announcer,
+        neighborhood: Neighborhood,
         state: StateStore,
         replying_next_hops: Callable[[], Collection[bytes]],
     ) -> None:
         self._state = state
         self._member = member
         self._announcer = announcer
+        self._neighborhood = neighborhood
+        self._repeats: set[asyncio.Task[None]] = set()
+        """The runs of `_repeat_unless_peer_replies`."""
         self._in_use: dict[Address, bytes] = {}
         """The shared addresses that the latest probe found on other hosts, with the MAC address of each host."""
         self._sources: Mapping[str, Mapping[str | None, str]] = {}
@@ -109,8 +118,7 @@ class LanComponent(Component):
                     sent.append(address)
             self._member.notify(Announced(sent))
         elif isinstance(effect, AnnounceAgain):
-            for address in effect.addresses:
-                self._announce_again(address)
+            self._repeat(effect.addresses)
         elif isinstance(effect, AskLan):
             self._address_checks.ask(
                 effect.addresses, functools.partial(self._probed, effect.addresses), self._yields_to
@@ -162,6 +170,8 @@ class LanComponent(Component):
 
     async def close(self, *, keep: bool) -> None:
         self._address_checks.close()
+        for task in self._repeats:
+            task.cancel()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -189,6 +199,37 @@ class LanComponent(Component):
         if address.macvlan in self._without_macvlan:
             address = dataclasses.replace(address, mac=None)
         return self._announcer.announce(address, with_reply=with_reply)
+
+    def _repeat(self, addresses: Collection[Address]) -> None:
+        unused = []
+        for address in addresses:
+            if self._member.node.is_unused(address):
+                unused.append(address)
+            else:
+                self._announce_again(address)
+        if unused:
+            task = asyncio.get_running_loop().create_task(self._repeat_unless_peer_replies(unused), name="repeat")
+            self._repeats.add(task)
+            task.add_done_callback(self._repeats.discard)
+
+    async def _repeat_unless_peer_replies(self, addresses: list[Address]) -> None:
+        """Announce the addresses of an unused claim, unless an unheard peer replies for the first ([PORT-13]).
+
+        When a snooping switch opens a port, ARP passes up to a second before the heartbeats. An announcement would
+        then draw the owner's busy clients, and this kernel would reset their connections.
+        """
+        first = addresses[0]
+        macs = {mac for peer in self._member.node.peers() for mac in peer.macs}
+        if macs and first.interface is not None:
+            request = AskNeighbors(first.interface, owner=ipaddress.ip_address(first.ip).packed)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PEER_REPLY_S):
+                    # No shared address may be the sender, because that is an announcement, too.
+                    result = await self._neighborhood.ask(request, [first], Members(set(), macs, are_known=True), tuple)
+                if result.replied.get(request.owner):
+                    return
+        for address in addresses:
+            self._announce_again(address)
 
     def _announce_again(self, address: Address) -> None:
         def announce() -> None:
