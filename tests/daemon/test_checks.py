@@ -288,6 +288,24 @@ async def test_repeat_of_a_failed_check_shows_whether_it_still_fails(desk: Desk)
     assert not await is_recovering_after_a_repeat()
 
 
+@pytest.mark.parametrize(
+    ("runs", "is_recovering"), [("--+", True), ("--+-", False), ("--++--++-", True), ("--++--++--", False)]
+)
+async def test_one_passed_run_excuses_no_later_failure(runs: str, is_recovering: bool) -> None:
+    results = ["" if run == "+" else "down" for run in runs]
+
+    async def probe() -> str | None:
+        return results.pop(0)
+
+    spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000)
+    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
+    scheduled.start(spec, probe, 0)
+    while results:
+        await scheduled.recheck()
+    scheduled.stop()
+    assert (scheduled.passes, scheduled.is_recovering) == (False, is_recovering)
+
+
 async def test_doubled_rise_ends_when_the_group_has_no_owner() -> None:
     results = ["", "down", "", "down", ""]
 

@@ -151,7 +151,7 @@ class Checked:
 
     results: Results
     recovering: frozenset[tuple[str, str]] = frozenset()
-    """The group and name of each check that still counts as failed, although one of its last `fall` runs has passed."""
+    """The group and name of each check that still counts as failed, although it works again ([CHECK-11])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -27,7 +27,7 @@ class CheckResults:
         self._recovering = checked.recovering
 
     def recovering(self, group: Group) -> frozenset[str]:
-        """Return the names of the group's `common_checks` that count as failed, but have just passed a run."""
+        """Return the names of the group's `common_checks` that count as failed, but work again."""
         return frozenset(check.name for check in group.common_checks if (group.name, check.name) in self._recovering)
 
     def of(self, group: Group) -> dict[str, bool | None]:

@@ -130,7 +130,7 @@ class GroupSnapshot:
     failed_checks: frozenset[str]
     """The user's checks and monitors that fail on this node, without the forwarding checks."""
     recovering_checks: frozenset[str]
-    """Those of them that are no reason for a move, because one of their last runs has passed ([CHECK-11])."""
+    """Those of them that are no reason for a move, because they work again ([CHECK-11])."""
     occupied: bool
     """One of the group's addresses is permanently configured on this machine."""
     address_links: tuple[int, ...]

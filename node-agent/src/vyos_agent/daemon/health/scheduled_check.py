@@ -37,11 +37,12 @@ class ScheduledCheck:
         self.problem = ""
         """Why the check fails; "" if it does not."""
         self._latest_result = ""
-        self._failures_in_a_row = 0
         self._log = ClusterLogger(logger, name)
         self._on_change = on_change
         self._is_systemd_busy = is_systemd_busy
         self._verdict = Damping(spec.fall, spec.rise)
+        self._undoubled = Damping(spec.fall, spec.rise, doubles=False)
+        """The verdict as it would be if the check had never flapped."""
         self._owned = asyncio.Event()
         self._is_ownerless = False
         self._is_due = asyncio.Event()
@@ -60,15 +61,16 @@ class ScheduledCheck:
 
     @property
     def is_recovering(self) -> bool:
-        """Whether the check counts as failed only until it has passed `rise` runs."""
-        return self.passes is False and self._failures_in_a_row < self.spec.fall
+        """Whether the check counts as failed, although its last run has passed, or only because `rise` is doubled."""
+        return self.passes is False and (not self._latest_result or bool(self._undoubled.passes))
 
     def start(self, spec: Check, probe: Probe, first_s: float) -> None:
         """Run the check periodically, first after `first_s`. A check that has run before keeps its verdict."""
         self.stop()
         self.spec = spec
-        self._verdict.fall = spec.fall
-        self._verdict.rise = spec.rise
+        for damping in (self._verdict, self._undoubled):
+            damping.fall = spec.fall
+            damping.rise = spec.rise
         if spec.when == "Owner" and not self._owned.is_set() and self.passes is None:
             self._verdict.assume()
         self._task = asyncio.get_running_loop().create_task(self._repeat(probe, first_s), name=f"check {spec.name}")
@@ -168,13 +170,13 @@ class ScheduledCheck:
         """Record the result of a run. A failing check reports a new error only after it has occurred twice in a row."""
         if problem is None:
             return
+        was_recovering = self.is_recovering
         repeated = problem == self._latest_result
         self._latest_result = problem
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
 
-        was_recovering = self.is_recovering
-        self._failures_in_a_row = self._failures_in_a_row + 1 if problem else 0
+        self._undoubled.record(not problem, now())
         has_changed = self._verdict.record(not problem, now())
         if not has_changed:
             has_changed = self._relent()
