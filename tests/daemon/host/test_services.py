@@ -451,14 +451,18 @@ async def test_lease_that_expires_while_systemd_is_busy_stops_the_services(host:
 
 
 @pytest.mark.e2e_long
-async def test_released_services_stop_without_a_bus(host: Host) -> None:
-    desk = Desk(host, "sleeper.service", **SHORT)
+@pytest.mark.parametrize("fault", ["stop dbus.socket dbus.service", "kill --signal=STOP dbus.service"])
+async def test_released_services_stop_without_a_bus(host: Host, fault: str) -> None:
+    desk = Desk(host, "sleeper.service")
     try:
         await desk.run("sleeper.service")
-        host.ctl("stop", "dbus.socket", "dbus.service")
+        host.ctl(*fault.split())
+        released_s = time.monotonic()
         desk.serve()
         await until(lambda: host.active("sleeper") == "inactive")
+        assert time.monotonic() < released_s + systemd.CALL_S, "neither a request nor the lease has timed out"
     finally:
+        host.ctl("kill", "--signal=CONT", "dbus.service")
         host.ctl("start", "dbus.service")
         await desk.close()
 

@@ -117,6 +117,8 @@ class Watchdog:
 class Connection:
     """The daemon's connection to systemd, in place of `systemd.Systemd`."""
 
+    silence_s = 0.0
+
     def __init__(self, process: Process, address: str, on_unit: Callable[[], None], on_link: object) -> None:
         self._systemd = process.host.systemd
         self._systemd.on_unit = lambda unit: process.loop.call_soon(on_unit)

@@ -33,10 +33,12 @@ STALL_MS = 600
 """How late a renewal may be on a busy machine."""
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
-READ = ["/bin/dd", "of=/dev/null"]
-"""Some versions of cat would try splice(2) first, and so wait twice."""
+READ = ["/bin/sh", "-c", "dd of=/dev/null; exit 1"]
+"""Fails after a timeout, and at the end of its input. Some versions of cat try splice(2) first, and so wait twice."""
 SLEEP = ["/bin/sleep", "2147483647"]
 NOTHING = ["/bin/true"]
+SOCKET_TRIES = 2
+"""One failure to pass the socket may be a restart of systemd or of the bus."""
 USEC_PER_MS = 1000
 STOPPER_PREFIX = "vyos-cluster-stop-"
 
@@ -76,8 +78,8 @@ class ServiceLease:
         self._watchdogs: dict[str, Watchdog] = {}
         """The socket of each lease that systemd may have. All are renewed, because a busy systemd may be slow to
         confirm a new lease, or to end the previous one."""
-        self._socket_error = ""
-        """Why the last attempt to pass a socket has failed, if it has."""
+        self._socket_errors: list[str] = []
+        """Why the attempts to pass a socket have failed since the last lease was started."""
         self._restarted_ms = 0
         """When a lease without a socket was last renewed."""
         self._restart_task: asyncio.Task[None] | None = None
@@ -124,8 +126,14 @@ class ServiceLease:
         self.unit = None
         await self._end_others()
 
+    def expire(self) -> None:
+        """Let systemd stop the services now, without a connection to it."""
+        for watchdog in self._watchdogs.values():
+            watchdog.expire()
+        self.abandon()
+
     def abandon(self) -> None:
-        """End the renewals, so that the lease expires. That needs no connection to systemd."""
+        """End the renewals. The services run until the lease expires, or the next daemon replaces it."""
         self.unit = None
         self._close_other_watchdogs()
 
@@ -154,26 +162,28 @@ class ServiceLease:
         stopper = f"{STOPPER_PREFIX}{name}"
         auxiliary = [(stopper, self._stopper(units))]
 
-        if not self._socket_error:
+        while len(self._socket_errors) < SOCKET_TRIES:
             watchdog = self._systemd.watchdog(life)
             self._watchdogs[lease] = watchdog
             try:
                 with watchdog.reader as reader:
                     await self._systemd.start_transient(lease, self._lease(READ, stopper), auxiliary, reader)
+                self._socket_errors.clear()
                 return lease
             except SystemdUnreachable as error:  # a bus may reject the socket by closing the connection
-                self._socket_error = str(error)
+                self._socket_errors.append(str(error))
                 raise
             except SystemdError as error:
-                self._socket_error = str(error)
+                self._socket_errors.append(str(error))
                 self._watchdogs.pop(lease).close()
 
         timer = {"RuntimeMaxUSec": Variant("t", life * USEC_PER_MS)}
         await self._systemd.start_transient(lease, self._lease(SLEEP, stopper) | timer, auxiliary)
         self._log.warning(
-            "cannot pass a socket to systemd (%s): a slow daemon-reload may stop the host services", self._socket_error
+            "cannot pass a socket to systemd (%s): a slow daemon-reload may stop the host services",
+            self._socket_errors[-1],
         )
-        self._socket_error = ""  # the cause may have been temporary
+        self._socket_errors.clear()  # the cause may have been temporary
         return lease
 
     async def _restart(self, lease: str, at_ms: int) -> None:

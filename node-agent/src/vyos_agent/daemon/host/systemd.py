@@ -173,8 +173,13 @@ class Systemd:
 
         That says nothing about the units, which keep running. Any thread may ask.
         """
+        return 0 < self.silence_s < BUSY_S
+
+    @property
+    def silence_s(self) -> float:
+        """For how long a reply has been outstanding; 0 if none is."""
         since_s = self._silent_since_s
-        return since_s is not None and time.monotonic() < since_s + BUSY_S
+        return 0 if since_s is None else time.monotonic() - since_s
 
     async def tried(self) -> None:
         """Wait for a connection or for the end of the next attempt: at most RETRY_MAX_MS plus CALL_S."""

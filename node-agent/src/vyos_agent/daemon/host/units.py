@@ -45,6 +45,8 @@ CHECK_S = 10.0
 """How often all units are checked without a signal, since signals can be lost while the bus restarts."""
 SETTLE_CHECK_S = 1.0
 """How often a unit is checked while it starts or stops."""
+STOP_REPLY_S = 0.5
+"""How long after a release a silent systemd is bypassed. With a quorum, the next owner may start 1.25 s after it."""
 BUSY = frozenset({"activating", "deactivating"})
 UP = frozenset({"active", "reloading"})
 UNUSABLE = {"not-found": "does not exist on this node", "masked": "is masked on this node"}
@@ -168,6 +170,8 @@ class UnitGroup:
         known = tuple(dict.fromkeys([*self._configured, *previous]))
         if (wanted, known, life_ms) == (self._wanted, self._units, self._life_ms):
             return
+        if self._wanted and not wanted:
+            asyncio.get_running_loop().call_later(STOP_REPLY_S, self._expire_lease_if_unheard)
         if wanted != self._wanted:
             self._revision += 1
             self._reported = None
@@ -210,6 +214,11 @@ class UnitGroup:
         """Stop all units, if any were ever configured."""
         if self._wanted is not None:
             self.serve((), self._units, self._life_ms)
+
+    def _expire_lease_if_unheard(self) -> None:
+        """Stop released units through their lease if the bus hangs, because the next owner may not wait for them."""
+        if not self._wanted and self._systemd.silence_s > STOP_REPLY_S / 2:
+            self.lease.expire()
 
     async def _run(self) -> None:
         while True:
@@ -262,7 +271,7 @@ class UnitGroup:
         Units that run need nothing from systemd, so they are left alone for as long as it may only be busy.
         """
         if not self._wanted:
-            self.lease.abandon()  # its expiry is now the only way to stop the units
+            self.lease.expire()  # that is now the only way to stop the units
         self._signaled.clear()
         await self._wait(self._signaled, self.times.link_s)
         while not self._signaled.is_set() and self._reported == (Serving.RUNNING, "") and self._systemd.is_busy:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import socket
 import struct
@@ -14,7 +15,7 @@ class Watchdog:
     """Pass `reader` to another process, close it here, and call `feed` at least once in each timeout."""
 
     def __init__(self, timeout_ms: int) -> None:
-        # A datagram socket has no end of file. So the reader also waits for its timeout if this process ends, which
+        # The reader of a datagram socket does not notice if this process ends. So it waits for its timeout, which
         # gives a restarted daemon the time to keep its services running.
         self._writer, self.reader = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._writer.setblocking(False)
@@ -28,6 +29,11 @@ class Watchdog:
         except OSError as error:  # a full queue only shows that the reader has not started yet
             return error.errno not in (errno.ECONNREFUSED, errno.ENOTCONN)
         return True
+
+    def expire(self) -> None:
+        """End the reader now: it takes an empty datagram for the end of its input."""
+        with contextlib.suppress(OSError):  # the timeout still applies
+            self._writer.send(b"")
 
     def close(self) -> None:
         """Let the timeout expire."""
