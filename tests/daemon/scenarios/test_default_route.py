@@ -22,11 +22,15 @@ MOVE_S = 2
 
 @pytest.mark.rule("MOVE-15")
 @pytest.mark.parametrize(
-    ("has_shared_address", "is_route_removed"),
-    [(False, True), pytest.param(False, False, marks=long), pytest.param(True, True, marks=long)],
+    ("has_shared_address", "is_route_removed", "cure"),
+    [
+        (False, True, "ip link set eth1 down"),
+        pytest.param(False, False, "sysctl -w net.ipv4.ip_forward=0", marks=long),
+        pytest.param(True, True, "ip route add default via 192.168.0.1", marks=long),
+    ],
 )
 def test_group_stays_away_from_a_default_route_without_a_carrier(
-    tmp_path: Path, has_shared_address: bool, is_route_removed: bool
+    tmp_path: Path, has_shared_address: bool, is_route_removed: bool, cure: str
 ) -> None:
     addresses = [f"{SHARED}/24/eth0"]
     if has_shared_address:
@@ -36,6 +40,8 @@ def test_group_stays_away_from_a_default_route_without_a_carrier(
     with lan(tmp_path, "r1", "r2", links=3) as network:
         for name, router in network.routers.items():
             router.ip("route", "add", "default", "via", "192.168.1.1")
+            router.ip("route", "add", "default", "via", SHARED, "metric", "1000")
+            router.exec("sysctl", "-w", "net.ipv4.ip_forward=1")
             router.start()
             router.configure(values.entry(values.config(name, group, keepalive_ms=K, dead_ms=D)))
         network.held_by("r1")
@@ -53,9 +59,10 @@ def test_group_stays_away_from_a_default_route_without_a_carrier(
         wait(lambda: network["r1"].reported("Check"), "the failed check")
         time.sleep(MOVE_S)
         assert standby.state() == "Standby"
+        status = network["r1"].ask("status")
+        assert status is not None
+        (of_group,) = status["clusters"][0]["groups"]
+        assert of_group["standbyProblems"]
 
-        if has_shared_address:
-            standby.ip("route", "replace", "default", "via", "192.168.0.1")
-        else:
-            standby.ip("link", "set", "eth1", "down")
+        standby.exec(*cure.split())
         network.held_by("r2")

@@ -243,7 +243,7 @@ class Netlink:
     def route(self, ip: str, source: str | None = None) -> Egress | None:
         return Egress(local=True, index=0) if ip in self._kernel.occupied else None
 
-    def default_link(self, version: int) -> Link | None:
+    def host_default_route(self, version: int) -> None:
         """The simulated hosts have no routes of their own."""
 
     def macvlans(self) -> list[Link]:

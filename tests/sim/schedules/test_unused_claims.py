@@ -37,8 +37,9 @@ def test_standby_that_reached_nobody_draws_no_client(world: World, blocked: str,
 
 
 @pytest.mark.rule("PORT-13")
-@pytest.mark.parametrize("longer_ms", range(0, 4_000, 800))
+@pytest.mark.parametrize("longer_ms", range(400, 4_400, 800))
 def test_standby_draws_no_client_if_multicast_returns_a_second_after_arp(world: World, longer_ms: int) -> None:
+    """The port does not open in the 30 ms between the standby's request and its repeat (docs/limits.md)."""
     run(world, BLOCKED_MS + longer_ms, b="silent")
     world.network.mute = {("b", "eth0")}
     for _ in range(500):
@@ -50,6 +51,7 @@ def test_standby_draws_no_client_if_multicast_returns_a_second_after_arp(world: 
 
 
 @pytest.mark.rule("PORT-13")
+@pytest.mark.parametrize("fault", ["silent", "no-tx"])
 def test_standby_that_has_served_the_clients_keeps_them(world: World, fault: str) -> None:
     run(world, BLOCKED_MS, a="silent", b="silent")
     run(world, a=fault)

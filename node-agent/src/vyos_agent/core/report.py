@@ -73,6 +73,8 @@ class CoreGroupReport:
     """The addresses that this owner leaves to a peer that it does not hear."""
     probes_owner: bool = False
     """Whether this standby claims nothing, because the unheard owner may still serve the LAN."""
+    default_route_down: frozenset[str] = frozenset()
+    """The other members whose default route has no carrier."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -203,6 +205,11 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
             address for address in machine.group.addresses if address in machine.ceded and machine.state in OWNING
         ),
         probes_owner=machine.owner_probe is not None and machine.owner_probe.holds_back,
+        default_route_down=frozenset(
+            _name(member, snap.node.names)
+            for member, standing in snap.view.standings.items()
+            if standing.entry.health.default_route_down
+        ),
         profiles={
             _name(member, snap.node.names): standing.entry.profile
             for member, standing in snap.view.standings.items()

@@ -12,6 +12,7 @@ from vyos_agent.core.events import DefaultRoutesDown
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.lan.announcer import forwards_ipv6
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Route
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
@@ -84,11 +85,19 @@ class DefaultRouteComponent(Component):
             are_all_down = all(route.interface in down_ports for route in own_routes)
             return own_routes[0].interface if are_all_down else None
 
-        outgoing = self._host_routes.interfaces.get(version)
-        if outgoing is None:
+        if version not in self._host_routes.by_version:
+            return None
+        outgoing, fallback = self._host_routes.by_version[version]
+        # A standby's route through the shared address stops working when it becomes the owner.
+        if fallback is not None and all(address.ip != fallback.via for address in group.addresses):
             return None
         for name, link in ports.items():
             if link is not None and link.index == outgoing.index:
                 return name if name in down_ports else None
+
         # Another interface may be set down on purpose, like a modem that only the owner starts.
-        return outgoing.name if outgoing.details.enabled and not outgoing.up else None
+        if outgoing.up or not outgoing.details.enabled:
+            return None
+        # On a host that does not forward, it is probably a management port, which the clients do not need.
+        forwards = outgoing.details.ipv4.get("forwarding") if version == 4 else forwards_ipv6(outgoing.name)
+        return outgoing.name if forwards else None

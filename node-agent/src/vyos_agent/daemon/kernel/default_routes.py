@@ -1,7 +1,7 @@
 """Track the interfaces of the host's own default routes, and their carriers.
 
-NetworkManager, systemd-networkd and DHCP clients remove a route when its carrier is lost. So while there is no default
-route, the interface that had it last counts, for as long as it exists and has no carrier.
+NetworkManager, systemd-networkd and DHCP clients remove a route when its carrier is lost. So the interface that had
+the route is remembered for as long as it has no carrier, also across a restart.
 """
 
 from __future__ import annotations
@@ -11,8 +11,11 @@ import contextlib
 import functools
 import logging
 from collections.abc import Callable, Mapping
+from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
+from vyos_agent.daemon.kernel.routing.routes import InstalledRoute
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
 
 logger = logging.getLogger(__name__)
@@ -21,12 +24,21 @@ PAUSE_S = 0.1
 """The shortest time between two lookups. A takeover causes hundreds of routing events."""
 
 
+class DefaultRoute(NamedTuple):
+    """The host's default route of one IP version."""
+
+    link: Link
+    """The interface that the route uses, or used until it lost its carrier."""
+    fallback: InstalledRoute | None = None
+    """The route on another interface that has replaced it since."""
+
+
 class DefaultRoutes:
     """The host's default routes. One object per daemon, used in the event loop."""
 
     def __init__(self, links: Links, open_kernel: type[Kernel]) -> None:
-        self.interfaces: Mapping[int, Link] = {}
-        """The outgoing interface by IP version. A version without a default route is missing."""
+        self.by_version: Mapping[int, DefaultRoute] = {}
+        """An IP version without a default route is missing."""
         self.listeners: list[Callable[[], None]] = []
         """Called after each lookup."""
         self._links = links
@@ -38,15 +50,15 @@ class DefaultRoutes:
         self._is_stale.set()
 
     async def watch(self, last_names: Mapping[int, str], save: Callable[[Mapping[int, str]], None]) -> None:
-        """Keep `interfaces` current until this is cancelled. `save` gets their names, for the next `last_names`."""
+        """Keep `by_version` current until this is cancelled. `save` gets the interfaces for the next `last_names`."""
         while True:
             self._is_stale.clear()
             try:
-                self.interfaces = await self._links.run(functools.partial(self._look_up, last_names))
+                self.by_version = await self._links.run(functools.partial(self._look_up, last_names))
             except OSError as error:
                 logger.error("cannot read the default routes from the kernel: %s", error.strerror)
-                self.interfaces = {}
-            names = {version: link.name for version, link in self.interfaces.items()}
+                self.by_version = {}
+            names = {version: route.link.name for version, route in self.by_version.items()}
             if names != last_names:
                 last_names = names
                 save(names)
@@ -55,12 +67,20 @@ class DefaultRoutes:
             await self._is_stale.wait()
             await asyncio.sleep(PAUSE_S)
 
-    def _look_up(self, last_names: Mapping[int, str]) -> dict[int, Link]:
-        interfaces = {}
+    def _look_up(self, last_names: Mapping[int, str]) -> dict[int, DefaultRoute]:
         with contextlib.closing(self._open_kernel()) as kernel:
-            for version in (4, 6):
-                if current := kernel.default_link(version):
-                    interfaces[version] = current
-                elif version in last_names and (last := kernel.link(last_names[version])) and not last.up:
-                    interfaces[version] = last
-        return interfaces
+            return {version: route for version in (4, 6) if (route := _find(kernel, version, last_names.get(version)))}
+
+
+def _find(kernel: Kernel, version: int, last_name: str | None) -> DefaultRoute | None:
+    route = kernel.host_default_route(version)
+    if route is not None and (route.multipath or route.protocol == PROTOCOL):
+        return None  # it has other next hops, or it is a group's, and not the host's
+    current = kernel.link(route.link_index) if route and route.link_index else None
+    last = kernel.link(last_name) if last_name else None
+    if last is not None and not last.up:
+        if current is None:
+            return DefaultRoute(last)
+        if current.up and last.details.enabled:
+            return DefaultRoute(last, fallback=route)
+    return DefaultRoute(current) if current else None

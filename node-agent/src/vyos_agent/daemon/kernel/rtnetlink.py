@@ -296,10 +296,9 @@ class Kernel:
         path = routes.decode(reply)
         return Egress(routes.is_local(reply), path.link_index or 0, path.via)
 
-    def default_link(self, version: int) -> Link | None:
-        """Return the interface of the host's default route for an IP version, but not a group's. Raises OSError."""
-        index = routes.default_interface(self._socket, version)
-        return self.link(index) if index else None
+    def host_default_route(self, version: int) -> routes.InstalledRoute | None:
+        """See `routes.host_default`."""
+        return routes.host_default(self._socket, version)
 
     def delivers(self, entry: KernelAddress) -> bool:
         """Return whether packets to an address on its interface are delivered to this node."""

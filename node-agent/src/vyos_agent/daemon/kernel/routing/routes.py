@@ -188,17 +188,14 @@ def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
     return decode(reply) if reply else None
 
 
-def default_interface(netlink: NetlinkSocket, version: int) -> int | None:
-    """Return the index of the interface of the host's own default route, if it has exactly one. Raises OSError."""
+def host_default(netlink: NetlinkSocket, version: int) -> InstalledRoute | None:
+    """Return the default route that this node's packets of an IP version use. Raises OSError."""
     try:
-        used = lookup(netlink, _ANY_IPV4_HOST if version == 4 else _ANY_IPV6_HOST)
+        return lookup(netlink, _ANY_IPV4_HOST if version == 4 else _ANY_IPV6_HOST)
     except OSError as error:
         if error.errno == errno.EOPNOTSUPP:  # the kernel has no IPv6
             return None
         raise
-    if used is None or used.multipath or used.protocol == PROTOCOL:
-        return None
-    return used.link_index
 
 
 def matching_prefix(netlink: NetlinkSocket, address: str) -> int:
