@@ -33,8 +33,9 @@ STALL_MS = 600
 """How late a renewal may be on a busy machine."""
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
-READ = ["/bin/sh", "-c", "dd of=/dev/null; exit 1"]
-"""Fails after a timeout, and at the end of its input. Some versions of cat try splice(2) first, and so wait twice."""
+READ = ["/bin/grep", "never"]
+"""Fails after a timeout, and at the end of its input. It must be a single process: with cgroup v1, systemd may miss the
+end of a shell's child, and then fail a lease that was only stopped."""
 SLEEP = ["/bin/sleep", "2147483647"]
 NOTHING = ["/bin/true"]
 SOCKET_TRIES = 2

@@ -23,9 +23,9 @@ class Watchdog:
         self.reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, _TIMEVAL.pack(seconds, 1000 * milliseconds))
 
     def feed(self) -> bool:
-        """Begin the timeout again. Returns whether the reader still exists. Never blocks."""
+        """Begin the timeout again with an empty line. Returns whether the reader still exists. Never blocks."""
         try:
-            self._writer.send(b".")
+            self._writer.send(b"\n")
         except OSError as error:  # a full queue only shows that the reader has not started yet
             return error.errno not in (errno.ECONNREFUSED, errno.ENOTCONN)
         return True
