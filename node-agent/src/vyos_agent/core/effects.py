@@ -77,7 +77,7 @@ class Prepare:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Recheck:
-    """Run the periodic checks of each group whose number is new, and report `Rechecked` as that describes."""
+    """Run the periodic checks of each group whose number is new. The result is `Rechecked`."""
 
     numbers: Mapping[str, int]
 

@@ -219,13 +219,14 @@ class LanComponent(Component):
         then draw the owner's busy clients, and this kernel would reset their connections.
         """
         first = addresses[0]
-        macs = {mac for peer in self._member.node.peers() for mac in peer.macs}
+        macs = {mac for of_peer in self._record.macs.values() for mac in of_peer}
         if macs and first.interface is not None:
             request = AskNeighbors(first.interface, owner=ipaddress.ip_address(first.ip).packed)
+            peers = Members(addresses=set(), macs=macs, are_known=True)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PEER_REPLY_S):
                     # No shared address may be the sender, because that is an announcement, too.
-                    result = await self._neighborhood.ask(request, [first], Members(set(), macs, are_known=True), tuple)
+                    result = await self._neighborhood.ask(request, [first], peers, served=lambda: ())
                 if result.replied.get(request.owner):
                     return
         for address in addresses:
