@@ -117,11 +117,13 @@ def partition(routers: Gateway) -> Connections:
     for link in (0, 1):
         routers.port(r2, "blocked", link)
     wait(lambda: r2.state() == "Owner", "two owners")
+    r2.ask("force", to="Active", override=True)  # otherwise it would yield, because it has reached nobody ([PORT-13])
     connections = routers.connect(200)
     routers.port(r2, "forwarding", 0)
     wait(lambda: r1.state() == "Standby", "the settlement")
     routers.port(r2, "forwarding", 1)  # any earlier, an announcement there could decide instead ([PORT-9])
     routers.client.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=0")
+    r2.ask("force", to="Active")
     routers.settle(r2)
     return connections
 
