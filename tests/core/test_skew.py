@@ -440,7 +440,7 @@ def test_unauthenticated_replies_enter_the_core_only_by_known_events() -> None:
     expected = {kind.__name__ for kind in typing.get_args(events.Event)}
     assert expected == {
         "EchoesChanged", "EchoesMissed", "EchoesStopped", "Listing", "ObjectsRejected", "ConflictEnded",
-        "NeighborsReplied", "AddressUsed", "Restarted", "Rechecked", "DefaultRoutesDown",
+        "NeighborsReplied", "AddressUsed", "Restarted", "Rechecked", "DefaultRoutesDown", "PortProbed",
         "Woke", "Sent", "Held", "LinkChanged", "Occupied", "Monitored", "Checked", "Served", "Forced", "Configured",
         "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "InSync", "GatewaysChecked",
     }  # fmt: skip

@@ -106,6 +106,11 @@ class SimulatedSite:
             self.world.neighbors.hosts["eth0"] += INVENTED
         self._wire()
 
+    def end(self, fault: Fault) -> None:
+        """End one fault of the network, and leave the others."""
+        self._faults.remove(fault)
+        self._wire()
+
     def repair(self) -> None:
         self.world.note("site", "repaired")
         self._faults = []

@@ -64,6 +64,9 @@ _SYMPTOMS: tuple[str, ...] = (
     FailoverReason.FORWARDING_UNKNOWN,
     FailoverReason.NOT_VERIFIED,
     FailoverReason.NOT_IN_SYNC,
+    FailoverReason.HANDOVER_FAILED,
+    FailoverReason.BACKING_OFF,
+    FailoverReason.CHECKING,
 )
 """The reasons that say only that something does not work."""
 _KINDS_THAT_STOP_SERVICE = frozenset(

@@ -146,6 +146,11 @@ class FailoverReason(enum.StrEnum):
     UNLISTED_NETWORK = "UnlistedNetwork"
     NODE_HAS_ADDRESS = "NodeHasAddress"
     NOT_VERIFIED = "NotVerified"
+    OVERRIDDEN = "Overridden"
+    CORDONED = "Cordoned"
+    HANDOVER_FAILED = "HandoverFailed"
+    BACKING_OFF = "BackingOff"
+    PORT_UNVERIFIED = "PortUnverified"
     OTHER = "Other"
 
 
@@ -165,7 +170,7 @@ class FailoverEffect(enum.StrEnum):
     LOSES_SOME_CONNECTIONS = "LosesSomeConnections"
     """Some connections would not survive a failover."""
     RISKS_OUTAGE = "RisksOutage"
-    """Clients may be cut off now or in a failover, and another member may do no better, as when the provider fails."""
+    """Clients may be cut off now or in a failover, but no member is known to be faulty, as when the provider fails."""
 
 
 CONNECTIONS_LOST = "ConnectionsLost"
@@ -429,6 +434,7 @@ class RankingCriterion(_Explained):
     FORWARDING = "Forwarding", "it has failed a forwarding check"
     CHECKS = "Checks", "it passes fewer health checks"
     MONITORS = "Monitors", "it reaches fewer monitors"
+    HANDOVER = "Handover", "a handover to it has just failed"
     SERVICES = "Services", "it has ready pods of fewer Services"
     NODE_READY = "NodeReady", "its Node is not Ready, and the group has Services"
     IN_SYNC = "InSync", "its conntrack entries are not in sync"
@@ -485,6 +491,8 @@ class ProblemKind(enum.StrEnum):
     """A host service is not in the state that it should have."""
     HOOK = "Hook"
     """The hook acquire or reacquire of an owner has failed."""
+    FAILOVER = "Failover"
+    """A failover would fail or be late, although no fault may be present. The state is a FailoverReason."""
     AGENT = "Agent"
     """The daemon itself has a problem. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"

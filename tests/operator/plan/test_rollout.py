@@ -257,3 +257,15 @@ def test_pod_is_outdated_if_its_node_is_no_longer_selected(labels: dict[str, str
     assert pod_protection.of_node({"metadata": {"labels": labels}}, [pod], [revision]) == ObservedAgent(
         "pod", NOW, outdated
     )
+
+
+def test_unverified_port_holds_the_rollout_back_only_while_it_lasts() -> None:
+    waiting = planned(KEPT, NEW, node2=(problem("Failover", "eth0", "PortUnverified", "RisksOutage"),))
+    assert (outcome(waiting), waiting.needed) == ("node1 waits", {"node1"})
+    assert waiting.pods["node1"] is Protection.WORKING, "node2 need not prove itself afterwards"
+
+
+@pytest.mark.parametrize("state", ["BackingOff", "Cordoned", "HandoverFailed", "Overridden"])
+def test_other_obstacles_to_a_failover_hold_nothing_back(state: str) -> None:
+    decided = planned(KEPT, NEW, node2=(problem("Failover", "", state, "RisksOutage"),))
+    assert (outcome(decided), decided.needed) == ("node2", frozenset())

@@ -27,7 +27,7 @@ from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.system import System
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import PreparedDatagram, ReleasePlans
-from vyos_api.agent.control_protocol import Report
+from vyos_api.agent.control_protocol import Report, StatusAnswer
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -75,6 +75,12 @@ class Agent:
         task = self.process.loop.create_task(self.daemon.report(None, 0))
         self.process.loop.run()
         return typing.cast(Report, task.result())
+
+    def status(self) -> StatusAnswer:
+        """Return what `vyos-cluster status` gets from a daemon that runs."""
+        task = self.process.loop.create_task(self.daemon.status(None, 0))
+        self.process.loop.run()
+        return typing.cast(StatusAnswer, task.result())
 
     def _start(self) -> None:
         host = self._host

@@ -177,7 +177,8 @@ class ClusterReport(Message, frozen=True):
     votes: Votes | None = None
     """The votes that this member has; None if the members do not vote."""
     catching_up: bool = False
-    """Whether this member has just started, and still waits for its first copy of a group's conntrack entries."""
+    """Whether this member has just started, and still waits for its first copy of a group's conntrack entries, or for
+    a port to pass traffic."""
     fast_takeover: FastTakeover | None = None
     """The state of the fast takeover; None without `spec.fastTakeover`."""
     taken_over_ms: dict[str, int] = {}

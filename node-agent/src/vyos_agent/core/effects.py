@@ -129,6 +129,14 @@ class AskNeighbors:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class VerifyPort:
+    """Ask once for a packed shared address that another member holds. The result is `PortProbed`."""
+
+    interface: str
+    owner: bytes
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Persist:
     """Write these epochs to disk soon, without delaying a frame or an address."""
 
@@ -182,6 +190,7 @@ Effect = (
     | AnnounceAgain
     | AskLan
     | AskNeighbors
+    | VerifyPort
     | Persist
     | Decided
     | Stopped

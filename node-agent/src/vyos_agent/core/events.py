@@ -130,6 +130,15 @@ class NeighborsReplied:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class PortProbed:
+    """The result of `VerifyPort`. Unlike `NeighborsReplied`, it has no part in the election."""
+
+    interface: str
+    replied: Mapping[bytes, bool | None]
+    """Whether the owner has replied; None if this node cannot ask. Empty on a link without ARP or NDP."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class AddressUsed:
     """Another host has sent an ARP request or an announcement from a shared address. It may be forged."""
 
@@ -205,6 +214,10 @@ class GatewayHealth:
     """Whether each forwarding check passes through `owner`, since its claim of `epoch`."""
     failed_at_first: bool = False
     """Whether a run of a forwarding check through `owner` has failed before that check had a verdict."""
+    reached_interfaces: frozenset[str] = frozenset()
+    """The interfaces on which a next hop has replied since the start, or since their carrier returned."""
+    awaited_interfaces: frozenset[str] = frozenset()
+    """The other interfaces whose next hop replies only to a peer, until that is reported as a problem."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -324,6 +337,7 @@ Notification = (
     | LinkChanged
     | LanAnswered
     | NeighborsReplied
+    | PortProbed
     | AddressUsed
     | ConflictEnded
     | LocalFinding

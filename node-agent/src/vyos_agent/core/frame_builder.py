@@ -11,7 +11,7 @@ from vyos_agent.core.effects import Send
 from vyos_agent.core.election.snapshot import RELEASING_EPOCH, GroupSnapshot
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NOBODY, Cause, Config
-from vyos_agent.core.ownership import recheck
+from vyos_agent.core.ownership import obstacles, recheck
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_api.states_and_reasons import OWNING
 
@@ -101,6 +101,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         withheld=_withheld(machine),
         keeping=any(moved.group == machine.group.name for moved in machine.relocated.values()),
         recheck=machine.move_policy.recheck.number if machine.state in OWNING else recheck.reply(snap),
+        obstacles=obstacles.find(machine, snap),
         verdict=machine.forwarding.verdict,
         forwards=machine.forwarding.passes,
         profile=machine.forwarding.gateway_health.profile,

@@ -217,7 +217,7 @@ class Groups:
     ) -> None:
         """Make the decisions of one group, and add the results to `outcome`."""
         name = machine.group.name
-        shown_before = (_shown(machine), self._of_peers(name))
+        shown_before = self._reported(machine)
         profiles_before = self._profiles(name)
 
         # Gather the inputs.
@@ -237,7 +237,8 @@ class Groups:
         was_preparing = machine.preparing
         state_before = machine.state
         guards.decide(machine, snap)
-        if machine.state is not state_before and machine.group.is_gateway:  # a gateway's health depends on its role
+        depends_on_role = machine.group.is_gateway or snap.mine.health.awaits_trial
+        if machine.state is not state_before and depends_on_role:
             snap = dataclasses.replace(snap, mine=self._own_candidate(machine, reported, node))
         self._snapshots[name] = snap
         if was_preparing and not machine.preparing:
@@ -253,7 +254,7 @@ class Groups:
         # Tell the daemon.
         decided = machine.take_decided()
         outcome.decided += decided
-        if decided or (_shown(machine), self._of_peers(name)) != shown_before:
+        if decided or self._reported(machine) != shown_before:
             outcome.report_changed = True
         if self._profiles(name) != profiles_before:
             outcome.profiles_changed = True
@@ -280,6 +281,7 @@ class Groups:
             down=self._health.down(machine.group),
             damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
             uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
+            unverified=self._health.unverified_interfaces(machine.group),
             may_lack_uplink=self._health.may_lack_uplink(machine.group),
             failed_checks=self._health.failed_checks(machine.group),
             recovering_checks=self._health.checks.recovering(machine.group),
@@ -302,6 +304,9 @@ class Groups:
         machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, gateway_health)
 
         forwarding = machine.forwarding.health
+        awaits_trial = machine.state not in OWNING and machine.backoff.awaits_trial(node.now)
+        if forwarding.suspect:  # a failed handover must not outweigh a failed trial of the forwarding checks
+            awaits_trial = forwarding.awaits_trial
         health = msgspec.structs.replace(
             mine.health,
             damage=min(of_ports.total + forwarding.damage, Damage.USELESS),
@@ -310,8 +315,19 @@ class Groups:
             not_last=forwarding.not_last,
             suspect=forwarding.suspect,
             unfit=forwarding.unfit,
+            awaits_trial=awaits_trial,
         )
         return msgspec.structs.replace(mine, health=health)
+
+    def _reported(self, machine: GroupMachine) -> object:
+        """Return the facts about a group whose change is a change of the report."""
+        name = machine.group.name
+        if name not in self.entries:
+            return None
+        snap = self._snapshots[name]
+        obstacles = self.entries[name].obstacles
+        unverified = snap.unverified if obstacles else None
+        return _shown(machine), self._of_peers(name), obstacles, unverified, snap.with_other_checks
 
     def _of_peers(self, name: str) -> object:
         """Return the peers' statements about a group whose change is a change of the report."""

@@ -28,6 +28,7 @@ class Criterion(enum.Enum):
     CHECKS = enum.auto()
     MONITORS = enum.auto()
     MINOR_DAMAGE = enum.auto()
+    SUSPICION = enum.auto()
     SERVICES = enum.auto()
 
 
@@ -57,6 +58,11 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     unfit: bool = False
     """The member lacks NAT, IP forwarding or a reachable next hop, while another member does not."""
 
+    # Earlier failures.
+    awaits_trial: bool = False
+    """This standby has failed a forwarding check or a handover, which may have been chance. That is only a SUSPICION,
+    and weighs less than any present fault of another member ([GATEWAY-9], [MOVE-16])."""
+
     # What the user has configured.
     checks: int = 0
     """The number of checks that the member passes. A check without a result counts as passed ([CHECK-2])."""
@@ -74,6 +80,8 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
         match criterion:
             case Criterion.DAMAGE:
                 return (self.major_damage,)
+            case Criterion.FORWARDING if self.awaits_trial:
+                return (0, False, False, self.unfit)
             case Criterion.FORWARDING:
                 return (self.failures, self.not_last, self.suspect, self.unfit)
             case Criterion.CHECKS:
@@ -82,6 +90,8 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
                 return (-self.monitors,)
             case Criterion.MINOR_DAMAGE:
                 return (self.minor_damage,)
+            case Criterion.SUSPICION:
+                return (self.awaits_trial,)
             case Criterion.SERVICES:
                 return (self.unserved, not self.favored)
 
@@ -112,7 +122,7 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def has_handicap(self) -> bool:
         """Whether there is damage or a forwarding problem. [GATEWAY-3] calls these parts of health the handicap."""
-        return self.is_damaged or any(self.penalty(Criterion.FORWARDING))
+        return self.is_damaged or any((self.failures, self.not_last, self.suspect, self.unfit))
 
     def to_handicap(self) -> tuple[int, ...]:
         """Encode the handicap for `CandidateReport.handicap`. The result is empty if there is none."""

@@ -224,6 +224,24 @@ class Damage(enum.IntEnum):
     """All of the member's uplinks are dead, or all of its LANs."""
 
 
+class Obstacle(enum.IntFlag):
+    """Why a failover would fail or be late, although no fault may be present ([MOVE-17]). Frames contain these bits."""
+
+    NONE = 0
+    PORT_UNVERIFIED = 1
+    """A port of this standby has not passed traffic yet ([PORT-14])."""
+    BACKING_OFF = 2
+    """This standby is no candidate after a failure."""
+    CORDONED = 4
+    """This standby is cordoned, and no other is a candidate."""
+    HANDOVER_FAILED = 8
+    """This standby could not add the addresses in its last handover."""
+    TRIAL_FAILED = 16
+    """This owner backs off from a standby even if it has a fault itself ([MOVE-16])."""
+    AWAITS_HEARTBEAT = 32
+    """This standby hears no owner, but claims nothing, because its own links have just failed ([LINK-4], [LINK-5])."""
+
+
 class Doubt(enum.IntEnum):
     """How many frames of other members are missing on a port ([PORT-1]). Frames contain these numbers."""
 

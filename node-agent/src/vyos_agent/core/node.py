@@ -67,6 +67,7 @@ from vyos_agent.core.model import (
     wire_id,
 )
 from vyos_agent.core.ports.ports import Ports
+from vyos_agent.core.ports.verification import PortVerification
 from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
 from vyos_agent.core.sender import HeartbeatSender
@@ -115,6 +116,7 @@ class Node:
         self._peers = Peers(self._me, incarnation)
         self._reachability = Reachability(now)
         self._ports = Ports(self._peers, self._health, now)
+        self._verification = PortVerification(self._peers, self._health, now)
         self._cut_off = CutOff(self._ports, self._health)
 
         # What this node decides, and when.
@@ -182,6 +184,10 @@ class Node:
                 return False
             case events.NeighborsReplied():
                 self._ports.record(event, now)
+                self._verification.record(event, now)
+                return False
+            case events.PortProbed():
+                self._verification.record(event, now)
                 return False
             case events.AddressUsed():
                 self._cut_off.record(event, self.config, now)
@@ -246,6 +252,8 @@ class Node:
         self._address_plan.record_link(link.interface, now, came_up=link.up and not was_up, has_new_mac=has_new_mac)
         if link.up != was_up and interface_of(link.interface):
             self._reachability.forget_restart()
+        if link.up and not was_up:
+            self._verification.record_carrier(link.interface, now)
         self._ports.port_changed()
         self._record_carrier(now)
 
@@ -267,6 +275,7 @@ class Node:
         self.members.configure(config)
         self._peers.configure(frozenset(self.members.names), now, frozenset(group_id(group) for group in config.groups))
         self._ports.configure(config, now)
+        self._verification.configure(config)
         self._quorum.configure(config, self._peers, self._groups.all, now, first=self._is_first_turn)
         new_generation = config.generation > before.generation
         held = self._address_plan.maybe_held or ()
@@ -332,6 +341,8 @@ class Node:
             turn.must_decide |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
         if self._stall_guard.awake:
             self._review_ports(turn)
+        if not self._verification.is_idle:
+            turn.must_decide |= self._verification.update(self.config, self._ports.isolated, now)
 
         turn.must_decide |= self._fast_takeover.review(self.config, now)
         if self._graceful_leave.is_over_time(now):
@@ -488,6 +499,7 @@ class Node:
         self._look_for_owner(now)
         if self._stall_guard.awake:
             turn.effects += self._ports.requests(now)
+            turn.effects += self._verification.probes(self._groups.summary.held_by_peers, now)
         if self._cut_off.is_due(now):
             turn.effects += self._cut_off.announcements(self._groups.all, self.served(now), self.config, now)
 
@@ -529,6 +541,7 @@ class Node:
         due += self._address_plan.due_ms()
         due += self._stall_guard.due_ms(self.config.dead_ms)
         due += self._ports.due_ms()
+        due += self._verification.due_ms()
         due += self._cut_off.due_ms()
         due += self._graceful_leave.due_ms()
         due += self._fast_takeover.due_ms()

@@ -17,8 +17,8 @@ from vyos_agent.core.fast_takeover import FalseTakeover
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Config, LinkName, MemberId, member_ids, placeholder_name, rank_of, wire_id
-from vyos_agent.core.ownership import handover, states
+from vyos_agent.core.model import Config, LinkName, MemberId, Obstacle, member_ids, placeholder_name, rank_of, wire_id
+from vyos_agent.core.ownership import handover, obstacles, states
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumReport
@@ -75,6 +75,14 @@ class CoreGroupReport:
     """Whether this standby claims nothing, because the unheard owner may still serve the LAN."""
     default_route_down: frozenset[str] = frozenset()
     """The other members whose default route has no carrier."""
+    obstacles: Mapping[str, Obstacle] = dataclasses.field(default_factory=dict)
+    """What would prevent or delay a failover, for this member and each living peer."""
+    unverified: frozenset[str] = frozenset()
+    """This member's interfaces that have not passed traffic yet."""
+    with_other_checks: frozenset[str] = frozenset()
+    """The peers that have other monitors or checks in this group."""
+    unready: frozenset[str] = frozenset()
+    """The members that, by their own frames, are not ready for a planned move ([MOVE-3]). Meaningless for an owner."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -178,6 +186,8 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
     owner = machine.owner_tracker.owner if not machine.is_about_to_add else None
     waits = machine.state is State.OWNER and machine.services.wanted is not True
     syncs = machine.group.connection_sync is not None
+    of_peers = {_name(member, snap.node.names): standing.entry for member, standing in snap.view.standings.items()}
+    readiness = {name: entry.ready for name, entry in of_peers.items()} | {machine.me: machine.ready(snap)}
     return CoreGroupReport(
         name=machine.group.name,
         state=machine.state,
@@ -205,16 +215,13 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
             address for address in machine.group.addresses if address in machine.ceded and machine.state in OWNING
         ),
         probes_owner=machine.owner_probe is not None and machine.owner_probe.holds_back,
-        default_route_down=frozenset(
-            _name(member, snap.node.names)
-            for member, standing in snap.view.standings.items()
-            if standing.entry.health.default_route_down
-        ),
-        profiles={
-            _name(member, snap.node.names): standing.entry.profile
-            for member, standing in snap.view.standings.items()
-            if standing.entry.profile
-        },
+        default_route_down=frozenset(name for name, entry in of_peers.items() if entry.health.default_route_down),
+        obstacles={name: entry.obstacles for name, entry in of_peers.items()}
+        | {machine.me: obstacles.find(machine, snap)},
+        unverified=snap.unverified,
+        with_other_checks=frozenset(_name(member, snap.node.names) for member in snap.with_other_checks),
+        unready=frozenset(name for name, is_ready in readiness.items() if not is_ready),
+        profiles={name: entry.profile for name, entry in of_peers.items() if entry.profile},
     )
 
 

@@ -31,6 +31,7 @@ from vyos_agent.core.model import (
     GroupId,
     Keyring,
     MemberId,
+    Obstacle,
     PortReport,
     Replies,
     Verdict,
@@ -117,6 +118,11 @@ _PORT = 8
 _DIGEST = 9
 _RECHECK = 10
 _DEFAULT_ROUTE_DOWN = 11
+_AWAITS_TRIAL = 12
+_OBSTACLES = 13
+
+_HEALTH_FLAGS = {_FAVORED: "favored", _DEFAULT_ROUTE_DOWN: "default_route_down", _AWAITS_TRIAL: "awaits_trial"}
+"""The options without a value, each of which sets one field of `Health`."""
 
 _OF_NODE = GroupId(0)
 _GROUP_ID_BYTES = 4
@@ -232,6 +238,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     """Whether a standby still holds addresses of a group that was removed and added again ([SKEW-12])."""
     recheck: int = 0
     """An owner's request to run the checks now, or a standby's reply that they pass ([CHECK-10]). Sent as an option."""
+    obstacles: Obstacle = Obstacle.NONE
+    """For the peers' reports. Sent as an option."""
 
     @property
     def is_overridden(self) -> bool:
@@ -591,10 +599,11 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return _with_record(entry, value)
     if kind == _PROFILE:
         return msgspec.structs.replace(entry, profile=entry.profile + value)
-    if kind == _FAVORED:
-        return msgspec.structs.replace(entry, health=msgspec.structs.replace(entry.health, favored=True))
-    if kind == _DEFAULT_ROUTE_DOWN:
-        return msgspec.structs.replace(entry, health=msgspec.structs.replace(entry.health, default_route_down=True))
+    if kind in _HEALTH_FLAGS:
+        health = msgspec.structs.replace(entry.health, **{_HEALTH_FLAGS[kind]: True})
+        return msgspec.structs.replace(entry, health=health)
+    if kind == _OBSTACLES and value:
+        return msgspec.structs.replace(entry, obstacles=Obstacle(value[0]))
     if kind == _KEEPING:
         return msgspec.structs.replace(entry, keeping=True)
     if kind == _RECHECK and len(value) >= _RECHECK_BYTES:
@@ -632,10 +641,9 @@ def _pack_options(entry: GroupEntry) -> list[bytes]:
     options = [(_PROFILE, entry.profile[at : at + _VALUE_MAX]) for at in range(0, len(entry.profile), _VALUE_MAX)]
     if entry.withheld:
         options.append((_WITHHELD, entry.withheld.to_bytes((entry.withheld.bit_length() + 7) // 8, "big")))
-    if entry.health.favored:
-        options.append((_FAVORED, b""))
-    if entry.health.default_route_down:
-        options.append((_DEFAULT_ROUTE_DOWN, b""))
+    options += [(kind, b"") for kind, field in _HEALTH_FLAGS.items() if getattr(entry.health, field)]
+    if entry.obstacles:
+        options.append((_OBSTACLES, bytes([entry.obstacles])))
     if entry.keeping:
         options.append((_KEEPING, b""))
     if entry.recheck:

@@ -41,6 +41,7 @@ from vyos_agent.core.events import (
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
 from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
+from vyos_agent.core.ports import verification
 from vyos_agent.daemon.components.addresses import AddressComponent
 from vyos_agent.daemon.components.component import Change, Component, Notice, PeerAddress
 from vyos_agent.daemon.components.configuration import ConfigurationComponent
@@ -94,7 +95,7 @@ from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import Force
+from vyos_api.states_and_reasons import FailoverReason, Force
 
 logger = logging.getLogger(__name__)
 
@@ -325,8 +326,11 @@ class Cluster:
             msgspec.structs.replace(group, undecided=group.undecided + units.starting(group.name))
             for group in report.groups
         )
+        is_starting = now() < self.since_ms + verification.LIMIT_MS
+        awaits_port = any(problem.state == FailoverReason.PORT_UNVERIFIED for problem in report.problems)
+        catching_up = self._connections.catching_up or (is_starting and awaits_port)
         return msgspec.structs.replace(
-            report, groups=groups, catching_up=self._connections.catching_up, taken_over_ms=dict(units.taken_over_ms)
+            report, groups=groups, catching_up=catching_up, taken_over_ms=dict(units.taken_over_ms)
         )
 
     @property

@@ -110,7 +110,8 @@ class SharedState:
     def ready(self) -> bool:
         """Whether the objects were listed, and the daemon has processed all configurations and stopped Listening.
 
-        The node must also be in sync, or a rollout would restart the owner before its standby has the entries.
+        The node must also be in sync, and its ports must pass traffic. Otherwise a rollout would restart the owner
+        before its standby could replace it.
         """
         if self.configs is None or not self.connected or self.report is None:
             return False

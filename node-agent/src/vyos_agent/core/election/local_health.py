@@ -68,6 +68,8 @@ class LocalHealth:
         self.checks = CheckResults()
         self.gateways: Mapping[str, GatewayHealth] = {}
         self.ports: Mapping[str | None, PortHealth] = {}
+        self.unverified: frozenset[str] = frozenset()
+        """The ports that have not passed traffic yet, after a start or the return of their carrier."""
 
     def record(self, event: events.LocalFinding) -> None:
         """Store a finding of the daemon in place of the previous one."""
@@ -140,6 +142,16 @@ class LocalHealth:
         """Return the interfaces of a group's addresses, in the order of the configuration."""
         unknown = PortHealth()
         return {address.interface: self.ports.get(address.interface, unknown) for address in group.addresses}
+
+    def reaches_next_hop(self, interface: str) -> bool:
+        """Whether the next hop of any gateway has replied on an interface."""
+        return any(interface in gateway.reached_interfaces for gateway in self.gateways.values())
+
+    def unverified_interfaces(self, group: Group) -> frozenset[str]:
+        """Return the group's ports, and its other interfaces with a next hop, that a switch may still block."""
+        ports = {address.interface for address in group.addresses}
+        awaited = self.gateways.get(group.name, GatewayHealth()).awaited_interfaces
+        return frozenset(filter(self.up, self.unverified.intersection(ports))) | awaited.difference(ports)
 
     def damage(self, group: Group, *, by_trust_order: bool) -> PortDamage:
         """Return the damage of a group's ports ([PORT-4]).

@@ -67,6 +67,10 @@ class Candidate(msgspec.Struct, frozen=True):
         criterion = self.first_difference(other)
         return criterion is not None and self.health.penalty(criterion) < other.health.penalty(criterion)
 
+    def lacks_fault_of(self, other: Candidate) -> bool:
+        """Whether this member is healthier in more than Kubernetes Services, which tenants control."""
+        return self.is_healthier(other) and self.first_difference(other) is not Criterion.SERVICES
+
     def passing(self, more_checks: int) -> Candidate:
         """Return this member as it would be if so many of its failed checks passed."""
         health = msgspec.structs.replace(self.health, checks=self.health.checks + more_checks)
@@ -86,6 +90,8 @@ class Candidate(msgspec.Struct, frozen=True):
             return RankingCriterion.NODE_READY
         if criterion is Criterion.MINOR_DAMAGE:
             return RankingCriterion.DAMAGE
+        if criterion is Criterion.SUSPICION:
+            return RankingCriterion.FORWARDING if self.health.suspect else RankingCriterion.HANDOVER
         return RankingCriterion[criterion.name]
 
     def outranks(self, other: Candidate) -> bool:

@@ -125,6 +125,8 @@ class GroupSnapshot:
     """Those that have a carrier, and get too few replies or are unstable."""
     uplinks: frozenset[str | None]
     """Those that have the next hop of a default route."""
+    unverified: frozenset[str]
+    """The group's interfaces that have not passed traffic yet. Only reports may depend on this ([PORT-14])."""
     may_lack_uplink: bool
     """This member may be unable to forward, so it must not displace an owner that is only unheard ([LINK-9])."""
     failed_checks: frozenset[str]
@@ -157,6 +159,12 @@ class GroupSnapshot:
         # An owner whose host service has failed is no candidate. Like a failed check, that outweighs minor damage.
         rivals = [owner.candidate for owner in owners if owner.entry.candidate or self.mine.health.major_damage]
         return any(rival.is_sounder(self.mine) for rival in rivals)
+
+    @property
+    def with_other_checks(self) -> list[MemberId]:
+        """The peers whose results cannot be compared with this member's, because they have other monitors or checks."""
+        staying = (standing for standing in self.view.standings.values() if not standing.peer.leaving)
+        return [standing.peer.id for standing in staying if standing.entry.list_hash != self.mine.list_hash]
 
     def may_claim_first(self, group: Group) -> bool:
         """Whether this member may claim the group if it has known no owner ([ELECT-14], [ELECT-16], [ADOPT-8])."""

@@ -17,6 +17,10 @@ Had r2 passed, the fault would be r1's. r1 would stay `suspect` after the outage
 otherwise move the group back and forth. A standby cannot prove that it works again, so it forgets a failure when there
 is a sign of a repair: an edit, a change of its settings, or the end of a fault that explains the failure (`_Cause`).
 
+That blame may be wrong: the provider's outage may have ended just as the group moved. So r1 *awaits a trial*. It gets
+no failback, but if r2 has any fault, such as an unplugged second LAN, r1 ranks first. If r1 then fails the checks
+again, the group returns to r2, and there is no second trial.
+
 One sign needs no test: a member is `unfit` if it lacks NAT, IP forwarding or a reachable next hop that another one has.
 
 Before each decision, `Groups` calls `record_cause` and then `update`.
@@ -25,6 +29,7 @@ Before each decision, `Groups` calls `record_cause` and then `update`.
 from __future__ import annotations
 
 import dataclasses
+import enum
 
 from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupView
@@ -83,6 +88,15 @@ class _Cause:
     meanwhile blame a healthy member."""
 
 
+class _Trial(enum.Enum):
+    """The one more chance of a member that has failed the checks ([GATEWAY-9])."""
+
+    UNUSED = enum.auto()
+    OFFERED = enum.auto()
+    """This standby awaits the trial, or this owner its result."""
+    FAILED = enum.auto()
+
+
 class Forwarding:
     """This member's current and past results of the forwarding checks of one group."""
 
@@ -103,6 +117,7 @@ class Forwarding:
         self._at_fault = False
         """Whether another member has passed the checks that this member failed. Without this, the provider's next
         outage would make a broken standby forget its failure."""
+        self._trial = _Trial.UNUSED
         self._last_pass = _LastPass()
         self._outage = _Outage()
         self._cause = _Cause()
@@ -124,6 +139,8 @@ class Forwarding:
             self._as_owner(names, claim, list_hash, view, now)
         elif state not in OWNING:  # an owner that is giving the group away keeps its last results
             self._as_standby(view, now)
+            if self._trial is not _Trial.FAILED:
+                self._trial = _Trial.OFFERED if self._is_worth_a_trial(view) else _Trial.UNUSED
             self.results = {name: name not in self.failed for name in names}
             self.passes = False
 
@@ -134,7 +151,7 @@ class Forwarding:
         # A passed check shows that a difference in the settings does not cut all clients off.
         if latest.unfit and not (has_passed_last and self._last_pass.is_current):
             damage = Damage.UNFIT
-        elif self._is_outdone(view):
+        elif self._is_outdone(view) and self._trial is not _Trial.OFFERED:
             damage = Damage.OUTDONE
         self.health = Health(
             damage=damage,
@@ -142,6 +159,7 @@ class Forwarding:
             not_last=counted > 0 and not has_passed_last,
             suspect=failures > 0,
             unfit=latest.unfit,
+            awaits_trial=self._trial is _Trial.OFFERED and state not in OWNING,
         )
 
     def record_cause(self, group: Group, now: int, *, is_present: bool) -> None:
@@ -163,6 +181,18 @@ class Forwarding:
         if self.failed or self._outage.also_failed:
             return self._cause.excused_until_ms, self._outage.retry_ms, self._outage.recovered_ms
         return (self._cause.excused_until_ms,)
+
+    def _is_worth_a_trial(self, view: GroupView) -> bool:
+        """Whether this standby has failed, and a trial would not just meet an outage of the provider."""
+        if not self.failed:
+            return False
+        claim = strongest(view.claims)
+        if claim is None or claim.owner not in view.standings:  # the owner may have released the group for the trial
+            return self._trial is _Trial.OFFERED
+        owner = view.standings[claim.owner].entry.health
+        if self._outage.was_tried:
+            return self._last_pass.member == claim.owner and self._last_pass.is_current
+        return owner.is_damaged or not owner.failures
 
     def _is_outdone(self, view: GroupView) -> bool:
         """Whether this member has got the group because of another's ports, and then served the clients worse.
@@ -203,6 +233,9 @@ class Forwarding:
             name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
         )
 
+        if self._trial is _Trial.OFFERED and False in self.results.values():
+            self._trial = _Trial.FAILED
+
         passed_before = self.passes
         self.passes = bool(names) and all(self.results.values())
         # An earlier pass is outdated now. If the checks still pass, a new one is recorded below.
@@ -217,6 +250,7 @@ class Forwarding:
             self._last_pass.member = claim.owner
             self._last_pass.is_current = True
             self._at_fault = False
+            self._trial = _Trial.UNUSED
             self._outage.also_failed.clear()
 
     def _as_standby(self, view: GroupView, now: int) -> None:
@@ -256,6 +290,7 @@ class Forwarding:
         self.failed = frozenset()
         self._outage.was_tried = False
         self._at_fault = False
+        self._trial = _Trial.UNUSED
 
 
 def _verdict(gateway_health: GatewayHealth, names: list[str], *, is_excused: bool) -> Verdict | None:

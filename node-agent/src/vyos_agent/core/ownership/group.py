@@ -93,6 +93,8 @@ class GroupMachine:
         self.forwarding = Forwarding()
         self.backoff = FailureBackoff()
         """The backoff after a failure on this node. While it runs, this member takes over only from a dead owner."""
+        self.has_failed_handover = False
+        """Whether this member could not add the addresses in a handover, and has not held them since."""
         self.declined: MemberId | None = None
         """The owner whose handover to this member has failed. Its offer is rejected until the offer is withdrawn."""
         self.force_active_until_ms: int | None = None
@@ -297,7 +299,7 @@ class GroupMachine:
 
     def candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
-        is_last_resort = self.backoff.active(snap.now) or snap.node.config.standby or snap.is_more_damaged
+        is_last_resort = self.backoff.bars(snap.now) or snap.node.config.standby or snap.is_more_damaged
         return self.can_hold(snap) and not is_last_resort
 
     def ready(self, snap: GroupSnapshot) -> bool:
@@ -404,7 +406,7 @@ class GroupMachine:
         """End a move without changing the owner."""
         move = moving.move
         needed = self.move_policy.still(move, self.group, self.me, snap)
-        self.move_policy.ended(move, snap.now, needed=needed)
+        self.move_policy.ended(move, snap, needed=needed)
         if move.go_ms is not None:
             self._ask_for_votes(snap)
         if move.ready_ms is not None:
@@ -529,6 +531,14 @@ class GroupMachine:
             self.link_loss = LinkLoss(snap.now, snap.node.sent.newest, snap.down)
         self.unplaced = frozenset(address for address in self.unplaced if address.interface in snap.down)
 
+    def forget_failed_handovers(self, snap: GroupSnapshot) -> None:
+        """Forget the failed handovers, to this member or from it, whose target has proved that it works."""
+        self.move_policy.failed_handovers.forget_repaired(snap, stands_by=self.state is State.STANDBY)
+        if self.has_failed_handover and self.accepted is None and self.holds_all(snap):
+            self.has_failed_handover = False
+            if self.backoff.awaits_trial(snap.now):
+                self.backoff.reset()
+
     def review_override(self, snap: GroupSnapshot) -> None:
         """End an override after a new fault."""
         if isinstance(self.current, states.Owning):
@@ -646,7 +656,9 @@ class GroupMachine:
     def failed(self, now: int) -> None:
         """Release the group because the kernel rejected an address, and back off for a growing time."""
         if self.renewed:
-            self.backoff.fail(now, addresses=True)
+            is_handover = self.accepted is not None
+            self.has_failed_handover |= is_handover
+            self.backoff.fail(now, addresses=True, allows_trial=is_handover and self.reason not in handover.FAULTS)
             self.release(Reason.ADD_FAILED, now)
 
     def served(self, reported: Serving, message: str, now: int) -> None:
@@ -698,6 +710,8 @@ class GroupMachine:
         }
 
         was_removed = self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
+        if group != self.group:
+            self.has_failed_handover = False  # the edit may be the repair
         self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:

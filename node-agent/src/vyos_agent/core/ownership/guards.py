@@ -33,6 +33,7 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     machine.track_links(snap)
     if isinstance(machine.current, states.Owning):
         _end_waits(machine.current.ownership, snap)
+    machine.forget_failed_handovers(snap)
 
     for _ in range(STEPS_MAX):
         if not _run_guard(machine, snap):

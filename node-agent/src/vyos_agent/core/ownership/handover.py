@@ -38,7 +38,6 @@ from collections.abc import Iterable
 
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
-from vyos_agent.core.health import Criterion
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NOBODY, Cause, MemberId, member_ids
 from vyos_agent.core.wire import Handover
@@ -68,6 +67,9 @@ ADDRESSES_PER_STEP = 64
 ALWAYS_RELEASED = frozenset({Reason.LEAVING, Reason.REMOVED, Reason.MAINTENANCE, Reason.CHECK_FAILED})
 """Reasons for which an owner releases the group even if no member can take it. A check that only demotes the owner
 never causes such a release, because it starts a move only if there is a target."""
+
+FAULTS = frozenset({Reason.MONITORS_LOST, Reason.CHECK_FAILED, Reason.PORT_FAILED, Reason.SERVICE_FAILED})
+"""The reasons that are a fault of the owner."""
 
 CAUSES = {
     Reason.HANDOVER_REQUESTED: Cause.REQUESTED,
@@ -325,12 +327,9 @@ def health_targets(group: Group, snap: GroupSnapshot) -> list[ranking.Candidate]
     members = []
     for standing in snap.view.standings.values():
         name = snap.name(standing.peer.id)
-        if is_ready(standing, snap):
+        is_eligible = _could_take(standing) and name in group.members and name not in group.maintenance
+        if is_ready(standing, snap) or (is_eligible and standing.candidate.lacks_fault_of(snap.mine)):
             members.append(standing.candidate)
-        elif _could_take(standing) and name in group.members and name not in group.maintenance:
-            is_fault = standing.candidate.first_difference(snap.mine) is not Criterion.SERVICES
-            if is_fault and standing.candidate.is_healthier(snap.mine):
-                members.append(standing.candidate)
     return _preferred(members, snap)
 
 

@@ -17,6 +17,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.health import Criterion
 from vyos_agent.core.model import UNICAST, Cause, MemberId
 from vyos_agent.core.ownership import handover
+from vyos_agent.core.ownership.failed_handovers import FailedHandovers
 from vyos_agent.core.ownership.recheck import OwnRecheck, RecheckRequest
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
@@ -57,8 +58,7 @@ class MovePolicy:
         """REQUESTED or OVERRIDE if a user has asked this owner to stand by."""
         self.failed_here = False
         """A host service failed on this owner."""
-        self.damper = FailureBackoff()
-        """The backoff after a move that failed halfway. Only a user's request and hard reasons ignore it."""
+        self.failed_handovers = FailedHandovers()
         self.recheck = RecheckRequest()
         self.own_recheck = OwnRecheck()
         self._tried: set[MemberId] = set()
@@ -83,15 +83,15 @@ class MovePolicy:
         self._tried.clear()
         self._restart_watches()
 
-    def ended(self, move: handover.PlannedMove, now: int, *, needed: bool) -> None:
+    def ended(self, move: handover.PlannedMove, snap: GroupSnapshot, *, needed: bool) -> None:
         """Record that a move ended without a new owner. `needed` is true if the reason for the move still applies."""
         if move.hard and not needed:
             self._tried.clear()  # the next move may try all targets again
         elif move.hard:
             self._tried.add(move.target)
-            self._refused.fail(now)
+            self._refused.fail(snap.now)
         elif move.ready_ms is not None or move.reason is Reason.CORDONED:
-            self.damper.fail(now)
+            self.failed_handovers.record(move.target, snap, was_for_fault=move.reason in handover.FAULTS)
         self.forced = None
         self._restart_watches()
 
@@ -116,7 +116,7 @@ class MovePolicy:
 
     def choose(self, group: Group, me: str, snap: GroupSnapshot, *, is_overridden: bool) -> ProposedMove | None:
         """Return the move that should begin now; None to keep the group."""
-        self._due_ms = [self.damper.until_ms, self._refused.until_ms]
+        self._due_ms = [*self.failed_handovers.due_ms(), self._refused.until_ms]
         hard = self.hard(group, me, snap)
         if hard in _CONFIGURED and not self._successor_has_config(group, snap):
             return None
@@ -143,8 +143,12 @@ class MovePolicy:
         healthier = [candidate.member for candidate in health_targets if _is_worth_a_move(candidate, snap)]
         self._healthier.update(healthier, snap.now)
         self._outranking.update(_failback_targets(ready, health_targets, snap) if group.auto_failback else [], snap.now)
-        if self.damper.active(snap.now):
-            return None
+        ready = [target for target in ready if self._may_try(target, snap, is_for_fault=False)]
+        health_targets = [
+            target
+            for target in health_targets
+            if self._may_try(target, snap, is_for_fault=target.lacks_fault_of(snap.mine))
+        ]
 
         # A member with only minor damage can be ready. A cordon is no reason to move there from a sounder owner.
         as_sound = [
@@ -159,6 +163,14 @@ class MovePolicy:
         elif self._awaits_own_recheck(proposal, group, snap):
             return None
         return proposal
+
+    def _may_try(self, target: Candidate, snap: GroupSnapshot, *, is_for_fault: bool) -> bool:
+        """Whether a soft move to a ready member may begin, other than on request ([MOVE-16])."""
+        if target.member in snap.node.cut_off.overruled:  # for a moment after a repair; its claim would lose at once
+            return False
+        if is_for_fault:
+            return not self.failed_handovers.bars(target.member, snap.now)
+        return not self.failed_handovers.active(target.member, snap.now)
 
     def _awaits_own_recheck(self, proposal: ProposedMove, group: Group, snap: GroupSnapshot) -> bool:
         """Run the failed checks again if the move depends on them. Returns whether it must wait ([CHECK-11])."""
@@ -262,7 +274,7 @@ class MovePolicy:
         target = snap.view.standings.get(move.target)
         if move.reason is Reason.CORDONED:
             return snap.node.config.standby
-        if move.reason in (Reason.MONITORS_LOST, Reason.CHECK_FAILED, Reason.PORT_FAILED):
+        if move.reason in handover.FAULTS:
             return target is not None and target.candidate.is_healthier(snap.mine)
         if move.reason is Reason.FAILBACK:
             return target is not None and group.auto_failback and target.candidate.outranks(snap.mine)

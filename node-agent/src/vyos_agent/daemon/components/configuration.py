@@ -20,8 +20,11 @@ class ConfigurationComponent(Component):
         self._member = member
         self._digests: dict[str, int] = {}
         """The latest digest of each member, including this one; 0 if it is not known."""
+        self._other_checks: set[tuple[str, str]] = set()
+        """The groups and peers with other monitors or checks. Their results cannot be compared, so a failure moves
+        nothing. The digest covers them only for gateways."""
         self._timer: asyncio.TimerHandle | None = None
-        """Runs for GRACE_MS after a digest has changed."""
+        """Runs for GRACE_MS after a digest has changed, or other checks have appeared."""
 
     def observe(self, notice: Notice) -> None:
         if notice is not Change.REPORT:
@@ -31,7 +34,11 @@ class ConfigurationComponent(Component):
         stated = node.members.digests()
         self._digests = {name: stated.get(name) or before.get(name, 0) for name in node.config.members}
         was_edited = any(before.get(name) and before[name] != digest for name, digest in self._digests.items())
-        if was_edited:
+        known = self._other_checks
+        gateways = {group.name for group in node.config.groups if group.is_gateway}
+        groups = (group for group in node.report().groups if group.name not in gateways)
+        self._other_checks = {(group.name, peer) for group in groups for peer in group.with_other_checks}
+        if was_edited or not self._other_checks <= known:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer = asyncio.get_running_loop().call_later(GRACE_MS / 1000, self._end_grace)
@@ -39,15 +46,16 @@ class ConfigurationComponent(Component):
     def problems(self) -> Iterator[Problem]:
         core = self._member.node.config
         differing = {name for name, digest in self._digests.items() if digest not in (0, self._digests.get(core.me))}
-        if not differing or self._timer is not None:
+        if not (differing or self._other_checks) or self._timer is not None:
             return
 
         report = self._member.node.report()
-        living = differing - {peer.name for peer in report.peers if peer.state in AWAY}
+        away = {peer.name for peer in report.peers if peer.state in AWAY}
         owners = {group.name: group.owner for group in report.groups if group.owner not in (None, core.me)}
         for group in core.my_groups:
             compared = [owners[group.name]] if group.name in owners else group.members
-            for peer in sorted(living.intersection(compared)):
+            with_other_checks = {peer for name, peer in self._other_checks if name == group.name}
+            for peer in sorted((differing | with_other_checks).intersection(compared) - away):
                 yield Problem(
                     kind=ProblemKind.GATEWAY,
                     name=peer,
@@ -55,8 +63,8 @@ class ConfigurationComponent(Component):
                     group=group.name,
                     member=peer if self._member.owns(group.name) else "",
                     effect=FailoverEffect.RISKS_OUTAGE,  # the owner's configuration may be the wrong one
-                    message=f"{' and '.join(sorted((core.me, peer)))} run different members, services, routes, uplinks "
-                    "or checks: apply the same manifest, and see whether one of them defers an edit",
+                    message=f"{' and '.join(sorted((core.me, peer)))} run different members, services, routes, "
+                    "uplinks, monitors or checks: apply the same manifest, and see whether one of them defers an edit",
                 )
 
     async def close(self, *, keep: bool) -> None:

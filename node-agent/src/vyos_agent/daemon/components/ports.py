@@ -10,8 +10,8 @@ import asyncio
 import ipaddress
 import logging
 
-from vyos_agent.core.effects import AskNeighbors, Effect
-from vyos_agent.core.events import NeighborsReplied
+from vyos_agent.core.effects import AskNeighbors, Effect, VerifyPort
+from vyos_agent.core.events import NeighborsReplied, PortProbed
 from vyos_agent.core.wire import MACS_MAX
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.lan.neighborhood import Members, Neighborhood
@@ -29,6 +29,8 @@ class PortComponent(Component):
         self._member = member
         self._neighborhood = neighborhood
         self._rounds: dict[str, asyncio.Task[None]] = {}
+        self._probe: asyncio.Task[None] | None = None
+        """The latest `VerifyPort`. It may wait for the port's packet budget, and no other begins meanwhile."""
         self._results: list[NeighborsReplied] = []
         """The results that the core does not have yet. On a trunk, ten rounds end together, and share one turn."""
         self._logged: dict[tuple[str, str], str] = {}
@@ -38,7 +40,11 @@ class PortComponent(Component):
         if isinstance(effect, AskNeighbors):
             if effect.interface in self._rounds:  # of a port that was removed and added again
                 self._rounds[effect.interface].cancel()
-            self._rounds[effect.interface] = asyncio.get_running_loop().create_task(self._ask(effect), name="neighbors")
+            self._rounds[effect.interface] = asyncio.get_running_loop().create_task(
+                self._run_round(effect), name="neighbors"
+            )
+        elif isinstance(effect, VerifyPort) and (self._probe is None or self._probe.done()):
+            self._probe = asyncio.get_running_loop().create_task(self._verify(effect), name="port probe")
 
     def observe(self, notice: Notice) -> None:
         if notice is not Change.REPORT:
@@ -53,10 +59,21 @@ class PortComponent(Component):
             ClusterLogger(logger, config.cluster).warning("%s: %s", state, self._logged[state, interface])
 
     async def close(self, *, keep: bool) -> None:
-        for task in self._rounds.values():
+        for task in filter(None, (*self._rounds.values(), self._probe)):
             task.cancel()
 
-    async def _ask(self, request: AskNeighbors) -> None:
+    async def _run_round(self, request: AskNeighbors) -> None:
+        result = await self._ask(request)
+        del self._rounds[request.interface]
+        if not self._results:
+            asyncio.get_running_loop().call_soon(self._deliver)
+        self._results.append(result)
+
+    async def _verify(self, request: VerifyPort) -> None:
+        result = await self._ask(AskNeighbors(request.interface, request.owner))
+        self._member.turn(PortProbed(request.interface, result.replied))
+
+    async def _ask(self, request: AskNeighbors) -> NeighborsReplied:
         member = self._member
         shared = [address for address in member.desired.core.addresses if address.interface == request.interface]
         peers = member.node.peers()
@@ -68,14 +85,10 @@ class PortComponent(Component):
             are_known=all(0 < len(peer.macs) < MACS_MAX for peer in peers if peer.state not in AWAY),
         )
         try:
-            result = await self._neighborhood.ask(request, shared, members, member.served)
+            return await self._neighborhood.ask(request, shared, members, member.served)
         except Exception:  # the core waits for a result, and an observer must not take the addresses away
             ClusterLogger(logger, member.desired.config.cluster).exception("cannot ask the neighbors")
-            result = NeighborsReplied(request.interface, {})
-        del self._rounds[request.interface]
-        if not self._results:
-            asyncio.get_running_loop().call_soon(self._deliver)
-        self._results.append(result)
+            return NeighborsReplied(request.interface, {})
 
     def _deliver(self) -> None:
         results = self._results

@@ -58,6 +58,7 @@ GRACE_MS: Mapping[str, int] = {
     FailoverReason.RULESET_DIFFERS: 17_000,
 }
 """How long a problem must last before it is reported, and before it lowers the rank of an owner. The default is 0."""
+_REPLYING = (NextHop.REPLIES, NextHop.IGNORES_PROBES)
 _OWN_FAULTS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
 """The problems that stay reported even while the peer to compare with is down."""
 
@@ -94,6 +95,8 @@ class LocalGateway:
         """The latest profile of each peer. It is kept while the peer restarts."""
         self._problems: dict[Problem, int] = {}
         """When each current problem was first seen."""
+        self._reached_interfaces: frozenset[str] = frozenset()
+        """See `GatewayHealth.reached_interfaces`."""
         self._differed: bool | None = None
         """Whether this standby's settings differed from a peer's just after this member failed a forwarding check."""
         self._repairs = 0
@@ -174,7 +177,23 @@ class LocalGateway:
             epoch=self._tests.epoch,
             results=exempt | {check.spec.name: check.passes for check in self._tests.running},
             failed_at_first=any(check.failed_at_first for check in self._tests.running),
+            reached_interfaces=self._reached_interfaces,
+            awaited_interfaces=self._awaited_interfaces(),
         )
+
+    def _awaited_interfaces(self) -> frozenset[str]:
+        """Return the interfaces that spanning tree may still block. A grace period must not hide that ([PORT-14])."""
+        in_grace = self._problems.keys() - self._lasting()
+        unreachable = (problem for problem in in_grace if problem.state == FailoverReason.NEXT_HOP_UNREACHABLE)
+        return frozenset(_interface_of(problem.name) for problem in unreachable) - self._reached_interfaces
+
+    def _track_reached_interfaces(self, mine: LocalProfile) -> None:
+        reached = set()
+        for number, state in mine.profile.next_hops.items():
+            interface = _interface_of(mine.next_hops[number])
+            if state in _REPLYING or interface in self._reached_interfaces:
+                reached.add(interface)
+        self._reached_interfaces = frozenset(reached)
 
     @property
     def large_sets(self) -> list[str]:
@@ -186,7 +205,7 @@ class LocalGateway:
         if self._mine is None:
             return
         for number, state in self._mine.profile.next_hops.items():
-            if state in (NextHop.REPLIES, NextHop.IGNORES_PROBES):
+            if state in _REPLYING:
                 address, *_ = self._mine.next_hops[number].split()  # ADDRESS on INTERFACE
                 yield ipaddress.ip_address(address).packed
 
@@ -292,6 +311,7 @@ class LocalGateway:
         before = self._mine
         mine = await self._profile_reader.inspect(self._group, self._config, self._role())
         self._mine = mine
+        self._track_reached_interfaces(mine)
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
         self._compare()
@@ -352,6 +372,11 @@ class LocalGateway:
 
         since_ms = {_identity(problem): at_ms for problem, at_ms in self._problems.items()}
         self._problems = {problem: since_ms.get(_identity(problem), now()) for problem in problems}
+
+
+def _interface_of(next_hop: str) -> str:
+    """Return the interface in "ADDRESS on INTERFACE". Without a carrier, a next hop's name and the result are empty."""
+    return next_hop.rpartition(" ")[2]
 
 
 def _identity(problem: Problem) -> tuple[str, str, str]:

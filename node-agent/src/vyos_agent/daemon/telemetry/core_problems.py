@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from vyos_agent.core.model import UNICAST, Config
+from vyos_agent.core.model import UNICAST, Config, Obstacle
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.transport.link_check import interface_down
 from vyos_api.agent.control_protocol import Problem
@@ -34,6 +34,36 @@ _LINK_PROBLEMS = {
     LinkProblem.ONE_WAY: "{me} hears {peers}, but no frame reaches {peers}",
     LinkProblem.UNREACHABLE: "{me} gets few or no ARP or NDP replies from {peers}",
 }
+_OBSTACLES = {
+    Obstacle.PORT_UNVERIFIED: (
+        FailoverReason.PORT_UNVERIFIED,
+        "{member} has received nothing on {port} since its start or the return of the carrier, so spanning tree may "
+        "still block the switch port: wait, for at most 60 s",
+    ),
+    Obstacle.AWAITS_HEARTBEAT: (
+        FailoverReason.PORT_UNVERIFIED,
+        "{member} has heard no member since its heartbeat links failed, and does not claim the group until it hears "
+        "one, or a link has been up for initDeadInterval: check its switch port and its firewall",
+    ),
+    Obstacle.BACKING_OFF: (
+        FailoverReason.BACKING_OFF,
+        "{member} backs off after a failure of a host service or an address, and replaces only an owner that stops: "
+        "wait for 30 s (up to an hour after repeated failures), or repair it and run force active there",
+    ),
+    Obstacle.CORDONED: (
+        FailoverReason.CORDONED,
+        "the Node of {member} is cordoned, so it replaces only an owner that stops: uncordon it",
+    ),
+    Obstacle.HANDOVER_FAILED: (
+        FailoverReason.HANDOVER_FAILED,
+        "{member} could not add the addresses in its last handover: repair it, and test it with force active there",
+    ),
+    Obstacle.TRIAL_FAILED: (
+        FailoverReason.BACKING_OFF,
+        "{member} backs off after a failed handover, and keeps the group even if it has a fault: wait for 30 s (up to "
+        "an hour after repeated failures), or repair the standby and run force active there",
+    ),
+}
 
 
 def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witness: str | None) -> Iterator[Problem]:
@@ -50,6 +80,23 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
         yield from _of_quorum(core.me, report, witness)
     yield from _of_monitors(core, report)
     yield from _of_host_services(core.me, report)
+    for group in report.groups:
+        # One port stands for all, so that the status does not change with each VLAN of a trunk.
+        yield from obstacles(group, core.me, port=max(group.unverified, default=""))
+
+
+def obstacles(group: CoreGroupReport, member: str, *, port: str = "") -> Iterator[Problem]:
+    """Yield a member's obstacles to a failover. `port` is one of its unverified ports, if that is known."""
+    for obstacle, (reason, message) in _OBSTACLES.items():
+        if obstacle in group.obstacles.get(member, Obstacle.NONE):
+            yield Problem(
+                kind=ProblemKind.FAILOVER,
+                name=port if obstacle is Obstacle.PORT_UNVERIFIED else "",
+                state=reason,
+                group=group.name,
+                effect=FailoverEffect.RISKS_OUTAGE,  # any other effect would stop rollouts, for up to an hour
+                message=message.format(member=member, port=port or "a port"),
+            )
 
 
 def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
@@ -127,7 +174,7 @@ def override(group: CoreGroupReport) -> Problem:
         name=group.name,
         state=DegradedReason.OVERRIDDEN,
         group=group.name,
-        effect=FailoverEffect.NONE,
+        effect=FailoverEffect.RISKS_OUTAGE,
         message=f"{group.owner} keeps the group by force --override, whatever its ports and its rank: to end that, run "
         f"force active on {group.owner}",
     )

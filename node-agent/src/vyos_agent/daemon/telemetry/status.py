@@ -128,6 +128,9 @@ def _of_standbys(
 
     if group.overridden and group.owner not in (None, me):
         yield msgspec.structs.replace(core_problems.override(group), member=group.owner)
+    for peer in configured.members:
+        if peer != me:
+            yield from (msgspec.structs.replace(stated, member=peer) for stated in core_problems.obstacles(group, peer))
 
     living = {member.name: member for member in group.candidates if member.state}
     owners = [group.owner] if group.owner else []
@@ -140,6 +143,11 @@ def _of_standbys(
     for name in standbys:
         standby = living[name]
         hint = "vyos-cluster status there has the details"
+        if standby.candidate and name in group.unready:
+            message = (
+                f"{name} is not ready for a move yet: it is starting, awaits results, or is stopping host services"
+            )
+            yield problem(name, FailoverReason.CHECKING, FailoverEffect.RISKS_OUTAGE, message)
         if name == me:
             continue
         if not standby.candidate:

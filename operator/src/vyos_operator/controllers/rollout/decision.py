@@ -209,6 +209,8 @@ class _Rollout:
                 not_working[member] = self._down[member]
             elif self._entries[member].state(group.name) not in READY:
                 not_working[member] = _because(f"{member} is not a standby of group {group.name} yet")
+            elif unverified := self.faults.unverified_ports(group, member):
+                not_working[member] = unverified
             elif member in untested:
                 hint = f"test {member} with vyos-cluster drill"
                 not_working[member] = _because(f"A standby had failed a forwarding check: {hint}")

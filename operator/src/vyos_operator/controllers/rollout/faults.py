@@ -121,6 +121,11 @@ class MemberFaults:
             faults.setdefault(problem.member, []).append(problem)
         return faults
 
+    def unverified_ports(self, group: Group, member: str) -> list[Problem]:
+        """Return that a switch may still block a member's ports. That is no fault, and ends by itself."""
+        of_member = (problem for problem in self._problems[group.name] if problem.member == member)
+        return [problem for problem in of_member if problem.state == FailoverReason.PORT_UNVERIFIED]
+
     def peers_differ(self, group: Group) -> bool:
         """Return whether the protected pod of a group must get, or keep, the reason PeersDiffer."""
         if self._began_with_difference:

@@ -1,0 +1,38 @@
+"""What this member remembers or awaits that would prevent or delay a failover ([MOVE-17]).
+
+A present fault, such as a failed check, is reported by the part of the daemon that finds it. But some of the `guards`
+also depend on the past. For example, a host service has failed on r2, and the group has moved to r1. r2 now has no
+fault that anybody can see, yet r1 would not hand the group to it for the next 30 s. Such facts are `Obstacle`s. They
+are stated in frames, so that the status of each member shows them. No decision depends on them.
+"""
+
+from __future__ import annotations
+
+from vyos_agent.core.election.snapshot import GroupSnapshot
+from vyos_agent.core.model import Obstacle
+from vyos_agent.core.ownership.group import GroupMachine
+from vyos_api.states_and_reasons import OWNING
+
+
+def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
+    """Return this member's obstacles in a group."""
+    if machine.state in OWNING:
+        failed_handovers = machine.move_policy.failed_handovers
+        is_barred = any(failed_handovers.bars(standby.member, snap.now) for standby in snap.view.candidates)
+        return Obstacle.TRIAL_FAILED if is_barred else Obstacle.NONE
+
+    if machine.rank < 0 or machine.me in machine.group.maintenance:
+        return Obstacle.NONE  # this member is not expected to take over
+    if not snap.view.claims:
+        return Obstacle.NONE if snap.node.may_claim else Obstacle.AWAITS_HEARTBEAT
+
+    obstacles = Obstacle.NONE
+    if snap.unverified:
+        obstacles |= Obstacle.PORT_UNVERIFIED
+    if machine.backoff.bars(snap.now):
+        obstacles |= Obstacle.BACKING_OFF
+    if snap.node.config.standby and not snap.view.candidates:
+        obstacles |= Obstacle.CORDONED
+    if machine.has_failed_handover:
+        obstacles |= Obstacle.HANDOVER_FAILED
+    return obstacles
