@@ -153,6 +153,10 @@ long-oldest:
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it
 	$(RUN) sim.long_simulation --hours $${HOURS:-10} $${SEED:+--seed $$SEED} --jobs $$(nproc)
 
+.PHONY: sim-ready
+sim-ready: setup ## simulate random faults, commands and repairs from SEED (random); a standby that is then called ready must take over
+	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_readiness.py
+
 .PHONY: explore
 explore: setup ## search for failures with new random seeds for MINUTES (10): simulator, Hypothesis, frames, test order
 	@$(RUN) hack.explore --minutes $${MINUTES:-10} --jobs $${JOBS:-$$(nproc)} --markers "$(LIGHT)"
