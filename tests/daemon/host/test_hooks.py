@@ -9,6 +9,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 import threading
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -70,6 +71,7 @@ def generous_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give hooks more time than a busy machine needs to start a process."""
     monkeypatch.setattr(module, "BEFORE_S", 30.0)
     monkeypatch.setattr(module, "HOOK_S", 30.0)
+    monkeypatch.setattr(module, "CONTENDED_S", 30.0)
 
 
 @pytest.fixture
@@ -231,7 +233,7 @@ async def test_hook_is_started_outside_the_event_loop(
 
 async def test_internal_error_stops_no_later_hook(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
     class Broken(ChildProcesses):
-        async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        async def run_hook(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
             raise ZeroDivisionError
 
     desk.write(HookEvent.ACQUIRE)
@@ -389,6 +391,17 @@ async def test_release_kills_a_slow_acquire(desk: Desk, hooks: Hooks, monkeypatc
     await until(lambda: desk.events() == ["acquire", "release"])
 
 
+@pytest.mark.parametrize("exit_code", [0, 1])
+async def test_queued_acquire_learns_whether_the_previous_one_failed(desk: Desk, hooks: Hooks, exit_code: int) -> None:
+    desk.write(HookEvent.ACQUIRE, RECORD + f"sys.exit({exit_code})\n")
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    for _ in range(2):
+        cluster.moves.perform(Acquired("cluster"), 0)
+    await until(lambda: len(desk.calls()) == 2)
+    assert desk.calls()[1][1]["VYOS_CLUSTER_RETRY"] == str(exit_code)
+
+
 async def test_adopted_addresses_do_not_wait_for_a_hook(desk: Desk, hooks: Hooks) -> None:
     desk.write(HookEvent.BEFORE_ACQUIRE)
     desk.write(HookEvent.ACQUIRE)
@@ -463,9 +476,11 @@ async def test_host_systemd_runs_the_hook(
     monkeypatch.setattr(module, "HOOK_S", 0.5)
     await by_host.call(call(HookEvent.CONFLICT))
     assert "0.5 s" in caplog.text
-    assert host.ctl("list-units", "--all", "--plain", "--no-legend", "vyos-cluster-hook-*") == "", (
-        "no hook unit may be left"
-    )
+    await until(lambda: not hook_units(host))
+
+
+def hook_units(host: Host) -> str:
+    return host.ctl("list-units", "--all", "--plain", "--no-legend", "vyos-cluster-hook-*")
 
 
 @pytest.mark.netns
@@ -528,3 +543,121 @@ async def test_release_of_a_removed_group_names_its_former_addresses(desk: Desk,
     cluster.decided(State.OWNER, State.YIELDING, reason=Reason.REMOVED)
     await until(lambda: desk.events() == ["release"])
     assert desk.calls()[0][1]["VYOS_CLUSTER_ADDRESSES"] == SHARED.text
+
+
+# -- slow hooks and background jobs, with both executors
+
+AWAIT_GO = "timeout 30 sh -c 'until [ -e {log}.go ]; do sleep 0.01; done'"
+SLOW = f"#!/bin/sh\ntouch {{log}}.began\n{AWAIT_GO}\n"
+HUNG = "#!/bin/sh\nexec 9> {log}.lock\nflock 9\nsleep 60 &\nsetsid sleep 60 &\ntouch {log}.began\nwait\n"
+WITH_JOB = f"#!/bin/sh\n({AWAIT_GO} && head -c 300000 /dev/zero && echo >&2 && touch {{log}}.written) &\n"
+"""The job writes more than a pipe holds."""
+
+
+@pytest.fixture(params=["hooks", pytest.param("by_host", marks=pytest.mark.netns)])
+def either(request: pytest.FixtureRequest) -> Hooks:
+    made: Hooks = request.getfixturevalue(request.param)
+    return made
+
+
+@pytest.mark.parametrize("contender", ["hook", "late hook", "exit"])
+async def test_slow_hook_is_killed_with_its_children_when_something_waits(
+    desk: Desk, either: Hooks, monkeypatch: pytest.MonkeyPatch, contender: str
+) -> None:
+    monkeypatch.setattr(module, "HOOK_S", 600)
+    monkeypatch.setattr(module, "CONTENDED_S", 0.2)
+    desk.write(HookEvent.STANDBY, HUNG)
+    desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nflock --wait 10 {log}.lock true\n")
+    slow = either.call(call(HookEvent.STANDBY))
+    await until(desk.log.with_suffix(".began").exists)
+    if contender == "late hook":
+        await asyncio.sleep(2 * module.CONTENDED_S)
+    if contender == "exit":
+        await asyncio.wait_for(either.close(), 20)
+    else:
+        assert await asyncio.wait_for(either.call(call()), 20) == ""
+        assert HookEvent.ACQUIRE in str(slow.result())
+    assert lock_is_released(desk)
+
+
+def lock_is_released(desk: Desk) -> bool:
+    """Return whether all processes end that have inherited the lock of a script."""
+    return subprocess.call(["flock", "--wait", "10", desk.log.with_suffix(".lock"), "true"]) == 0
+
+
+async def test_slow_hook_is_left_alone_while_no_hook_of_its_group_waits(
+    desk: Desk, either: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "CONTENDED_S", 0.05)
+    desk.write(HookEvent.STANDBY, SLOW)
+    desk.write(HookEvent.ACQUIRE)
+    slow = either.call(call(HookEvent.STANDBY))
+    either.call(call()).cancel()
+    assert await either.call(call(HookEvent.CONFLICT)) is None, "there is no such hook"
+    assert await either.call(call(group="other")) == ""
+    desk.log.with_suffix(".go").touch()
+    assert await slow == ""
+
+
+async def test_slow_reacquire_is_left_alone_because_no_hook_waits_for_it(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "CONTENDED_S", 0.05)
+    desk.write(HookEvent.REACQUIRE, SLOW)
+    desk.write(HookEvent.CONFLICT, "#!/bin/sh\nsleep 0.2\ntouch {log}.go\n")
+    results = await asyncio.gather(hooks.run(call(HookEvent.REACQUIRE)), hooks.call(call(HookEvent.CONFLICT)))
+    assert list(results) == ["", ""]
+
+
+@pytest.mark.parametrize("exit_code", [0, 3])
+async def test_background_job_outlives_its_hook_and_the_kill_of_the_next(
+    desk: Desk, either: Hooks, exit_code: int
+) -> None:
+    desk.write(HookEvent.ACQUIRE, f"{WITH_JOB}exit {exit_code}\n")
+    assert bool(await either.call(call())) == bool(exit_code)
+    desk.write(HookEvent.ACQUIRE, HUNG)
+    hung = either.call(call())
+    await until(desk.log.with_suffix(".began").exists)
+    hung.cancel()
+    await either.close()
+    assert lock_is_released(desk)
+    desk.log.with_suffix(".go").touch()
+    await until(desk.log.with_suffix(".written").exists)
+
+
+async def test_background_job_of_a_check_is_killed(desk: Desk, either: Hooks) -> None:
+    script = desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nexec 9> {log}.lock\nflock 9\nsleep 30 &\n")
+    await either.check(script.name, 30, call())
+    assert lock_is_released(desk)
+
+
+async def test_background_job_can_write_after_the_daemon_has_exited(desk: Desk) -> None:
+    script = desk.write(HookEvent.ACQUIRE, WITH_JOB)
+    program = (
+        f"from {ChildProcesses.__module__} import *; asyncio.run(ChildProcesses().run_hook(['{script}'], {{}}, 30))"
+    )
+    await asyncio.to_thread(subprocess.check_call, [sys.executable, "-c", program])
+    desk.log.with_suffix(".go").touch()
+    await until(desk.log.with_suffix(".written").exists)
+
+
+@pytest.mark.netns
+async def test_unit_of_ended_jobs_is_removed_after_the_next_hook(desk: Desk, by_host: Hooks, host: Host) -> None:
+    desk.write(HookEvent.ACQUIRE, WITH_JOB)
+    desk.write(HookEvent.RELEASE)
+    await by_host.call(call())
+    assert hook_units(host)
+    desk.log.with_suffix(".go").touch()
+    await until(desk.log.with_suffix(".written").exists)
+    await by_host.call(call(HookEvent.RELEASE))
+    await until(lambda: not hook_units(host))
+
+
+@pytest.mark.netns
+async def test_slow_hook_outlasts_a_restart_of_systemd(desk: Desk, by_host: Hooks, host: Host) -> None:
+    desk.write(HookEvent.ACQUIRE, f"{SLOW}exit 7\n")
+    slow = by_host.call(call())
+    await until(desk.log.with_suffix(".began").exists)
+    await asyncio.to_thread(host.slowly, "daemon-reexec", 0.6)
+    desk.log.with_suffix(".go").touch()
+    assert await slow == "exit code 7"

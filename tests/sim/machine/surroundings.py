@@ -89,13 +89,16 @@ class Programs:
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         host = self._host
-        if argv[0] == NFT:
-            before = host.kernel.answers()
-            await asyncio.sleep(host.rng.randint(*NFT_MS) / 1000)
-            host.kernel.newer_than_fence = host.kernel.answers() - before
-            host.kernel.load_fence(" ".join(argv[1:]))
-            host.kernel.newer_than_fence = frozenset()
-            return ""
+        assert argv[0] == NFT
+        before = host.kernel.answers()
+        await asyncio.sleep(host.rng.randint(*NFT_MS) / 1000)
+        host.kernel.newer_than_fence = host.kernel.answers() - before
+        host.kernel.load_fence(" ".join(argv[1:]))
+        host.kernel.newer_than_fence = frozenset()
+        return ""
+
+    async def run_hook(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        host = self._host
         _, event, _, group = argv
         host.world.note(host.name, f"runs the hook {event} of {group}")
         host.world.hook_began(host, event, group)

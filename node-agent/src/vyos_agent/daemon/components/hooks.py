@@ -14,6 +14,7 @@ The hook conflict runs when another host replies for one of the addresses.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Iterator, Mapping
 
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
@@ -133,7 +134,7 @@ class HookComponent(Component):
 
     def _acquire(self, group: str) -> None:
         claim = self._claims[group]
-        result = self._call(HookEvent.ACQUIRE, group, claim, **self._repetition(group))
+        result = self._call_acquire(group, claim)
         if group not in self._acquired:
             self._acquired[group] = AcquireRepeats(
                 run=lambda: self._programs.run(
@@ -145,6 +146,22 @@ class HookComponent(Component):
             )
         self._acquired[group].follow(result)
         self._find_suspects()
+
+    def _call_acquire(self, group: str, claim: Decided) -> asyncio.Future[HookResult]:
+        """Queue acquire. Behind an unfinished run, RETRY is known only when that one ends, or is killed for this one.
+
+        With RETRY=0, a script that runs once per move would succeed at once, and so hide the failure.
+        """
+        call = self._hook_call(HookEvent.ACQUIRE, group, claim, **self._repetition(group))
+        variables = dict(call.facts)
+
+        def set_retry(previous: asyncio.Future[HookResult]) -> None:
+            if not previous.cancelled():
+                variables["RETRY"] = "1" if previous.result() else "0"
+
+        if group in self._acquired and (unfinished := self._acquired[group].unfinished_run):
+            unfinished.add_done_callback(set_retry)
+        return self._programs.call(dataclasses.replace(call, facts=variables))
 
     def _repetition(self, group: str) -> dict[str, str]:
         """Return the variables that tell acquire and reacquire about the earlier runs."""
@@ -175,8 +192,8 @@ class HookComponent(Component):
         if prepared or self._programs.delays_addresses:
             self._member.preparation_changed()
 
-    def _call(self, event: HookEvent, group: str, move: Offer | Decided, **more: str) -> asyncio.Future[HookResult]:
-        return self._programs.call(self._hook_call(event, group, move, **more))
+    def _call(self, event: HookEvent, group: str, move: Offer | Decided) -> asyncio.Future[HookResult]:
+        return self._programs.call(self._hook_call(event, group, move))
 
     def _hook_call(self, event: HookEvent, group: str, move: Offer | Decided, **more: str) -> HookCall:
         desired = self._member.desired

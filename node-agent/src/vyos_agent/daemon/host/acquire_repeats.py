@@ -66,6 +66,11 @@ class AcquireRepeats:
         ordinary_run.add_done_callback(self._queued_s.pop)
         self._task = asyncio.get_running_loop().create_task(self._repeat(ordinary_run), name="repeat acquire")
 
+    @property
+    def unfinished_run(self) -> asyncio.Future[HookResult] | None:
+        """The latest ordinary run that has not ended."""
+        return next(reversed(self._queued_s), None)
+
     def suspect(self, peers: Iterable[str]) -> None:
         """Record the peers that are unheard now, or claim the group."""
         self._suspects.update(peers)

@@ -12,9 +12,10 @@ import contextlib
 import errno
 import logging
 import os
+import select
 import signal
 import subprocess
-from collections.abc import AsyncIterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
 
@@ -27,10 +28,11 @@ OUTPUT_MAX = 4096
 LINES_MAX = 20
 """How many bytes and lines of a script's output are logged."""
 READ_BYTES = 64 * 1024
+"""The default capacity of a pipe (pipe(7)), so one read empties it."""
 READ_PAUSE_S = 0.001
 """The pause after each read, so that a script with endless output cannot keep this real-time thread busy."""
-OUTPUT_S = 0.1
-"""How long to wait for the rest of the output. Another process may have inherited the pipe and keep it open."""
+DISCARD = "exec 3<&0; cat <&3 >/dev/null &"
+"""A shell command that reads its input to the end, in an orphan that init reaps. A job's default input is /dev/null."""
 REAP_S = 1.0
 """How long to wait for a process to exit, after killing it because its caller was cancelled."""
 
@@ -48,6 +50,14 @@ class ChildProcesses:
         _log(argv[0], tail)
         return problem
 
+    async def run_hook(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        """Like `run`, but leave the background jobs of an executable that ends by itself."""
+        tail = bytearray()
+        try:
+            return await self._run(argv, environment, limit_s, tail, keeps_jobs=True)
+        finally:
+            _log(argv[0], tail)  # after a cancellation, it shows where the hook was stuck
+
     async def run_quietly(
         self, argv: list[str], environment: dict[str, str], limit_s: float, failures: int
     ) -> str | None:
@@ -58,7 +68,9 @@ class ChildProcesses:
             _log(argv[0], tail)
         return problem
 
-    async def _run(self, argv: list[str], environment: dict[str, str], limit_s: float, tail: bytearray) -> str:
+    async def _run(
+        self, argv: list[str], environment: dict[str, str], limit_s: float, tail: bytearray, *, keeps_jobs: bool = False
+    ) -> str:
         """Run an executable, and kill it and its children at the timeout. `tail` gets the end of its output.
 
         Returns only when the process has ended, so that processes that cannot be killed do not accumulate.
@@ -71,10 +83,13 @@ class ChildProcesses:
         except asyncio.CancelledError:
             starting.add_done_callback(self._abandon_started)
             raise
+        assert process.stdout is not None, "it is a pipe"
         try:
-            async with _collected(process.stdout, tail):
+            with _collected(process.stdout, tail):
                 in_time = await _ends(process, limit_s)
-                _kill(process)  # also after its end, because it may have left children
+                leaves_jobs = keeps_jobs and in_time
+                if not leaves_jobs:
+                    _kill(process)  # also after its end, because it may have left children
                 while process.poll() is None:
                     await _ends(process, limit_s)
         except OSError as error:  # no file descriptor is free to wait for its end
@@ -83,6 +98,10 @@ class ChildProcesses:
         except BaseException:  # after a cancellation or a bug, each further run would leave another process
             self._abandon(process)
             raise
+        if leaves_jobs and _has_writers(process.stdout):
+            await asyncio.shield(asyncio.wrap_future(self._starter.submit(_discard, argv[0], process.stdout)))
+        else:
+            process.stdout.close()
         if not in_time:
             return f"killed: it did not end in {limit_s:g} s"
         return f"exit code {process.returncode}" if process.returncode else ""
@@ -109,7 +128,7 @@ def _start(argv: list[str], environment: dict[str, str]) -> subprocess.Popen[byt
         raise
     finally:
         os.close(writer)
-    process.stdout = os.fdopen(reader, "rb")
+    process.stdout = os.fdopen(reader, "rb", buffering=0)
     with contextlib.suppress(OSError):  # only the daemon deserves its protection from the OOM killer
         Path(f"/proc/{process.pid}/oom_score_adj").write_text("0")
     return process
@@ -132,31 +151,61 @@ def _execute(argv: list[str], environment: dict[str, str], output: int) -> subpr
     return _execute(["/bin/sh", *argv], environment, output)  # as a shell does for a script without "#!"
 
 
-@contextlib.asynccontextmanager
-async def _collected(output: IO[bytes] | None, tail: bytearray) -> AsyncIterator[None]:
-    """Read the output of a process that ends within this context."""
-    assert output is not None, "it is a pipe"
-    reading = asyncio.create_task(_read(output, tail))
+@contextlib.contextmanager
+def _collected(output: IO[bytes], tail: bytearray) -> Iterator[None]:
+    """Keep the last OUTPUT_MAX bytes of a pipe in `tail`. Never wait for its end: a background job may keep it open."""
+    loop = asyncio.get_running_loop()
+    resumption: asyncio.Handle
+
+    def read() -> bool:
+        """Empty the pipe. Returns whether more may follow."""
+        data = output.read(READ_BYTES)  # None if it is empty but open
+        tail.extend(data or b"")
+        del tail[:-OUTPUT_MAX]
+        return data != b""
+
+    def read_and_pause() -> None:
+        nonlocal resumption
+        loop.remove_reader(output)
+        if read():
+            resumption = loop.call_later(READ_PAUSE_S, loop.add_reader, output, read_and_pause)
+
+    os.set_blocking(output.fileno(), False)
+    resumption = loop.call_soon(loop.add_reader, output, read_and_pause)
     try:
         yield
-        await asyncio.wait([reading], timeout=OUTPUT_S)
     finally:
-        reading.cancel()
-        await asyncio.gather(reading, return_exceptions=True)
-        output.close()
+        resumption.cancel()
+        loop.remove_reader(output)
+        read()
 
 
-async def _read(output: IO[bytes], tail: bytearray) -> None:
-    """Keep the last OUTPUT_MAX bytes of the output in `tail`."""
-    reader = asyncio.StreamReader()
-    transport, _ = await asyncio.get_running_loop().connect_read_pipe(
-        lambda: asyncio.StreamReaderProtocol(reader), output
-    )
-    with contextlib.closing(transport):
-        while data := await reader.read(READ_BYTES):
-            tail += data
-            del tail[:-OUTPUT_MAX]
-            await asyncio.sleep(READ_PAUSE_S)
+def _has_writers(output: IO[bytes]) -> bool:
+    poll = select.poll()
+    poll.register(output, select.POLLHUP)
+    return not poll.poll(0)
+
+
+def _discard(path: str, output: IO[bytes]) -> None:
+    """Pass the pipe of a hook's background jobs to a process that ends with the last of them.
+
+    Without a reader, a job's next write would kill it with SIGPIPE. The daemon cannot be that reader: the jobs may
+    outlive it, and their output would cost time of a real-time thread.
+    """
+    with output:
+        os.set_blocking(output.fileno(), True)
+        try:
+            subprocess.run(
+                ["/bin/sh", "-c", DISCARD],
+                env={"PATH": os.defpath},
+                cwd="/",
+                stdin=output,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+                check=True,
+            )
+        except (OSError, subprocess.CalledProcessError) as error:
+            logger.warning("background jobs of %s cannot write to their output: %s", path, error)
 
 
 def _log(path: str, tail: bytearray) -> None:

@@ -11,8 +11,10 @@ They are in one directory and have the following names. All are optional.
 
 Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal environment and the details in VYOS_CLUSTER_*
 variables. The hooks of one group run one at a time, in the order of the events, and are killed at their timeout.
-Their output may have secrets, so it goes only to the node's journal. A daemon in a container has the host's systemd run
-them, because the container has none of the host's programs.
+The background jobs of a hook that ends by itself keep running.
+
+A hook's output may have secrets, so it goes only to the node's journal. A daemon in a container has the host's systemd
+run the hooks, because the container has none of the host's programs.
 
 The directory is read in a separate thread: a disk may take seconds, and nothing else must wait for it.
 """
@@ -20,6 +22,7 @@ The directory is read in a separate thread: a disk may take seconds, and nothing
 from __future__ import annotations
 
 import asyncio
+import collections
 import concurrent.futures
 import dataclasses
 import logging
@@ -37,7 +40,12 @@ logger = logging.getLogger(__name__)
 
 BEFORE_S = 2.0
 """The longest time that addresses wait for a hook. In a takeover, they are unreachable until then."""
-HOOK_S = 10.0
+HOOK_S = 120.0
+"""The timeout of the other hooks. It allows for the start of a unit, to which systemd gives 90 s by default."""
+CONTENDED_S = 10.0
+"""The timeout, also counted from the hook's start, once another hook of its group waits or the daemon stops."""
+POLL_S = 0.1
+"""How often to look whether anything waits for a hook that is older than CONTENDED_S."""
 SCAN_S = 5.0
 """How often the directory is checked for a new or removed before-acquire hook."""
 QUEUE_MAX = 16
@@ -73,11 +81,18 @@ class HookCall:
         return {**AS_ROOT, **{f"VYOS_CLUSTER_{name}": value for name, value in facts.items()}}
 
 
+_Queue = collections.deque[tuple[HookCall, asyncio.Future[HookResult]]]
+"""The events of a group whose hooks have not started, each with the future for its result."""
+
+
 class Executor(Protocol):
     """Runs an executable and kills it at its timeout."""
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         """Run an executable. Returns what went wrong, or "" for success; its failure raises no exception."""
+
+    async def run_hook(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        """Like `run`, but leave the background jobs of an executable that exits by itself, with any exit code."""
 
     async def run_quietly(
         self, argv: list[str], environment: dict[str, str], limit_s: float, failures: int
@@ -96,7 +111,7 @@ class Hooks:
         self._directory = directory
         self._executor = executor
         self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
-        self._queues: dict[tuple[str, str], asyncio.Queue[tuple[HookCall, asyncio.Future[HookResult]]]] = {}
+        self._queues: dict[tuple[str, str], _Queue] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._reported: set[str] = set()
         """The reasons for not running a file that were already logged."""
@@ -104,6 +119,7 @@ class Hooks:
         """How many runs in a row have failed, for each check that fails. It only selects the run whose output is
         logged. The verdict is up to `Damping`, which also counts a missing executable as a failed run."""
         self._scanning: asyncio.Task[None] | None = None
+        self._is_closing = False
         self.delays_addresses = False
         """Whether the latest scan found a before-acquire hook."""
         self.listeners: list[Callable[[], None]] = []
@@ -136,15 +152,15 @@ class Hooks:
         key = (call.cluster, call.group)
         queue = self._queues.get(key)
         if queue is None:
-            queue = asyncio.Queue()
+            queue = collections.deque()
             self._queues[key] = queue
             self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key, queue), name=f"hooks of {key}")
-        if queue.qsize() >= QUEUE_MAX:
-            dropped, waiter = queue.get_nowait()
+        if len(queue) >= QUEUE_MAX:
+            dropped, waiter = queue.popleft()
             log = ClusterLogger(logger, f"{dropped.cluster}/{dropped.group}")
             log.error("hook %s skipped: too many are waiting", dropped.event)
             _end(waiter)
-        queue.put_nowait((call, done))
+        queue.append((call, done))
         return done
 
     async def run(self, call: HookCall) -> HookResult:
@@ -173,12 +189,13 @@ class Hooks:
         return f"{command}: {problem}" if problem else problem
 
     async def close(self) -> None:
-        """Run the waiting hooks, for at most HOOK_S."""
+        """Run the waiting hooks, for at most CONTENDED_S."""
+        self._is_closing = True
         if self._scanning is not None:
             self._scanning.cancel()
         tasks = list(self._tasks.values())
         if tasks:
-            await asyncio.wait(tasks, timeout=HOOK_S)
+            await asyncio.wait(tasks, timeout=CONTENDED_S)
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
@@ -192,17 +209,15 @@ class Hooks:
             await self.scan()
             await asyncio.sleep(SCAN_S)
 
-    async def _work(
-        self, key: tuple[str, str], queue: asyncio.Queue[tuple[HookCall, asyncio.Future[HookResult]]]
-    ) -> None:
-        while not queue.empty():
-            call, done = queue.get_nowait()
+    async def _work(self, key: tuple[str, str], queue: _Queue) -> None:
+        while queue:
+            call, done = queue.popleft()
             if not done.cancelled():
                 await self._run_unless_cancelled(call, done)
         del self._queues[key], self._tasks[key]
 
     async def _run_unless_cancelled(self, call: HookCall, done: asyncio.Future[HookResult]) -> None:
-        running = asyncio.create_task(self.run(call))
+        running = asyncio.create_task(self._run_unless_contended(call))
         done.add_done_callback(lambda _: running.cancel())
         try:
             _end(done, await running)
@@ -217,13 +232,46 @@ class Hooks:
         finally:
             _end(done)
 
+    async def _run_unless_contended(self, call: HookCall) -> HookResult:
+        """Run a queued hook, and kill it if it is older than CONTENDED_S while something waits for it."""
+        timeout = asyncio.timeout(None)
+        contention = asyncio.create_task(self._expire_on_contention(timeout, self._queues[call.cluster, call.group]))
+        try:
+            async with timeout:
+                return await self.run(call)
+        except TimeoutError:
+            problem = f"killed: it did not end in {CONTENDED_S:g} s, and {contention.result()}"
+            ClusterLogger(logger, f"{call.cluster}/{call.group}").warning("hook %s: %s", call.event, problem)
+            return problem
+        finally:
+            contention.cancel()
+
+    async def _expire_on_contention(self, timeout: asyncio.Timeout, queue: _Queue) -> str:
+        """Expire the timeout of the running hook when its time is up. Returns the reason."""
+        await asyncio.sleep(CONTENDED_S)
+        while not (reason := await self._contention(queue)):  # noqa: ASYNC110 (only while a slow hook runs)
+            await asyncio.sleep(POLL_S)
+        timeout.reschedule(asyncio.get_running_loop().time())
+        return reason
+
+    async def _contention(self, queue: _Queue) -> str:
+        """Return what waits for the running hook, or "". Events without a hook are dropped, and so kill nothing."""
+        while queue:
+            call, done = queue[0]
+            if await self._find(call.event) is not None and not done.done():
+                return f"the hook {call.event} was waiting"
+            _end(done)
+            if (call, done) in queue:  # a full queue may have dropped it meanwhile
+                queue.popleft()
+        return "the daemon stops" if self._is_closing else ""
+
     async def _run(self, call: HookCall) -> HookResult:
         path = await self._find(call.event)
         if path is None:
             return None
         began = asyncio.get_running_loop().time()
         limit_s = BEFORE_S if call.event == HookEvent.BEFORE_ACQUIRE else HOOK_S
-        problem = await self._executor.run(call.argv(path), call.environment(), limit_s)
+        problem = await self._executor.run_hook(call.argv(path), call.environment(), limit_s)
         took_ms = int((asyncio.get_running_loop().time() - began) * 1000)
         log = ClusterLogger(logger, f"{call.cluster}/{call.group}")
         level = logging.WARNING if problem else logging.INFO

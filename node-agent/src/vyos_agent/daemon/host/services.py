@@ -245,6 +245,7 @@ class HostServices:
         self._clusters: list[ClusterServices] = []
         self._lost: str | None = None
         """Why there is no connection to systemd, as last logged."""
+        self._hook_units = host_command.HookUnits()
         self.restorer = UnitRestorer(self.connection, self._allowed, self._manages)
 
     def open(
@@ -279,12 +280,17 @@ class HostServices:
     async def close(self) -> None:
         """Close the connection, after all clusters are closed."""
         await self.restorer.close()
+        await self._hook_units.close()
         if self._systemd is not None:
             await self._systemd.close()
 
     async def run(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
         """Run an executable on the host (`hooks.Executor`)."""
         return await host_command.run(self.connection(), argv, environment, limit_s)
+
+    async def run_hook(self, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
+        """Run a hook on the host (`hooks.Executor`)."""
+        return await self._hook_units.run(self.connection(), argv, environment, limit_s)
 
     async def run_quietly(
         self, argv: list[str], environment: dict[str, str], limit_s: float, failures: int

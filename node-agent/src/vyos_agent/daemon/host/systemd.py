@@ -289,6 +289,11 @@ class Systemd:
         status = await self._property(state.path, "Service", "ExecMainStatus")
         return str(result), int(status)
 
+    async def has_processes(self, unit: str) -> bool:
+        """Return whether any process is in the unit's cgroup now."""
+        (processes,) = await self._call("GetUnitProcesses", "s", [unit])
+        return bool(processes)
+
     async def _property(self, path: str, kind: str, name: str) -> Any:
         message = Message(SYSTEMD, path, PROPERTIES, "Get", signature="ss", body=[f"{SYSTEMD}.{kind}", name])
         (value,) = await self._send(message)
