@@ -447,3 +447,38 @@ def test_vrrp_below_the_interfaces() -> None:
     assert converted["services"] == ["10.0.0.1/24/switch0.10", "10.0.1.1/24/eth1"]
     assert (converted["primary"], converted["autoFailback"], converted["virtualMAC"]) == ("r1", False, {"vrid": 7})
     assert execute("acquire", group="S").stdout == "master switch0.10 7\n"
+
+
+STOPS = (
+    "pidof haproxy || systemctl stop keepalived",
+    "if ! pidof haproxy; then sudo /bin/systemctl --no-block stop nginx keepalived.service; fi",
+    "systemctl disable --now keepalived",
+    "echo down; service keepalived stop",
+    "/etc/init.d/keepalived stop",
+    "killall -0 nginx || killall keepalived",
+    "pkill -15 -f /usr/sbin/keepalived",
+    "kill -9 $(head -1 /var/run/keepalived.pid)",
+    "kill `pidof keepalived`",
+    "pgrep keepalived | head -1 | xargs kill",
+    "file=/run/keepalived.pid; pid=$(cat $file); kill $pid",
+)
+DOES_NOT_STOP = (
+    "killall -q -0 keepalived && true",
+    "kill -s 0 $(cat /run/keepalived.pid)",
+    "pkill -HUP keepalived",
+    "systemctl is-active keepalived || systemctl stop nginx",
+    "exit 1 # systemctl stop keepalived",
+    "logger do not stop keepalived",
+    "kill $(cat /etc/keepalived/app.pid) >> /var/log/keepalived.log",
+)
+
+
+@pytest.mark.parametrize("code", [*STOPS, *DOES_NOT_STOP])
+def test_check_that_stops_keepalived_gets_a_warning(code: str, tmp_path: Path) -> None:
+    Path("bin").mkdir()
+    for path in ("bin/check", "copied.sh"):
+        Path(path).write_bytes(b"#!/bin/sh\n# not UTF-8: \xbc\xec\n" + code.encode())
+    for command in (f"/bin/sh -c '{code}'", f"{tmp_path}/bin/check 80", "timeout 2 /bin/bash /absent/copied.sh"):
+        done = pair(tracked(command))
+        assert "exec" in group(done)["checks"][0]
+        assert ("[changes the owner] s:" in done.stderr) == (code in STOPS), command

@@ -18,7 +18,7 @@ from typing import Any
 from vyos_api import host_units, limits
 from vyos_api.schema import durations
 from vyos_cluster.output.diagnostics import Rank
-from vyos_cluster.vrrp import timing
+from vyos_cluster.vrrp import keepalived_stops, timing
 from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.hook_files import HookFiles
 from vyos_cluster.vrrp.model import ConversionReport, VrrpCheck, free_name, valid_name
@@ -88,6 +88,8 @@ def checks(
         entries.append(entry)
         for node, use in uses:
             _compare_weight(group, node, use, report)
+            if "exec" in entry:
+                keepalived_stops.warn(use, report)
 
     weighted = [check for check in kept if check.weight]
     weights = {abs(use.weight) for check in weighted for _, use in uses_by_check[check]}
