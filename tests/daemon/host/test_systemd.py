@@ -61,6 +61,8 @@ class Fake:
     def _answer(self, member: str) -> tuple[str, list[Any]]:
         if member == "ListUnitsByNames":
             return "a(ssssssouso)", [[ROW]]
+        if member == "GetAll":
+            return "a{sv}", [{}]
         if member == "ListUnitsByPatterns":
             return "a(ssssssouso)", [[]]
         return ("", []) if member == "Subscribe" else ("o", ["/org/freedesktop/systemd1/job/1"])

@@ -6,6 +6,8 @@ import os
 import re
 import signal
 import socket
+import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -211,6 +213,38 @@ def test_failed_host_service_moves_the_group(serving: Lan, machines: dict[str, H
     serving.held_by("r2")
     wait(lambda: running(machines) == {"r2"}, "the service to run at the new owner")
     assert reason(serving, "r2") in ("ServiceFailed", "PeerReleased")
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(240)
+def test_crash_loop_moves_the_group_and_backs_off(serving: Lan, machines: dict[str, Host]) -> None:
+    """Each run is long enough to count as started, which must not reset the backoff."""
+    for machine in machines.values():
+        machine.service("sleeper", "ExecStart=/bin/sh -c 'sleep 2.5; exit 1'", "Restart=on-failure", "RestartSec=5")
+    machines["r1"].ctl("kill", "-s", "KILL", UNIT)
+    began_s = time.monotonic()
+    serving.held_by("r2", timeout_s=30)
+    serving.held_by("r1", timeout_s=45)
+    assert serving["r2"].reported("Service", "Failed")
+    serving.held_by("r2", timeout_s=45)
+    time.sleep(45)  # r1's first backoff was 30 s, and this one is 60 s
+    assert serving.watcher.holders(SHARED) == {"r2"}
+    assert [problem.effect for problem in serving["r2"].reported("Service", "Failed")] == ["RisksOutage"]
+    assert serving.watcher.without_holder_s(SHARED, began_s) == 0
+
+
+@pytest.mark.e2e_long
+def test_long_wait_after_one_crash_is_only_reported(serving: Lan, machines: dict[str, Host]) -> None:
+    machines["r1"].service("sleeper", "ExecStart=/bin/sleep 1000", "Restart=on-failure", "RestartSec=30")
+    machines["r1"].ctl("kill", "-s", "KILL", UNIT)
+    (problem,) = wait(lambda: serving["r1"].reported("Service", "Failed"), "the report", 20)
+    assert (problem.reason, problem.effect) == ("ServiceFailed", "RisksOutage")
+    command = [sys.executable, "-m", "vyos_cluster", "status", "--require-ready", f"--socket={serving['r1'].socket}"]
+    status = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert status.returncode != 0
+    assert "ServiceFailed" in status.stdout
+    wait(lambda: not serving["r1"].reported("Service"), "the report to end", 30)
+    assert running(machines) == {"r1"}
 
 
 def test_member_without_the_unit_is_not_a_candidate(routers: Lan, machines: dict[str, Host]) -> None:

@@ -77,6 +77,10 @@ def test_fault_counts_on_the_owner_and_is_a_warning_on_a_standby(problem: Fault)
     assert ready(seed(standby=problem)) == f"True {problem[-1]}"
 
 
+def test_service_that_is_down_on_the_owner() -> None:
+    assert ready(seed(owner=fault("Service", "Failed", "RisksOutage", "ServiceFailed"))) == "False ServiceFailed"
+
+
 def test_pods_of_a_tenant_do_not_count() -> None:
     assert ready(seed(owner=fault("Check", "Failed", "None", "CheckFailed"))) == "True CheckFailed"
 

@@ -11,6 +11,7 @@ import fnmatch
 import typing
 from collections.abc import Callable, Sequence
 
+from vyos_agent.daemon.host.restart_history import RestartHistory
 from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, AffectedUnits, Properties, SystemdError, UnitState
 from vyos_agent.daemon.host.units import UnitTimeouts
 
@@ -133,6 +134,10 @@ class Connection:
         systemd = self._systemd
         active = "active" if unit in systemd.running else "failed" if unit in systemd.failed else "inactive"
         return UnitState(unit, "not-found" if unit in systemd.absent else "loaded", active, "", unit in systemd.jobs)
+
+    def history(self, state: UnitState) -> RestartHistory:
+        """No simulated unit has Restart=."""
+        return RestartHistory()
 
     async def affected(self, unit: str) -> AffectedUnits:
         return AffectedUnits(frozenset({unit}))

@@ -33,8 +33,20 @@ class ServiceComponent(Component):
         me = self._member.desired.core.me
         failures = self.units.failures
         for report in self._member.node.report().groups:
-            # The core reports a failure only while it lasts. On a standby, nothing tests the unit again.
-            if report.name in failures and report.services not in (Serving.FAILED, Serving.ABSENT):
+            if report.services in (Serving.FAILED, Serving.ABSENT):
+                continue  # the core reports a failure, but only while it lasts
+            if delayed := self.units.delayed(report.name):
+                yield Problem(
+                    kind=ProblemKind.SERVICE,
+                    name="",
+                    state=Serving.FAILED,
+                    group=report.name,
+                    reason=DegradedReason.SERVICE_FAILED,
+                    effect=FailoverEffect.RISKS_OUTAGE,
+                    message=f"a host service is down on {me}, because {delayed}: restart it, or lower its RestartSec",
+                    cause=delayed,
+                )
+            elif report.name in failures:  # on a standby, nothing tests the unit again
                 yield Problem(
                     kind=ProblemKind.SERVICE,
                     name="",

@@ -164,6 +164,11 @@ class ClusterServices:
                 failures[name] = "; ".join(texts)
         return failures
 
+    def delayed(self, name: str) -> str:
+        """Return which units of a group wait long for their restart after a failure, or "" if none does."""
+        group = self._groups.get(name)
+        return "; ".join(group.delayed.values()) if group else ""
+
     def starting(self, name: str) -> tuple[str, ...]:
         """Return the units that a group must run here, and that do not count as started yet."""
         group = self._groups.get(name)

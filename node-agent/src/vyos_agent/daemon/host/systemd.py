@@ -1,7 +1,7 @@
 """Control the host's systemd over D-Bus, without blocking: units, their jobs, and transient units.
 
-The connection is opened when it is first needed, and reopened whenever it is lost. Signals only show that a unit must
-be checked again; its state comes from systemd's replies.
+The connection is opened when it is first needed, and reopened whenever it is lost. Signals show that a unit must be
+checked again; its state comes from systemd's replies. Only the `RestartHistory` of a service uses their content.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import Any
 from dbus_fast import Message, MessageType, Variant
 from dbus_fast.aio import MessageBus
 
+from vyos_agent.daemon.host.restart_history import RestartHistory
 from vyos_agent.daemon.host.watchdog import Watchdog
 from vyos_api.host_units import ENABLE_HINT
 from vyos_api.runtime.backoff import Backoff
@@ -49,6 +50,8 @@ AFFECTED_MAX = 256
 NO_SUCH_UNIT = "org.freedesktop.systemd1.NoSuchUnit"
 ABSENT = frozenset({"org.freedesktop.DBus.Error.NoReply", "org.freedesktop.DBus.Error.ServiceUnknown"})
 """Errors with which the bus itself replies while systemd restarts (`systemctl daemon-reexec`)."""
+AWAITS_RESTART = frozenset({"auto-restart", "auto-restart-queued"})
+"""The substates of a service between two runs (Restart=). The second one exists since systemd 254."""
 
 Properties = dict[str, Variant]
 
@@ -100,6 +103,8 @@ class UnitState:
     path: str
     job: int
     """The unit's queued or running job, or 0 for none."""
+    awaits_restart: bool = False
+    """Whether the service has ended, and systemd will start it again (Restart=)."""
 
     @property
     def at_rest(self) -> bool:
@@ -126,6 +131,34 @@ class AffectedUnits:
 NOT_FOUND = UnitState("", "not-found", "inactive", "", 0)
 
 
+class _WatchedService:
+    """Turns the properties of a service into its history."""
+
+    def __init__(self) -> None:
+        self.history = RestartHistory()
+        self.updates = 0
+        self._failure = ""
+        self._is_automatic = False
+
+    def update(self, properties: Properties) -> None:
+        """Apply a reply or a signal. For each change, systemd signals the result first, and then the state."""
+        if {"Result", "ExecMainStatus", "NRestarts"} <= properties.keys():
+            result = properties["Result"].value
+            self._failure = "" if result == "success" else result_text(result, properties["ExecMainStatus"].value)
+            self._is_automatic = properties["NRestarts"].value > 0
+        if {"InvocationID", "SubState"} <= properties.keys():
+            self.updates += 1
+            now_s = time.monotonic()
+            self.history.record_run(bytes(properties["InvocationID"].value), now_s, is_automatic=self._is_automatic)
+            if properties["SubState"].value in AWAITS_RESTART:
+                self.history.record_end(self._failure, now_s)
+
+
+def result_text(result: str, status: int) -> str:
+    """Describe how a service ended, from systemd's result and the exit status of the main process."""
+    return f"{result}, status {status}" if status else result
+
+
 class Systemd:
     """The connection to systemd. Call `start` and `close` once.
 
@@ -145,6 +178,8 @@ class Systemd:
         self._silent_since_s: float | None = None
         """When the first request since the last reply was sent, or the connection was lost."""
         self._watched: set[str] = set()
+        self._services: dict[str, _WatchedService] = {}
+        """By path. They outlast the connection, so that a `daemon-reexec` does not hide a crash loop."""
         self._task: asyncio.Task[None] | None = None
         self._tried = asyncio.Event()
         """Set while connected, and briefly after a failed attempt to connect."""
@@ -193,10 +228,15 @@ class Systemd:
         (rows,) = await self._call("ListUnitsByNames", "as", [[unit]])
         if not rows:
             return NOT_FOUND  # systemd does not accept the name
-        name, _, load, active, _, _, path, job, _, _ = rows[0]
+        name, _, load, active, substate, _, path, job, _, _ = rows[0]
         if watch and path not in self._watched:
             await self._watch(path, name)
-        return UnitState(name, load, active, path, job)
+        return UnitState(name, load, active, path, job, substate in AWAITS_RESTART)
+
+    def history(self, state: UnitState) -> RestartHistory:
+        """Return the history of a watched service, which signals keep up to date. That of any other unit is empty."""
+        service = self._services.get(state.path)
+        return service.history if service else RestartHistory()
 
     async def affected(self, unit: str) -> AffectedUnits:
         """Return the unit's names, and the other units that systemd stops when this unit starts or stops."""
@@ -299,15 +339,21 @@ class Systemd:
         (value,) = await self._send(message)
         return value.value
 
-    async def _properties(self, path: str) -> Properties:
-        (properties,) = await self._send(Message(SYSTEMD, path, PROPERTIES, "GetAll", signature="s", body=[UNITS]))
+    async def _properties(self, path: str, interface: str = UNITS) -> Properties:
+        (properties,) = await self._send(Message(SYSTEMD, path, PROPERTIES, "GetAll", signature="s", body=[interface]))
         return dict(properties)
 
     async def _watch(self, path: str, name: str) -> None:
         changed = f"type='signal',sender='{SYSTEMD}',path='{path}',interface='{PROPERTIES}',member='PropertiesChanged'"
         removed = f"type='signal',sender='{SYSTEMD}',interface='{MANAGER}',member='JobRemoved',arg2='{name}'"
-        for rule in (f"{changed},arg0='{UNITS}'", removed):
+        for rule in (changed, removed):
             await self._match(rule)
+        if name.endswith(".service"):
+            service = self._services.setdefault(path, _WatchedService())
+            updates = service.updates
+            properties = await self._properties(path, interface="")  # all interfaces, at one instant
+            if service.updates == updates:  # a signal may be newer than the reply
+                service.update(properties)
         self._watched.add(path)
 
     async def _match(self, rule: str) -> None:
@@ -360,7 +406,13 @@ class Systemd:
             self._silent_since_s = None
         if message.message_type is not MessageType.SIGNAL:
             return
-        if message.member == "JobRemoved" or (message.member == "PropertiesChanged" and message.path in self._watched):
+        if message.member == "PropertiesChanged":
+            interface, properties, _ = message.body
+            if message.path in self._services:
+                self._services[message.path].update(properties)
+            if interface == UNITS:
+                self._on_unit()
+        elif message.member == "JobRemoved":
             self._on_unit()
         elif message.member == "NameOwnerChanged":
             new_owner = message.body[2]  # after the name and its old owner

@@ -7,6 +7,9 @@ Passes are idempotent, so a restart needs no special treatment. A wanted unit th
 is not restarted, because another member can take over the group. Units that run where the group is not owned, for
 example since boot, are stopped.
 
+A unit that systemd restarts by itself has failed while it is in a crash loop. The passes continue meanwhile, because it
+can recover at any time.
+
 A host service is a systemd unit. It is *wanted* while this member must run it. Before a pass starts any unit, it arms
 the group's *lease*, with which systemd stops the units if this process dies.
 
@@ -24,6 +27,7 @@ import signal
 from collections.abc import Callable, Collection, Mapping
 from typing import Protocol
 
+from vyos_agent.daemon.host.restart_history import STABLE_S, RestartHistory
 from vyos_agent.daemon.host.service_lease import ServiceLease
 from vyos_agent.daemon.host.systemd import (
     AFFECTED_MAX,
@@ -32,6 +36,7 @@ from vyos_agent.daemon.host.systemd import (
     SystemdError,
     SystemdUnreachable,
     UnitState,
+    result_text,
 )
 from vyos_api import host_units
 from vyos_api.host_units import HostUnits
@@ -65,6 +70,8 @@ class UnitTimeouts:
     """A unit that stops and runs again within this time was only restarted, which is no failure."""
     started_s: float = 2.0
     """How long a unit must run to count as started. With Type=simple, it is active even before it fails."""
+    restart_s: float = 10.0
+    """A unit that has waited this long for its restart after a failure is reported. That alone moves nothing."""
     pause_s: float = 1.0
     """The pause after a pass that started or stopped a unit, so that a flapping unit cannot cause a busy loop."""
     again_s: float = 30.0
@@ -99,7 +106,7 @@ class GroupPorts(Protocol):
         """Remember how a unit has failed or, with "", that it has started."""
 
     def on_change(self) -> None:
-        """Report that `UnitGroup.forbidden` or `UnitGroup.triggered` has changed."""
+        """Report that `UnitGroup.forbidden`, `UnitGroup.triggered` or `UnitGroup.delayed` has changed."""
 
 
 class UnitGroup:
@@ -122,6 +129,12 @@ class UnitGroup:
         """The units that are not `allowed`, with the reason for each."""
         self.triggered: Mapping[str, str] = {}
         """The units that activation by a socket, path or timer lets run on a standby, with the cause and the fix."""
+        self.delayed: dict[str, str] = {}
+        """The wanted units that have waited `UnitTimeouts.restart_s`, and have not started since, with a message."""
+        self._loops: dict[str, str] = {}
+        """The wanted units that are in a crash loop, with a message."""
+        self._histories: dict[str, RestartHistory] = {}
+        """The history of each wanted unit."""
         self._swept = False
         """Whether a previous run's leases were ended, so that they cannot stop a forbidden unit."""
         self.times = times
@@ -152,7 +165,7 @@ class UnitGroup:
         self._ran: dict[str, float] = {}
         """Units that ran since they became wanted, and when they were first seen running."""
         self.started: set[str] = set()
-        """Those of them that were still running `UnitTimeouts.started_s` later."""
+        """Those of them that were still running at `_started_at_s`."""
         self._finished_oneshots: set[str] = set()
         """The wanted oneshot services that have finished successfully."""
         self._acted = False
@@ -178,6 +191,7 @@ class UnitGroup:
             self.idle.clear()
             self._backoff.worked()
             self._ran = {unit: since_s for unit, since_s in self._ran.items() if unit in wanted}
+            self.delayed = {unit: text for unit, text in self.delayed.items() if unit in wanted}
             self.started.intersection_update(wanted)
             self._finished_oneshots.intersection_update(wanted)
         self._wanted = wanted
@@ -244,14 +258,15 @@ class UnitGroup:
         self._acted = False
         state, text = await self._pass(self._wanted)
         self._report(state, text)
-        self._backoff.worked()
+        if state is not Serving.FAILED:
+            self._backoff.worked()
 
         if self._acted:
             await self._wait(self._changed, self.times.pause_s)
         if self._signals == seen:
             self._signaled.clear()
-            starting = (self._ran.keys() & self._wanted).difference(self.started, self.forbidden)
-            waits_s = [self._ran[unit] + self.times.started_s - self._clock() for unit in starting]
+            starting = (self._ran.keys() & self._histories.keys()).difference(self.started, self.forbidden)
+            waits_s = [self._started_at_s(unit) - self._clock() for unit in starting]
             await self._wait(self._signaled, min(waits_s, default=CHECK_S))
 
     async def _failed(self, state: Serving, text: str) -> None:
@@ -262,6 +277,7 @@ class UnitGroup:
         self._ran.clear()
         self.started.clear()
         self._finished_oneshots.clear()
+        self.delayed.clear()
         wait_s = self._backoff.failed() / 1000
         await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
 
@@ -310,7 +326,7 @@ class UnitGroup:
         missing = await self._stop_unwanted(wanted)
         if wanted:
             await self._start_wanted(wanted)
-            return Serving.RUNNING, ""
+            return self._loop_report() if self._loops else (Serving.RUNNING, "")
 
         await self.lease.disarm()
         if owned:
@@ -336,8 +352,12 @@ class UnitGroup:
     async def _start_wanted(self, wanted: tuple[str, ...]) -> None:
         """Start the units in order. If one cannot run here, stop all of them instead, and raise UnitError."""
         missing = []
+        self._histories = {}
         for unit in wanted:
             state = await self._state(unit)
+            self._histories[unit] = self._systemd.history(state)
+            if state.at_rest:
+                self._histories[unit].reset()
             if text := _unusable(unit, state):
                 missing.append(text)
         if missing:
@@ -347,11 +367,40 @@ class UnitGroup:
             raise UnitError(Serving.FAILED if problems else Serving.ABSENT, "; ".join(problems + missing))
 
         await self.lease.arm(wanted, self._life_ms)
+        self._check_restarts()
         for unit in wanted:
             await self._start(unit)
-            if unit not in self.started and self._clock() >= self._ran[unit] + self.times.started_s:
+            if unit not in self.started and unit not in self._loops and self._clock() >= self._started_at_s(unit):
                 self.started.add(unit)
+                self.delayed.pop(unit, None)
                 self._cluster.record_run(unit, "")
+
+    def _started_at_s(self, unit: str) -> float:
+        """Return when a running unit will count as started. Short runs that fail do not add up."""
+        since_s = max(self._ran[unit], self._histories[unit].retried_s)
+        return since_s + (STABLE_S if unit in self._loops else self.times.started_s)
+
+    def _check_restarts(self) -> None:
+        """Report the wanted units that are in a crash loop, or that wait long for their restart."""
+        now_s = self._clock()
+        looping = {unit for unit, history in self._histories.items() if history.is_looping(now_s)}
+        self._loops = {unit: text for unit, text in self._loops.items() if unit in looping}
+        for unit, history in self._histories.items():
+            if unit in looping and unit not in self._loops:
+                self._loops[unit] = f"{unit} is in a crash loop: {history.failure}"
+                self._log.warning("%s", self._loops[unit])
+                self.started.discard(unit)
+                self._cluster.record_run(unit, self._loops[unit])
+            if history.waited_s(now_s) >= self.times.restart_s and unit not in self.delayed:
+                self.delayed[unit] = f"{unit} has failed ({history.failure}), and systemd delays its restart"
+                self._log.warning("%s", self.delayed[unit])
+                self.started.discard(unit)
+                self._cluster.on_change()
+        if self._loops:
+            self._report(*self._loop_report())
+
+    def _loop_report(self) -> tuple[Serving, str]:
+        return Serving.FAILED, "; ".join(self._loops.values())
 
     async def _affected(self, unit: str) -> AffectedUnits:
         return AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
@@ -461,17 +510,34 @@ class UnitGroup:
             self.lease.has_expired = False
             await self._systemd.start_unit(unit)
 
-        was_down = state.active not in UP
-        state = await self._settle(unit, lambda state: state.active not in BUSY and not state.job, self.times.start_s)
-        if state.active not in UP and not await self._runs_once(unit, state):
+        state = await self._await_start(unit)
+        if state.active not in UP and not self._pauses(unit, state) and not await self._runs_once(unit, state):
             self._acted = True
             failure = await self._how_it_started(unit, state)
             self._cluster.record_run(unit, failure)
             raise UnitError(Serving.FAILED, failure)
         if unit not in self._ran:
             self._log.info("%s runs", unit)
-        if unit not in self._ran or was_down:  # with Restart=, the short runs of a crash loop must not add up
             self._ran[unit] = self._clock()
+
+    async def _await_start(self, unit: str) -> UnitState:
+        """Wait for the result of a unit's start, or for the timeout. Check the restarts of all units meanwhile."""
+
+        def has_settled(state: UnitState) -> bool:
+            return self._pauses(unit, state) or (state.active not in BUSY and not state.job)
+
+        end_s = self._clock() + self.times.start_s
+        while True:
+            state = await self._settle(unit, has_settled, min(SETTLE_CHECK_S, end_s - self._clock()))
+            self._check_restarts()
+            if unit in self._loops:  # it is reported already, and the backoff after a timeout would hide its recovery
+                end_s = self._clock() + self.times.start_s
+            if has_settled(state) or self._clock() >= end_s:
+                return state
+
+    def _pauses(self, unit: str, state: UnitState) -> bool:
+        """Return whether a service waits for its next run after a clean exit (Restart=always), which is no fault."""
+        return state.awaits_restart and self._histories[unit].has_exited_cleanly
 
     async def _runs_once(self, unit: str, state: UnitState) -> bool:
         """Return whether this is a oneshot service that has ended successfully."""
@@ -488,6 +554,8 @@ class UnitGroup:
         return f"{unit} has ended, or was stopped by another program or a user"
 
     async def _how_it_started(self, unit: str, state: UnitState) -> str:
+        if state.awaits_restart:
+            return f"{unit} has failed ({await self._result(unit)}), and did not run again in {self.times.start_s:g} s"
         if state.active in BUSY:
             return f"{unit} did not start in {self.times.start_s:g} s"
         if state.active == "failed":
@@ -499,7 +567,7 @@ class UnitGroup:
             result, status = await self._systemd.result(unit)
         except SystemdError:
             return "see its journal"
-        return f"{result}, status {status}" if status else result
+        return result_text(result, status)
 
 
 def _unusable(unit: str, state: UnitState) -> str | None:
