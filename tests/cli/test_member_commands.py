@@ -12,7 +12,7 @@ import yaml
 from click.testing import Result
 from typer.testing import CliRunner
 
-from cli.members import Daemon, daemon, group, owned, reported, row, status
+from cli.members import Daemon, daemon, group, owned, row, status
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.target import Selection, select
 from vyos_cluster.output.diagnostics import CommandError
@@ -165,11 +165,11 @@ def test_force_prints_the_messages_of_vyos(
 
 def test_force_fails_at_once_with_the_reason_if_no_member_can_take_the_group(fake_daemon: Daemon) -> None:
     alone = status("R1", group("R1", row("R1", "Owner"), row("R2", None)), R2="Dead")
-    fake_daemon.answers |= {"report": owned("R1", "Owner"), "force": FORCED, "status": alone}
+    fake_daemon.answers |= {"force": FORCED, "status": alone}
     result = run(fake_daemon, "force", "standby")
     assert result.exit_code == 3
     assert "R2" in result.stderr
-    assert len(fake_daemon.requests) == 4
+    assert len(fake_daemon.requests) == 3
 
 
 def test_name_of_both_a_cluster_and_a_group_is_rejected_if_that_matters() -> None:
@@ -181,10 +181,10 @@ def test_name_of_both_a_cluster_and_a_group_is_rejected_if_that_matters() -> Non
 
 
 def test_force_on_a_router_without_clusters(fake_daemon: Daemon) -> None:
-    fake_daemon.answers["report"] = reported()
+    fake_daemon.answers["status"] = ONE | {"clusters": []}
     result = run(fake_daemon, "force", "active")
     assert (result.exit_code, result.stderr) == (1, "vyos-cluster force: Clustering is not configured on R1\n")
-    assert [requests["op"] for requests in fake_daemon.requests] == ["report"]
+    assert [requests["op"] for requests in fake_daemon.requests] == ["status"]
 
 
 def test_force_refused_by_the_daemon(fake_daemon: Daemon) -> None:
@@ -203,27 +203,47 @@ def test_empty_group_name_is_rejected(fake_daemon: Daemon, command: tuple[str, .
     assert "force" not in [requests["op"] for requests in fake_daemon.requests]
 
 
+def on(owner: str, epoch: int, r2: dict[str, Any] | None = None, **changes: Any) -> dict[str, Any]:
+    """Return a group without host services as R1 sees it. The defaults have only the fields of 0.4."""
+    states = {"R1": "Standby", "R2": "Standby", owner: "Owner"}
+    rows = row("R1", states["R1"]), row("R2", states["R2"], **(r2 or {}))
+    return group(owner, *rows, state=states["R1"], epoch=epoch, resources=["192.168.0.123/24/eth0"]) | changes
+
+
+ASKING = on("R1", 7, state="Asking", handover={"target": "R2", "reason": "HandoverRequested", "given": False})
+UNTESTED = on("R2", 8, ownerForwarding={"internet": None})
+
+
 @pytest.mark.parametrize(
-    ("command", "owner", "state", "code", "line"),
+    ("steps", "code"),
     [
-        ("active", "R1", "Owner", 0, "edge/cluster: R2 -> R1"),
-        ("active", "R2", "Standby", 3, "edge/cluster: stays on R2"),
-        ("standby", "R2", "Standby", 0, "edge/cluster: stays on R2"),
-        ("standby", "R2", "Yielding", 3, "edge/cluster: stays on R2"),
+        pytest.param([ASKING, on("R2", 8)], 0, id="moved"),
+        pytest.param([ASKING, on("R1", 7)], 3, id="cancelled"),
+        pytest.param([on("R1", 7)], 3, id="ignored"),
+        pytest.param([on("R2", 8, state="Yielding")], 3, id="not released"),
+        pytest.param([on("R2", 8, {"holdsAddresses": False})], 3, id="hangs after its claim"),
+        pytest.param([on("R2", 8, {"awaitsServices": True})], 3, id="service still starts"),
+        pytest.param([on("R2", 8, {"worseIn": "Monitors"})], 3, id="will return"),
+        pytest.param([on("R2", 8, {"worseIn": "Monitors"}, overridden=True)], 0, id="overridden"),
+        pytest.param([on("R2", 8, {"worseIn": "Preference"})], 0, id="less preferred"),
+        pytest.param([on("R2", 8, settleMs=7000), on("R1", 9)], 3, id="fails as the owner"),
+        pytest.param([UNTESTED, on("R2", 8, ownerForwarding={"internet": False})], 3, id="does not forward"),
+        pytest.param([UNTESTED], 0, id="cannot be tested"),
     ],
 )
-def test_force_with_wait_prints_the_result(
-    fake_daemon: Daemon, command: str, owner: str, state: str, code: int, line: str, monkeypatch: pytest.MonkeyPatch
+def test_force_reports_the_result_whatever_endangers_the_next_failover(
+    fake_daemon: Daemon, steps: list[dict[str, Any]], code: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake_daemon.answers |= {"report": owned("R2", "Standby"), "force": FORCED}
+    risk = {"kind": "Future", "name": "", "state": "Risky", "effect": "RisksOutage", "member": "R2"}
+    replies = [status("R1", step, R2="Alive", problems=[risk]) for step in (on("R1", 7), *steps)]
+    fake_daemon.answers["force"] = FORCED
     answer = fake_daemon.answer
 
-    def then(line: bytes) -> bytes:
-        reply = answer(line)
-        if json.loads(line)["op"] == "force":
-            fake_daemon.answers["report"] = owned(owner, state, 2)
-        return reply
+    def in_turn(line: bytes) -> bytes:
+        if json.loads(line)["op"] == "status" and replies:
+            fake_daemon.answers["status"] = replies.pop(0)
+        return answer(line)
 
-    monkeypatch.setattr(fake_daemon, "answer", then)
-    result = run(fake_daemon, "force", command, "--wait", "0.2")
-    assert (result.exit_code, result.stdout.splitlines()[1:]) == (code, [line])
+    monkeypatch.setattr(fake_daemon, "answer", in_turn)
+    result = run(fake_daemon, "force", "standby", "--wait", "0.3")
+    assert (result.exit_code, "R1 -> R2" in result.stdout) == (code, code == 0)

@@ -85,6 +85,7 @@ def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, ro
         candidate=True,
         ready=True,
         keeping=not is_owner,
+        awaits_services=is_owner,
         withheld=((1 << addresses) - 1) * is_owner,
         verdict=None if is_owner else Verdict(MemberId(1), 1, 1, 1),
         health=Health(damage=1, favored=True),

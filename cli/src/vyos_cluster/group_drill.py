@@ -6,7 +6,7 @@ runs one *trial* for each standby. With the owner r1 and the standby r2:
 1. Wait until r2 is ready and in sync, and record the problems that both have.
 2. Move the group to r2.
 3. Wait until r2 serves the group and passes its checks, or until a check fails.
-4. Move the group back to r1, also after a failure or Ctrl-C.
+4. Move the group back to r1, also after a failure or Ctrl-C, and wait until r1 serves it.
 5. Fail the trial if a problem from step 1 endangers a failover, unless the moves have disproved it. For example, a
    host service that had failed on r2 has now started there.
 
@@ -45,6 +45,7 @@ from vyos_api.states_and_reasons import (
     State,
 )
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
+from vyos_cluster.move_result import HOLD_S, MoveJudge, Stage, has_all_addresses, lacking
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_daemon
 from vyos_cluster.views.from_daemon import candidate_of
@@ -57,8 +58,6 @@ READY_S = 10.0
 """How long a standby may take to become ready, and to sync the conntrack entries after the previous move."""
 MOVE_S = 30.0
 """The timeout for one move."""
-HOLD_S = 3.0
-"""The minimum time that a standby keeps the group. A daemon needs 2 s to report a route that the kernel rejects."""
 STALE_S = 2.0
 """For how long after a move the owner may still repeat what a standby said about its connection sync."""
 ERRORS = (ControlError, CommandError)
@@ -134,13 +133,13 @@ class GroupDrill:
         return ""
 
     def _test(self, trial: Trial) -> None:
-        epoch = None
+        ready = None
         before = list[Problem]()
         try:
-            epoch = self._await_ready(trial.member)
+            ready = self._await_ready(trial.member)
             before = self._lasting_problems(trial.member)
             began_s = time.monotonic()
-            self._move_out(trial.member, epoch)
+            self._move_out(trial.member, ready.epoch or 0)
             trial.move_ms = _since_ms(began_s)
 
             began_s = time.monotonic()
@@ -153,15 +152,15 @@ class GroupDrill:
             trial.result = DrillOutcome.INTERRUPTED if self._interrupted() else DrillOutcome.FAILED
             trial.messages.append(str(error))
         finally:
-            if epoch is not None:  # the standby was ready, so a move may have been requested
-                self._move_back(trial)
+            if ready is not None:  # the standby was ready, so a move may have been requested
+                self._move_back(trial, ready)
         if trial.result is not DrillOutcome.INTERRUPTED:
             self._judge(trial, before)
 
     # -- the steps
 
-    def _await_ready(self, member: str) -> int:
-        """Wait until a member is ready and in sync, and return the group's epoch. Raises one of ERRORS."""
+    def _await_ready(self, member: str) -> GroupStatus:
+        """Wait until a member is ready and in sync, and return the group's status. Raises one of ERRORS."""
         for _ in _polls(READY_S):
             group = self._status(self._node)
             self._end_if_interrupted()
@@ -169,7 +168,7 @@ class GroupDrill:
                 raise CommandError(f"the group has left {self._owner} for another reason; repeat the drill")
             candidate = candidate_of(group, member)
             if (candidate.ready or self._backs_off(member, group)) and candidate.in_sync is not False:
-                return group.epoch or 0
+                return group
         raise CommandError(f"{member} is not {'in sync' if candidate.ready else 'ready'}, so the group has not moved")
 
     def _backs_off(self, member: str, group: GroupStatus) -> bool:
@@ -188,6 +187,8 @@ class GroupDrill:
                 # The epoch also shows a move that was undone between two polls. In other states, it is under way.
                 if (group.epoch or 0) > epoch and group.state in (State.OWNER, State.STANDBY):
                     return
+                if candidate_of(group, member).state is None:
+                    problem = ": its heartbeats have stopped"
                 if not requested:
                     requested = True  # the request may arrive even if kubectl fails
                     requested = self._request(member, group, insist=False)
@@ -205,6 +206,8 @@ class GroupDrill:
         """
         member = trial.member
         passed = False
+        lack = ""
+        hold_until_s = HOLD_S
         settle_s = self._initial.settle_ms / 1000
         limit_s = max(self._wait_s, settle_s + HOLD_S)
         for elapsed_s in _polls(limit_s):
@@ -230,31 +233,46 @@ class GroupDrill:
                     raise CommandError("the group failed back before the checks had results; raise failbackDelay")
                 return
 
-            serves = not direct or _serves(group)  # only a member's own daemon lists its addresses and services
-            if serves and all(results.values()) and elapsed_s >= settle_s:
+            lack = lacking(group, member, direct=direct)
+            if direct and not has_all_addresses(group):  # an owner goes on without one that another host uses
+                lack = f"{member} does not hold all addresses"
+            if lack and not direct:  # heartbeats say that a host service runs before it counts as started
+                hold_until_s = elapsed_s + HOLD_S
+            is_well = not lack and all(results.values())
+            if is_well and elapsed_s >= settle_s:
                 passed = True
-            if passed and elapsed_s >= HOLD_S:
+            if passed and is_well and elapsed_s >= hold_until_s:
                 if hooks := [problem for problem in self._problems(member) if problem.kind == ProblemKind.HOOK]:
                     raise CommandError(hooks[0].message)
                 return
 
-        awaited = "its addresses and host services" if all(trial.checks.values()) else "the results of its checks"
-        if self._initial.uplinks is not None:
-            awaited = f"an address on its uplink, or {awaited},"
-        raise CommandError(f"{member} lacks {awaited} after {limit_s:g} s")
+        raise CommandError(f"timed out after {limit_s:g} s: {lack or f'the checks have no results on {member}'}")
 
-    def _move_back(self, trial: Trial) -> None:
-        """Return the group to its original owner. If that takes longer than MOVE_S, the trial fails."""
+    def _move_back(self, trial: Trial, before: GroupStatus) -> None:
+        """Return the group to its original owner. The trial fails unless that member serves it in time.
+
+        `before` is the group's status before the trial. A move that has failed is not repeated, because each attempt
+        may interrupt the clients.
+        """
         began_s = time.monotonic()
         repeat_s = 0.0
         problem = f"{self._owner} is not ready"
-        for elapsed_s in _polls(MOVE_S):
+        judge = None
+        for elapsed_s in _polls(max(MOVE_S, self._wait_s)):
             try:
                 group = self._status(self._owner)
-                if group.owner == self._owner and group.state in (State.OWNER, State.STANDBY):
-                    trial.return_ms = None if trial.move_ms is None else _since_ms(began_s)
-                    return
-                if elapsed_s < repeat_s:
+                judge = judge or MoveJudge(before if group.owner == self._owner else group, [self._owner])
+                node = self._owner if self._owner in self._daemons else self._node
+                result = judge.update(node, group, time.monotonic())
+                problem = result.detail or problem
+                if result.is_served and trial.move_ms is not None and trial.return_ms is None:
+                    trial.return_ms = _since_ms(began_s)
+                was_undone = group.owner == judge.before.owner and group.epoch != judge.before.epoch
+                if result.stage is Stage.FAILED and group.owner != self._owner and not was_undone:
+                    judge = None  # the handover was only cancelled, or a broken standby has chosen a third member
+                elif result.is_final:
+                    break
+                if group.owner == self._owner or elapsed_s < repeat_s:
                     continue
                 # After a failed test, do not wait for connection sync. The original owner still has its entries.
                 if self._request(self._owner, group, insist=trial.result is DrillOutcome.FAILED):
@@ -262,9 +280,15 @@ class GroupDrill:
             except ERRORS as error:  # the path to the API server may lead through this very group
                 problem = str(error)
 
+        if judge is not None and judge.result.is_served:
+            return
         trial.result = DrillOutcome.FAILED
-        trial.returned = False
-        trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
+        trial.return_ms = None
+        trial.returned = judge is not None and judge.latest.owner == self._owner
+        if trial.returned:
+            trial.messages.append(f"the group has moved back, but {problem}")
+        else:
+            trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
 
     def _judge(self, trial: Trial, before: Sequence[Problem]) -> None:
         """Add the problems to a trial. It fails if one endangered a failover, unless the moves have disproved it."""
@@ -285,8 +309,9 @@ class GroupDrill:
             after = [problem for problem in after if problem.state != FailoverReason.NOT_IN_SYNC]
         problems = {_identity(problem): problem for problem in (*standing, *after)}
         trial.messages += map(problem_line, problems.values())
-        if trial.result is DrillOutcome.FAILED and trial.member not in self._daemons:
-            trial.messages.append(f"vyos-cluster status on {trial.member} has the details")
+        suspect = trial.member if trial.returned else self._owner
+        if trial.result is DrillOutcome.FAILED and suspect not in self._daemons:
+            trial.messages.append(f"vyos-cluster status on {suspect} has the details")
 
     def _end_if_interrupted(self) -> None:
         if self._interrupted():
@@ -323,7 +348,13 @@ class GroupDrill:
 
     def _last_reason(self, member: str) -> str:
         history = ask(self._nearest(member), HistoryRequest(*self._names), HistoryAnswer)
-        return next((move.reason for cluster in history.clusters for move in cluster.moves), "its daemon has restarted")
+        # The reason of a failed handover says only why it began.
+        reasons = (
+            move.reason if move.outcome in (None, Reason.HANDED_OVER) else str(move.outcome)
+            for cluster in history.clusters
+            for move in cluster.moves
+        )
+        return next(reasons, "its daemon has restarted")
 
     def _lasting_problems(self, member: str) -> list[Problem]:
         """Return `_problems`, but first give those that the previous move has caused the time to clear."""
@@ -366,16 +397,6 @@ def _remote(group: GroupStatus, member: str) -> dict[str, bool | None]:
     # If the forwarding checks explain all failures, the others pass. Otherwise, it is unknown which of them fails.
     others_pass = candidate_of(group, member).checks == len(group.checks) - failures
     return dict.fromkeys(group.checks, True if others_pass else None) | group.owner_forwarding
-
-
-def _serves(group: GroupStatus) -> bool:
-    """Return whether this member has all addresses of a group, and runs its host services."""
-    addresses = [resource for resource in group.resources if "/" in resource]
-    has_services = len(addresses) < len(group.resources)
-    running = not has_services or group.service_state == Serving.RUNNING
-    started = set(group.undecided).isdisjoint(group.services)
-    awaits_uplink = group.uplinks == ()  # it is None if the group has no uplinks
-    return running and started and len(group.addresses) >= len(addresses) and not awaits_uplink
 
 
 def _polls(limit_s: float) -> Iterator[float]:

@@ -352,6 +352,10 @@ class CandidateReport(Message, frozen=True):
     """The penalty of a member that cannot forward, otherwise empty. It is compared first; lower is better."""
     worse_in: str = ""
     """The first RankingCriterion in which the member is behind the best one; empty for that one, and from 0.2."""
+    holds_addresses: bool | None = None
+    """Whether the kernel of this owner has the addresses; None for other members, and from a daemon of 0.4."""
+    awaits_services: bool = False
+    """Whether the member owns the group, and its host services do not run. A member of 0.4 does not report this."""
 
 
 class HandoverReport(Message, frozen=True):
@@ -418,6 +422,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """Whether the present owner passes each forwarding check, as this standby observes it; None without a result."""
     settle_ms: int = 0
     """How long a check with `when: Owner` may need to fail on a new owner. Until then, the check passes."""
+    forwarding_ms: int = 10_000
+    """How long a forwarding check may need to fail on a new owner. The default, for 0.4, covers the default timers."""
     peer_problems: dict[str, str] = {}
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
     standby_problems: tuple[Problem, ...] | None = None

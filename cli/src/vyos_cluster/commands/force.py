@@ -6,7 +6,7 @@ router that takes the group. For `standby`, the default is the group's owner acc
 
 from __future__ import annotations
 
-import contextlib
+import dataclasses
 import time
 from pathlib import Path
 from typing import Annotated
@@ -15,44 +15,41 @@ import typer
 
 from vyos_agent import control_client
 from vyos_api.agent.control_protocol import (
-    TIMEOUT_MS,
     ClusterStatus,
     ForceAnswer,
     ForceRequest,
-    GroupReport,
     GroupStatus,
-    Report,
-    ReportAnswer,
-    ReportRequest,
     StatusAnswer,
     StatusRequest,
 )
-from vyos_api.states_and_reasons import FailoverEffect, Force, State
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, State
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
-from vyos_cluster.connect.kubectl import Kubectl, KubectlError
+from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
 from vyos_cluster.connect.target import Selection, Target
-from vyos_cluster.output.diagnostics import printable
+from vyos_cluster.move_result import REFRESH_MS, MoveJudge, Stage, has_services
+from vyos_cluster.output.diagnostics import CommandError, printable
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED
-from vyos_cluster.views import from_daemon, from_resource
-from vyos_cluster.views.group_summary import GroupSummary, problem_line
+from vyos_cluster.views import from_daemon
+from vyos_cluster.views.group_summary import IN_TRANSITION, of_member, problem_line
 
 NOT_MOVED = 3
-"""Exit code: a group has not moved as requested within the time limit."""
+"""Exit code: a group has not moved, has returned, or is not served by its target before the timeout."""
 WAIT_S = 30.0
+PEER_S = 10.0
+"""The timeout of kubectl for a target. It is well below WAIT_S, because the target may have died in the move."""
 CONFIRMATION = {
     Force.ACTIVE: "Requesting to take over cluster resources",
     Force.STANDBY: "Attempting to release cluster resources",
 }
 """The texts of VyOS's `force cluster active` and `force cluster standby`."""
 OVERRIDE_LIMITS = "--override needs 0.4 on both members, and does not outrank the quorum or onFailure: Release"
-MOVING = frozenset({State.GIVING, State.YIELDING})
-"""States of a member that has not released the group yet (docs/protocol.md)."""
+ERRORS = (control_client.ControlError, CommandError)
 
-Groups = dict[tuple[str, str], GroupReport]
-"""Groups by cluster and name."""
+GroupKey = tuple[str, str]
+"""The names of a cluster and of one of its groups."""
 Wait = Annotated[
     float, typer.Option("--wait", min=0, max=3600, metavar="SECONDS", help="How long to wait for moves; 0: no wait.")
 ]
@@ -75,9 +72,9 @@ def _about() -> None:
     With --override, a group moves whatever the target's ports and rank. It stays there until another command, or until
     that member dies, loses a carrier or fails another check.
 
-    Exit codes: 0 if the groups have moved, or with --wait 0 if the daemon accepted the command; 3 if they have not
-    moved; 1 if the daemon or Kubernetes cannot be queried, the group or router does not exist, or with connection
-    sync the target is not in sync within 5 s; 2 for wrong usage.
+    Exit codes: 0 if the targets serve the groups, or with --wait 0 if the daemon accepted the command; 3 if a move has
+    failed or timed out; 1 if the daemon or Kubernetes cannot be queried, the group or router does not exist, or with
+    connection sync the target is not in sync within 5 s; 2 for wrong usage.
     """
 
 
@@ -144,69 +141,131 @@ def _force(
 ) -> None:
     with exit_on_error("force"):
         daemon, selection = agent_pod.select_daemon(where, node, target)
-        report = ask(daemon, ReportRequest(), ReportAnswer).report
-        if target is None and not report.clusters:
-            raise control_client.ControlError(f"{NOT_CONFIGURED.strip()} on {report.node}")
+        before = ask(daemon, StatusRequest(), StatusAnswer)
+        if target is None and not before.clusters:
+            raise control_client.ControlError(f"{NOT_CONFIGURED.strip()} on {before.node}")
         ask(daemon, ForceRequest(to, *selection, insist, override), ForceAnswer)
         typer.echo(CONFIRMATION[to])
         if not wait_s:
             return
-        reasons = _follow(to, daemon, selection, _groups(report, selection), wait_s, override=override)
-    for reason in reasons:
-        typer.echo(f"vyos-cluster force: {reason}", err=True)
-    if reasons:
+        moves = _ForcedMoves(to, daemon, before, selection, override=override)
+        try:
+            moves.follow(wait_s)
+        except ERRORS as error:
+            raise CommandError(f"the request was accepted, but its result is unknown: {error}") from None
+    if not moves.show(wait_s):
         raise typer.Exit(NOT_MOVED)
 
 
-def _follow(
-    to: Force, where: Path | AgentPod, selection: Selection, before: Groups, wait_s: float, *, override: bool
-) -> list[str]:
-    """Wait until each group has moved or cannot move, and print its owner. Returns the reasons for failed moves.
+class _ForcedMoves:
+    """The moves that one request to a daemon has caused."""
 
-    `before` has the selected groups as the daemon reported them before the request.
-    """
-    end_s = time.monotonic() + wait_s
-    revision: int | None = None
-    while True:
-        left_ms = max(0, min(TIMEOUT_MS, int(1000 * (end_s - time.monotonic()))))
-        # The daemon delays its reply until the report changes, so this loop needs no pause.
-        report = ask(where, ReportRequest(revision, left_ms), ReportAnswer).report
-        revision = report.revision
-        current = _groups(report, selection)
-        pending = [key for key in before if key not in current or not _has_moved(to, report.node, current[key])]
-        status = ask(where, StatusRequest(), StatusAnswer) if pending or override else None
-        refusals = _refusals(to, status, override=override) if status else {}
-        if all(key in refusals for key in pending) or time.monotonic() >= end_s:
-            break
+    def __init__(
+        self, to: Force, daemon: Path | AgentPod, before: StatusAnswer, selection: Selection, *, override: bool
+    ) -> None:
+        self._to = to
+        self._daemon = daemon
+        self._override = override
+        self._status = before
+        self._of_peers: dict[str, StatusAnswer] = {}
+        """The replies of other members since `_status` was read."""
+        self._unreachable: set[str] = set()
+        self._judges = {
+            key: MoveJudge(group, [member for member in group.members if _is_target(to, before.node, member)])
+            for key, group in _groups(before).items()
+            if selection.has(*key)
+        }
+        self._refusals: dict[GroupKey, str] = {}
 
-    for key, group in current.items():
-        previous = before[key].owner if key in before else None
-        typer.echo(f"{'/'.join(key)}: {_owner_change(previous, group.owner)}")
+    def follow(self, wait_s: float) -> None:
+        """Wait until each move has a result, or until the timeout. Raises one of ERRORS."""
+        end_s = time.monotonic() + wait_s
+        while True:
+            self._status = ask(self._daemon, StatusRequest(self._status.revision, REFRESH_MS), StatusAnswer)
+            self._of_peers = {}
+            self._refusals = _refusals(self._to, self._status, override=self._override)
+            groups = _groups(self._status)
+            for key, judge in self._judges.items():
+                if key not in groups:
+                    raise CommandError(f"{self._status.node} is no longer a member of {'/'.join(key)}")
+                node = self._status.node
+                group = groups[key]
+                # Heartbeats say little about host services, and nothing about uplinks.
+                if group.owner and group.owner in judge.targets and (has_services(group) or group.uplinks is not None):
+                    nearest = self._nearest(group.owner)
+                    if (own := _groups(nearest).get(key)) and own.owner == group.owner:
+                        node = nearest.node
+                        group = own
+                judge.update(node, group, time.monotonic())
+            is_over = all(judge.result.is_final or key in self._refusals for key, judge in self._judges.items())
+            if is_over or time.monotonic() >= end_s:
+                return
 
-    views = from_daemon.groups(status) if status else []
-    if pending and isinstance(where, AgentPod):  # a daemon knows little about the problems of other members
-        with contextlib.suppress(KubectlError):
-            clusters, _ = where.kubectl.clusters()
-            views = [view.group() for view in from_resource.views(clusters, None)]
-    causes = {(view.cluster, view.name): _causes(to, report.node, view) for view in views}
-    late = f"no member was ready for the request, or the move takes longer than {wait_s:g} s"
-    if override:
-        late += f"; {OVERRIDE_LIMITS}"
-    reasons = [f"{'/'.join(key)} has not moved: {refusals.get(key, late)}{causes.get(key, '')}" for key in pending]
+    def show(self, wait_s: float) -> bool:
+        """Print the owner of each group, and the reasons for failed moves. Returns whether all have worked."""
+        for key, judge in self._judges.items():
+            typer.echo(f"{'/'.join(key)}: {_owner_change(judge)}")
+        failures = {key: self._failure(key, wait_s) for key in self._judges}
+        for key, judge in self._judges.items():
+            if message := failures[key] or judge.result.detail:
+                typer.echo(f"vyos-cluster force: {'/'.join(key)}: {message}", err=True)
+        return not any(failures.values())
 
-    if override and status:
-        overridden = {(c.cluster, group.name) for c in status.clusters for group in c.groups if group.overridden}
-        # `force standby` does nothing to a group that another member owns.
-        concerned = [key for key, group in before.items() if to is Force.ACTIVE or group.owner == report.node]
-        unprotected = [key for key in concerned if key not in overridden and key not in pending]
-        reasons += [f"{'/'.join(key)} has no override, and may move again: {OVERRIDE_LIMITS}" for key in unprotected]
-    return reasons
+    def _failure(self, key: GroupKey, wait_s: float) -> str:
+        """Return why a group is not served as requested; empty if it is."""
+        judge = self._judges[key]
+        if judge.result.is_served:
+            # `force standby` does nothing to a group that another member owns.
+            is_concerned = self._to is Force.ACTIVE or judge.before.owner == self._status.node
+            if self._override and is_concerned and not judge.latest.overridden:
+                return f"the group has no override, and may move again: {OVERRIDE_LIMITS}"
+            return ""
+        if judge.result.stage is Stage.FAILED:
+            reason = judge.result.detail
+        elif judge.result.stage is Stage.CLAIMED:
+            reason = f"timed out after {wait_s:g} s: {judge.result.detail}"
+        elif key in self._refusals:
+            reason = f"the group has not moved: {self._refusals[key]}"
+        else:
+            reason = f"no member was ready for the request, or the move takes longer than {wait_s:g} s"
+            if self._override:
+                reason += f"; {OVERRIDE_LIMITS}"
+        causes = (f"On {member}: {printable(line)}" for member in judge.targets for line in self._causes(key, member))
+        return "\n  ".join([reason, *causes])
+
+    def _causes(self, key: GroupKey, member: str) -> list[str]:
+        """Return the problems of a member that should have taken a group."""
+        if from_daemon.candidate_of(self._judges[key].latest, member).state is None:
+            return ["its heartbeats do not arrive"]
+        status = self._nearest(member)
+        return [
+            problem_line(problem)
+            for cluster in status.clusters
+            for group in cluster.groups
+            if (cluster.cluster, group.name) == key
+            for problem in of_member(member, group.name, from_daemon.problems(status.node, cluster, group))
+            if problem.state != FailoverReason.NOT_IN_SYNC  # a result of a move, and never why it has failed
+        ]
+
+    def _nearest(self, member: str) -> StatusAnswer:
+        """Return a member's own status if Kubernetes reaches it, and otherwise that of the commanded daemon."""
+        is_known = member in (self._status.node, *self._of_peers, *self._unreachable)
+        if isinstance(self._daemon, AgentPod) and not is_known:
+            kubectl = dataclasses.replace(self._daemon.kubectl, limit_s=PEER_S)
+            try:
+                self._of_peers[member] = ask(agent_pod.of_node(kubectl, member), StatusRequest(), StatusAnswer)
+            except ERRORS:
+                self._unreachable.add(member)
+        return self._of_peers.get(member, self._status)
 
 
-def _owner_change(previous: str | None, owner: str | None) -> str:
-    if previous == owner:
-        return f"stays on {owner}" if owner else "has no owner"
-    return f"{previous or 'nobody'} -> {owner or 'nobody'}"
+def _owner_change(judge: MoveJudge) -> str:
+    owner = judge.latest.owner
+    if owner is None:
+        return "has no owner"
+    if owner == judge.before.owner:
+        return f"stays on {owner}"
+    return f"{judge.before.owner or 'nobody'} -> {owner}" if judge.result.is_served else f"is on {owner}"
 
 
 def _is_target(to: Force, node: str, member: str) -> bool:
@@ -214,17 +273,13 @@ def _is_target(to: Force, node: str, member: str) -> bool:
     return member == node if to is Force.ACTIVE else member != node
 
 
-def _causes(to: Force, node: str, group: GroupSummary) -> str:
-    """Return the problems of the members that should take a group, each on a new line."""
-    targets = (member for member in group.members if _is_target(to, node, member.name))
-    return "".join(f"\n  On {m.name}: {printable(problem_line(problem))}" for m in targets for problem in m.problems)
-
-
-def _refusals(to: Force, status: StatusAnswer, *, override: bool) -> dict[tuple[str, str], str]:
+def _refusals(to: Force, status: StatusAnswer, *, override: bool) -> dict[GroupKey, str]:
     """Return why no member can take a group as requested, for each such group."""
     refusals = {}
     for cluster in status.clusters:
         for group in cluster.groups:
+            if any(member.state in IN_TRANSITION for member in group.candidates):
+                continue  # the final owner is not known yet
             targets = [member for member in group.members if _is_target(to, status.node, member)]
             reasons = {member: from_daemon.why_not_candidate(status.node, cluster, group, member) for member in targets}
             has_candidate = not all(reasons.values())
@@ -246,16 +301,5 @@ def _could_override(cluster: ClusterStatus, group: GroupStatus, node: str, membe
     return all(problem.effect != FailoverEffect.BLOCKS_TAKEOVER for problem in own)
 
 
-def _has_moved(to: Force, node: str, group: GroupReport) -> bool:
-    if to is Force.ACTIVE:
-        return group.owner == node and group.state == State.OWNER
-    return group.owner not in (None, node) and group.state not in MOVING
-
-
-def _groups(report: Report, selection: Selection) -> Groups:
-    return {
-        (cluster.cluster, group.name): group
-        for cluster in report.clusters
-        for group in cluster.groups
-        if selection.has(cluster.cluster, group.name)
-    }
+def _groups(status: StatusAnswer) -> dict[GroupKey, GroupStatus]:
+    return {(cluster.cluster, group.name): group for cluster in status.clusters for group in cluster.groups}

@@ -102,6 +102,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         keeping=any(moved.group == machine.group.name for moved in machine.relocated.values()),
         recheck=machine.move_policy.recheck.number if machine.state in OWNING else recheck.reply(snap),
         obstacles=obstacles.find(machine, snap),
+        awaits_services=machine.awaits_services,
         verdict=machine.forwarding.verdict,
         forwards=machine.forwarding.passes,
         profile=machine.forwarding.gateway_health.profile,
@@ -130,6 +131,7 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
         claim_epoch=new.claim_epoch,
         claim_rank=new.claim_rank,
         claim_withholds_all=new.claim_withholds_all,
+        awaits_services=new.awaits_services,
     )
     return comparable != new
 

@@ -147,6 +147,8 @@ class _Offer(NamedTuple):
     state: State
     candidate: bool
     ready: bool
+    holds_addresses: bool
+    awaits_services: bool
 
 
 def groups(
@@ -257,10 +259,16 @@ def _owner_forwarding(machine: GroupMachine, snap: GroupSnapshot) -> Mapping[str
 
 def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateReport, ...]:
     """Return all members of the group, best first. Members without a report come last."""
-    known = {snap.mine: _Offer(machine.state, machine.candidate(snap), machine.ready(snap))}
+    mine = _Offer(
+        machine.state, machine.candidate(snap), machine.ready(snap), machine.holds_all(snap), machine.awaits_services
+    )
+    known = {snap.mine: mine}
     for standing in snap.view.standings.values():
         entry = standing.entry
-        known[standing.candidate] = _Offer(entry.state, entry.candidate, handover.is_ready(standing, snap))
+        holds_addresses = entry.state in OWNING and entry.ready
+        known[standing.candidate] = _Offer(
+            entry.state, entry.candidate, handover.is_ready(standing, snap), holds_addresses, entry.awaits_services
+        )
     ranked = [candidate for candidate in known if candidate.member in member_ids(machine.group)]
     # Members that could take the group come before those that could not, however healthy.
     order = sorted(
@@ -284,6 +292,8 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
         monitors=None,
         in_sync=candidate.in_sync if group.connection_sync is not None else None,
         worse_in="" if candidate is best else candidate.worse_in(best),
+        holds_addresses=offer.holds_addresses if offer.state in OWNING else None,
+        awaits_services=offer.awaits_services,
     )
     if candidate.list_hash != mine.list_hash:
         return row  # its counts refer to other checks and monitors

@@ -120,6 +120,7 @@ _RECHECK = 10
 _DEFAULT_ROUTE_DOWN = 11
 _AWAITS_TRIAL = 12
 _OBSTACLES = 13
+_AWAITS_SERVICES = 14
 
 _HEALTH_FLAGS = {_FAVORED: "favored", _DEFAULT_ROUTE_DOWN: "default_route_down", _AWAITS_TRIAL: "awaits_trial"}
 """The options without a value, each of which sets one field of `Health`."""
@@ -240,6 +241,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     """An owner's request to run the checks now, or a standby's reply that they pass ([CHECK-10]). Sent as an option."""
     obstacles: Obstacle = Obstacle.NONE
     """For the peers' reports. Sent as an option."""
+    awaits_services: bool = False
+    """Whether the sender is the owner, and its host services do not run. Only reports use it. Sent as an option."""
 
     @property
     def is_overridden(self) -> bool:
@@ -604,6 +607,8 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return msgspec.structs.replace(entry, health=health)
     if kind == _OBSTACLES and value:
         return msgspec.structs.replace(entry, obstacles=Obstacle(value[0]))
+    if kind == _AWAITS_SERVICES:
+        return msgspec.structs.replace(entry, awaits_services=True)
     if kind == _KEEPING:
         return msgspec.structs.replace(entry, keeping=True)
     if kind == _RECHECK and len(value) >= _RECHECK_BYTES:
@@ -644,6 +649,8 @@ def _pack_options(entry: GroupEntry) -> list[bytes]:
     options += [(kind, b"") for kind, field in _HEALTH_FLAGS.items() if getattr(entry.health, field)]
     if entry.obstacles:
         options.append((_OBSTACLES, bytes([entry.obstacles])))
+    if entry.awaits_services:
+        options.append((_AWAITS_SERVICES, b""))
     if entry.keeping:
         options.append((_KEEPING, b""))
     if entry.recheck:

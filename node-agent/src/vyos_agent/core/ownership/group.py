@@ -244,6 +244,11 @@ class GroupMachine:
         return held or (serving and not self.services.cannot_stop())
 
     @property
+    def awaits_services(self) -> bool:
+        """Whether this member is the owner, and its host services do not run."""
+        return self.state is State.OWNER and bool(self.group.units) and self.services.reported is not Serving.RUNNING
+
+    @property
     def awaits_ack(self) -> bool:
         """Whether an acknowledgement alone can change a decision."""
         match self.current:

@@ -85,6 +85,7 @@ def _group(
     rejected = (problem for problem in of_group if problem.kind == ProblemKind.ROUTING)
     errors[OBJECTS_CHECK] = "; ".join(f"{problem.name}: {problem.cause}" for problem in rejected)
     owner_checks = (check for check in configured.checks if check.periodic and check.when == "Owner")
+    forwarding_checks = (check for check in configured.forwarding_checks if check.runs_on(group.owner or ""))
     peer_problems = {name: text for name, text in connections.peer_problems.items() if text} if connections else {}
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
@@ -105,6 +106,7 @@ def _group(
         connections=connections.counts if connections else None,
         owner_forwarding={check.name: group.owner_forwarding.get(check.name) for check in configured.forwarding_checks},
         settle_ms=max(map(_time_to_fail_ms, owner_checks), default=0),
+        forwarding_ms=max(map(_time_to_fail_ms, forwarding_checks), default=0),
         peer_problems=peer_problems,
         overridden=group.overridden,
         standby_problems=tuple(_of_standbys(me, configured, group, peer_problems)),

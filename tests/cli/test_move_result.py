@@ -1,0 +1,204 @@
+"""`force` and `drill` with complete daemons, when a move fails after the target's claim, and when it does not."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from click.testing import Result
+from typer.testing import CliRunner
+
+from daemon.support import hosts, values
+from daemon.support.lan_manifest import MANIFEST
+from daemon.support.lan_moves import config, routers, run
+from daemon.support.lan_pair import SHARED6
+from testbed.lan.mistakes import MISTAKES, example, shell
+from testbed.lan.routers import Lan, Router, lan
+from testbed.lan.waiting import wait
+from vyos_api.agent.node_config import Route
+from vyos_cluster.__main__ import app
+from vyos_cluster.connect import agent_pod
+from vyos_cluster.connect.agent_pod import AgentPod
+
+__all__ = ["routers"]
+pytestmark = pytest.mark.netns
+long = pytest.mark.e2e_long
+on_either_router = pytest.mark.parametrize(("name", "to"), [("r1", "standby"), ("r2", "active")])
+RUNS = "ExecStart=/bin/sleep 1000"
+FAILS_SLOWLY = ("ExecStartPre=/bin/sleep 5", "ExecStartPre=/bin/false", RUNS)
+
+
+def command(router: Router, *words: str) -> Result:
+    result = CliRunner().invoke(app, [*words, f"--socket={router.socket}"], catch_exceptions=False)
+    print(router.name, words, result.output)
+    return result
+
+
+def force(router: Router, *words: str) -> tuple[int, int]:
+    """Return the exit code, and the number of groups that are reported to have moved."""
+    result = command(router, "force", *words)
+    return result.exit_code, result.stdout.count("->")
+
+
+def reject_addresses(router: Router) -> None:
+    router.exec("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=1")
+
+
+@pytest.fixture
+def target_host(routers: Lan, tmp_path: Path) -> Iterator[hosts.Host]:
+    """Start both routers with the host service vpn, and return the systemd of r2."""
+    if why := hosts.possible():
+        pytest.skip(why)
+    with contextlib.ExitStack() as stack:
+        machines = {name: stack.enter_context(hosts.host(tmp_path / f"h{name}")) for name in routers.routers}
+        for name, machine in machines.items():
+            machine.service("vpn", RUNS)
+            routers[name].environment["DBUS_SYSTEM_BUS_ADDRESS"] = machine.address
+        run(routers, group={"units": ("vpn.service",)})
+        yield machines["r2"]
+
+
+def test_rejected_address(routers: Lan) -> None:
+    run(routers)
+    reject_addresses(routers["r2"])
+    assert force(routers["r1"], "standby") == (3, 0)
+    assert force(routers["r1"], "standby", "--override") == (3, 0)
+    assert force(routers["r2"], "active", "--override") == (3, 0)
+    failed = command(routers["r2"], "force", "active")
+    assert (failed.exit_code, SHARED6 in failed.stderr) == (3, True)
+    routers["r2"].exec("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=0")
+    assert force(routers["r2"], "active") == (0, 1)
+
+
+@long
+def test_one_of_two_groups_fails_on_a_third_member(tmp_path: Path) -> None:
+    members = ("r1", "r2", "r3")
+    groups = values.group(members=members), values.group("six", f"{SHARED6}/64/eth0", members=members)
+    with lan(tmp_path, *members) as network:
+        for name in members:
+            network[name].start()
+        for name in members:
+            network[name].configure(values.entry(config(name, groups=groups)))
+        wait(lambda: network["r3"].owner() == network["r3"].owner("six") == "r1", "the first claims")
+        network.held_by("r1", address=SHARED6)
+        assert force(network["r3"], "standby") == (0, 0)
+        reject_addresses(network["r3"])
+        assert force(network["r3"], "active") == (3, 1)
+        assert (network["r3"].owner(), network["r3"].owner("six")) == ("r3", "r1")
+
+
+@long
+@on_either_router
+def test_rejected_route(routers: Lan, name: str, to: str) -> None:
+    routers["r1"].ip("addr", "add", "10.9.0.1/24", "dev", "eth0")
+    run(routers, group={"objects": (Route("10.8.0.0/24", via="10.9.0.254", interface="eth0"),)})
+    assert force(routers[name], to) == (3, 0)
+    routers["r2"].ip("addr", "add", "10.9.0.2/24", "dev", "eth0")
+    assert force(routers[name], to) == (0, 1)
+
+
+@long
+@on_either_router
+@pytest.mark.parametrize(
+    ("unit", "expected"),
+    [
+        pytest.param(("ExecStart=/bin/false",), (3, 0), id="fails at once"),
+        pytest.param(("ExecStart=/bin/sh -c 'sleep 1; false'",), (3, 0), id="crashes"),
+        pytest.param(FAILS_SLOWLY, (3, 0), id="fails slowly"),
+        pytest.param((RUNS,), (0, 1), id="runs"),
+    ],
+)
+def test_host_service(
+    routers: Lan, target_host: hosts.Host, name: str, to: str, unit: tuple[str, ...], expected: tuple[int, int]
+) -> None:
+    target_host.service("vpn", *unit)
+    assert force(routers[name], to) == expected
+
+
+@long
+def test_over_kubernetes_the_target_gives_the_reason(
+    routers: Lan, target_host: hosts.Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The sockets replace `kubectl exec`, which tests/e2e/test_remote_control.py covers."""
+    monkeypatch.setattr(agent_pod, "of_node", lambda kubectl, node: AgentPod(kubectl, node, "", ""))
+    monkeypatch.setattr(AgentPod, "ask", lambda pod, *request: agent_pod.ask(routers[pod.node].socket, *request))
+    for node in ("r1", "r2"):
+        assert CliRunner().invoke(app, ["force", "standby", "--api", f"--node={node}"]).exit_code == 0
+    target_host.service("vpn", *FAILS_SLOWLY)
+    failed = CliRunner().invoke(app, ["force", "standby", "--api", "--node=r1"])
+    assert (failed.exit_code, "vpn.service" in failed.stderr) == (3, True)
+
+
+@long
+def test_drill_on_the_owner_waits_for_the_host_service(routers: Lan, target_host: hosts.Host) -> None:
+    assert command(routers["r1"], "drill").exit_code == 0
+    target_host.service("vpn", *FAILS_SLOWLY)
+    assert command(routers["r1"], "drill").exit_code == 3
+    assert routers["r1"].state() == "Owner"
+
+
+@long
+@on_either_router
+def test_forwarding_check(tmp_path: Path, name: str, to: str) -> None:
+    with example(tmp_path) as gateway:
+        r1, r2 = gateway.routers
+        assert force(gateway.lan[name], to) == (0, 1)
+        assert force(r1, "active") == (0, 1)
+        shell(gateway, r2, MISTAKES["iptables-legacy drops"].make)
+        assert force(gateway.lan[name], to) == (3, 0)
+
+
+def start_with_hook(network: Lan, directory: Path, script: str) -> None:
+    """Start both routers. Only r2 has the hook before-acquire."""
+    hook = directory / "before-acquire"
+    hook.write_text(f"#!/bin/sh\n{script}\n")
+    hook.chmod(0o755)
+    manifest = directory / "cluster.yaml"  # a daemon with a manifest runs its hooks without systemd
+    manifest.write_text(re.sub("initDeadInterval: .*", "initDeadInterval: 30s", MANIFEST))
+    network["r1"].start(f"--config={manifest}")
+    network["r2"].start(f"--config={manifest}", f"--hooks={directory}")
+    network.held_by("r1")
+    network.all_hear_all()
+
+
+def begin(router: Router, *words: str) -> subprocess.Popen[bytes]:
+    arguments = [sys.executable, "-m", "vyos_cluster", *words, f"--socket={router.socket}"]
+    return subprocess.Popen(arguments, stdout=subprocess.PIPE)
+
+
+@long
+def test_failed_hook_stops_no_move(routers: Lan, tmp_path: Path) -> None:
+    start_with_hook(routers, tmp_path, "exit 1")
+    assert force(routers["r2"], "active", "cluster") == (0, 1)
+    routers.held_by("r2")
+
+
+@long
+@pytest.mark.parametrize(("name", "to", "code"), [("r1", "standby", 3), ("r2", "active", 1)])
+def test_target_dies(routers: Lan, tmp_path: Path, name: str, to: str, code: int) -> None:
+    start_with_hook(routers, tmp_path, "sleep 2")
+    with begin(routers[name], "force", to) as process:
+        wait(lambda: routers["r1"].state() == "Asking", "the handover")
+        routers["r2"].end(signal.SIGKILL)
+        assert process.wait() == code
+
+
+@long
+@pytest.mark.parametrize("name", ["r1", "r2"])
+def test_drill_fails_if_the_move_back_fails(routers: Lan, name: str) -> None:
+    routers["r1"].ip("addr", "add", "10.9.0.1/24", "dev", "eth0")
+    routers["r2"].ip("addr", "add", "10.9.0.2/24", "dev", "eth0")
+    run(routers, group={"objects": (Route("10.8.0.0/24", via="10.9.0.254", interface="eth0"),)})
+    with begin(routers[name], "drill", "--output=json") as drill:
+        routers.held_by("r2")
+        routers["r1"].ip("addr", "del", "10.9.0.1/24", "dev", "eth0")
+        (trial,) = json.loads(drill.communicate()[0])
+    assert (drill.returncode, trial["result"], trial["returned"]) == (3, "Failed", False)
+    assert routers["r2"].state() == "Owner"
