@@ -372,11 +372,18 @@ class GroupDrill:
                     if (cluster.cluster, group.name) == self._names:
                         observed += from_daemon.problems(status.node, cluster, group)
 
+        observed = [problem for problem in observed if not _is_outranked_by_command(problem)]
         _, group_name = self._names
         problems = (*of_member(member, group_name, observed), *of_member(self._owner, group_name, observed))
         # A failed forwarding check is stated twice. The statement with the effect comes last, so that it is kept.
         ordered = sorted(problems, key=lambda problem: problem.endangers_failover)
         return list({problem.message: problem for problem in ordered}.values())
+
+
+def _is_outranked_by_command(problem: Problem) -> bool:
+    """Return whether a problem only says that the members wait or back off. The drill tests the move itself."""
+    is_wait = problem.state in (FailoverReason.OVERRIDDEN, FailoverReason.CHECKING)
+    return is_wait or problem.kind == ProblemKind.FAILOVER
 
 
 def _is_service_failure(problem: Problem) -> bool:
