@@ -98,6 +98,24 @@ async def test_crash_loop_is_one_failure_until_the_unit_recovers(desk: Desk, hos
     assert groups_with(desk, Serving.RUNNING) == set(repairable)
 
 
+async def test_crash_loop_with_another_restarter_or_a_slow_cleanup(desk: Desk, host: Host) -> None:
+    crash = "ExecStart=/bin/sh -c 'sleep 3; exit 1'"
+    looping = {
+        "upheld": [crash, "Restart=no"],
+        "handled": [crash, "Restart=no", "[Unit]", "OnFailure=handler.service"],
+        "slow-cleanup": [crash, "ExecStopPost=/bin/sleep 8", "RestartSec=100ms"],
+    }
+    services = looping | {"one-crash": [FOREVER, "Restart=no"], "clean": ["ExecStart=/bin/sleep 3", "Restart=no"]}
+    install(host, services)
+    host.service("handler", "Type=oneshot", "ExecStart=/bin/true", "[Unit]", "Wants=handled.service")
+    host.service("upholder", FOREVER, "[Unit]", "Upholds=upheld.service one-crash.service clean.service")
+    host.ctl("start", "upholder")
+    serve(desk, *services)
+    await until(lambda: groups_with(desk, Serving.RUNNING) == set(services))
+    host.ctl("kill", "--signal=KILL", "one-crash")
+    await until(lambda: groups_with(desk, Serving.FAILED) == set(looping), 2 * LOOP_S)
+
+
 async def test_other_restarts_are_no_failure(desk: Desk, host: Host, tmp_path: Path) -> None:
     backend = tmp_path / "backend"
     services = {

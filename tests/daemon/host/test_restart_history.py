@@ -48,3 +48,15 @@ def test_crash_loop(runs: list[tuple[float, str]], restart_s: float, is_loop: bo
 
     history.record_run(b"manual", now_s, is_automatic=False)
     assert not history.is_looping(now_s)
+
+
+@pytest.mark.parametrize(("pause_s", "is_loop"), [(1, True), (60, False)])
+def test_requested_start_continues_a_loop_only_soon_after_a_failure(pause_s: float, is_loop: bool) -> None:
+    history = RestartHistory()
+    now_s = 0.0
+    for number in range(9):
+        now_s += pause_s
+        history.record_run(bytes([number]), now_s, is_automatic=False)
+        now_s += 3
+        history.record_end("exit-code", now_s)
+    assert history.is_looping(now_s) == is_loop

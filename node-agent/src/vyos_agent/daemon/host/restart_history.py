@@ -1,11 +1,11 @@
-"""Recognize a crash loop of a service that systemd restarts by itself (Restart=).
+"""Recognize a crash loop of a service that is restarted by systemd or by another program.
 
 By default, systemd gives up only after five starts in 10 s. So with RestartSec=5, a broken service never reaches the
 state `failed`. Polling cannot count its failures either: the wait for a restart can be arbitrarily short, and the next
 start resets the result. The history therefore follows systemd's signals, which show every state.
 
-A run has failed if systemd waits to restart it, with a result other than `success`. That covers signals, watchdogs and
-ExecStartPre=, and respects SuccessExitStatus=. `systemctl restart` has no such wait, however the program exits.
+A run has failed if it ends by itself, with a result other than `success`. That covers signals, watchdogs and
+ExecStartPre=, and respects SuccessExitStatus=. A run that `systemctl restart` ends has not failed, however it exits.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class RestartHistory:
         self._began_s = -math.inf
         """When that run began. One that began before the first observation counts as long."""
         self._ended_s: float | None = None
-        """When it ended, if systemd is going to restart the service."""
+        """When it ended, if it has failed or systemd is going to restart the service."""
         self._failing_since_s: float | None = None
         self._short_runs = 0
         self._is_loop = False
@@ -46,13 +46,15 @@ class RestartHistory:
             self._began_s = now_s
         if self.failure:
             self.retried_s = now_s
+        # Upholds=, OnFailure= and watchdog scripts start a crashed service as an administrator would.
+        has_just_ended = self._ended_s is not None and now_s - self._ended_s < STABLE_S
+        if not is_automatic and not has_just_ended:
+            self.reset()
         self._invocation = invocation
         self._ended_s = None
-        if not is_automatic:
-            self.reset()
 
     def record_end(self, failure: str, now_s: float) -> None:
-        """Record that the latest run awaits its restart, unless that is known. `failure` is "" after a clean exit."""
+        """Record that the latest run has ended, unless that is known. `failure` is "" after a clean exit."""
         if self._ended_s is not None:
             return
         self._ended_s = now_s

@@ -139,6 +139,8 @@ class _WatchedService:
         self.updates = 0
         self._failure = ""
         self._is_automatic = False
+        self._stopped_invocation: bytes | None = None
+        """The latest run that began to stop without a failure. Some programs exit with an error after SIGTERM."""
 
     def update(self, properties: Properties) -> None:
         """Apply a reply or a signal. For each change, systemd signals the result first, and then the state."""
@@ -146,11 +148,17 @@ class _WatchedService:
             result = properties["Result"].value
             self._failure = "" if result == "success" else result_text(result, properties["ExecMainStatus"].value)
             self._is_automatic = properties["NRestarts"].value > 0
-        if {"InvocationID", "SubState"} <= properties.keys():
+        if {"InvocationID", "ActiveState", "SubState"} <= properties.keys():
             self.updates += 1
             now_s = time.monotonic()
-            self.history.record_run(bytes(properties["InvocationID"].value), now_s, is_automatic=self._is_automatic)
-            if properties["SubState"].value in AWAITS_RESTART:
+            invocation = bytes(properties["InvocationID"].value)
+            active = properties["ActiveState"].value
+            self.history.record_run(invocation, now_s, is_automatic=self._is_automatic)
+            if active == "deactivating" and not self._failure:
+                self._stopped_invocation = invocation
+            has_failed = bool(self._failure) and active in ("deactivating", "failed")
+            has_crashed = has_failed and invocation != self._stopped_invocation
+            if has_crashed or properties["SubState"].value in AWAITS_RESTART:
                 self.history.record_end(self._failure, now_s)
 
 

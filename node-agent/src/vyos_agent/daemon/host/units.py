@@ -356,7 +356,7 @@ class UnitGroup:
         for unit in wanted:
             state = await self._state(unit)
             self._histories[unit] = self._systemd.history(state)
-            if state.at_rest:
+            if state.at_rest and unit not in self._ran:
                 self._histories[unit].reset()
             if text := _unusable(unit, state):
                 missing.append(text)
