@@ -94,6 +94,31 @@ def test_failed_trial_returns_the_group_and_is_not_repeated(fault: str) -> None:
     assert claims(world, 70_000) == ""
 
 
+@pytest.mark.rule("GATEWAY-9")
+@pytest.mark.parametrize(
+    ("fault", "is_broken", "expected"), [("loss", True, "ab"), ("loss", False, "a"), ("silent", False, "a")]
+)
+def test_trial_without_a_result_ends_if_the_previous_owner_can_still_serve(
+    fault: str, is_broken: bool, expected: str
+) -> None:
+    world = ports.with_guests(checks=[INTERNET], monitors=ports.HOSTS[:1])
+    blame_a(world)
+    world.dropping = {"a"} if is_broken else set()
+    world.run(5_000)
+    assert ports.run(world, 25_000, b=fault) == expected
+    assert claims(world, 20_000) == ""
+
+
+def test_member_that_has_replaced_a_dead_owner_needs_no_result() -> None:
+    world = ports.site(neighbors=0, groups=[group(checks=[INTERNET])])
+    blame_a(world)
+    world.run(5_000)
+    world.hosts["b"].power_off()
+    assert claims(world, 5_000) == "a"
+    world.hosts["b"].start()
+    assert ports.run(world, 30_000, b="silent") == ""
+
+
 def test_fault_that_ends_before_a_move_does_not_use_up_the_trial() -> None:
     world = site(gateway=True, auto_failback=True)
     blame_a(world)

@@ -19,7 +19,8 @@ is a sign of a repair: an edit, a change of its settings, or the end of a fault 
 
 That blame may be wrong: the provider's outage may have ended just as the group moved. So r1 *awaits a trial*. It gets
 no failback, but if r2 has any fault, such as an unplugged second LAN, r1 ranks first. If r1 then fails the checks
-again, the group returns to r2, and there is no second trial.
+again, the group returns to r2, and there is no second trial. The same happens if r2 gets no result in time, as when its
+own LAN port loses packets: r2 has served the clients somewhat, and r1 may not serve them at all.
 
 One sign needs no test: a member is `unfit` if it lacks NAT, IP forwarding or a reachable next hop that another one has.
 
@@ -45,6 +46,9 @@ RECOVERY_MS = 30_000
 """An outage ends once an owner has passed its checks for this long, so a flapping provider causes no more moves."""
 CAUSE_MS = 15_000
 """A fault of this member that is found this soon after a failed check is taken for its cause ([GATEWAY-5])."""
+DIAL_MS = 30_000
+"""How long a new owner may wait for an uplink address. A DHCP client sends four requests in this time (RFC 2131 section
+4.1)."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -118,6 +122,8 @@ class Forwarding:
         """Whether another member has passed the checks that this member failed. Without this, the provider's next
         outage would make a broken standby forget its failure."""
         self._trial = _Trial.UNUSED
+        self._pass_by_ms: int | None = None
+        """When this owner's trial fails for lack of a result; NEVER_MS if it does not, and None on a standby."""
         self._last_pass = _LastPass()
         self._outage = _Outage()
         self._cause = _Cause()
@@ -136,9 +142,11 @@ class Forwarding:
         is_excused = now < self._cause.excused_until_ms
         self.verdict = _verdict(latest, names, is_excused=is_excused) if state is State.STANDBY else None
         if state in (State.OWNER, State.ASKING):
+            self._limit_trial(group, list_hash, view, now)
             self._as_owner(names, claim, list_hash, view, now)
         elif state not in OWNING:  # an owner that is giving the group away keeps its last results
             self._as_standby(view, now)
+            self._pass_by_ms = None
             if self._trial is not _Trial.FAILED:
                 self._trial = _Trial.OFFERED if self._is_worth_a_trial(view) else _Trial.UNUSED
             self.results = {name: name not in self.failed for name in names}
@@ -179,7 +187,8 @@ class Forwarding:
     def due_ms(self) -> tuple[int, ...]:
         """When to call `update` again if no event comes before."""
         if self.failed or self._outage.also_failed:
-            return self._cause.excused_until_ms, self._outage.retry_ms, self._outage.recovered_ms
+            pass_by_ms = self._pass_by_ms or NEVER_MS
+            return self._cause.excused_until_ms, self._outage.retry_ms, self._outage.recovered_ms, pass_by_ms
         return (self._cause.excused_until_ms,)
 
     def _is_worth_a_trial(self, view: GroupView) -> bool:
@@ -193,6 +202,21 @@ class Forwarding:
         if self._outage.was_tried:
             return self._last_pass.member == claim.owner and self._last_pass.is_current
         return owner.is_damaged or not owner.failures
+
+    def _limit_trial(self, group: Group, list_hash: int, view: GroupView, now: int) -> None:
+        """Give this owner's trial a deadline, for as long as the previous owner could see it pass."""
+        previous = view.standings.get(self._last_pass.member) if self._last_pass.member is not None else None
+        could_pass = (
+            previous is not None
+            and not previous.peer.leaving
+            and previous.entry.state is not State.LISTENING
+            and previous.entry.list_hash == list_hash
+            and previous.entry.health.major_damage < Damage.TOTAL
+        )
+        if not could_pass or self._trial is _Trial.UNUSED:
+            self._pass_by_ms = NEVER_MS
+        elif self._pass_by_ms is None:
+            self._pass_by_ms = now + _trial_ms(group) if self._trial is _Trial.OFFERED else NEVER_MS
 
     def _is_outdone(self, view: GroupView) -> bool:
         """Whether this member has got the group because of another's ports, and then served the clients worse.
@@ -219,12 +243,15 @@ class Forwarding:
                 failed = failed | verdict.failed
         if now < self._cause.excused_until_ms:
             failed = 0
+        if passed:  # any other check may be on a LAN that the standby has lost
+            self._pass_by_ms = NEVER_MS
+        is_overdue = now >= (self._pass_by_ms or NEVER_MS)
 
         self.results = {}
         for index, name in enumerate(names):
             if passed & (1 << index):
                 self.results[name] = True
-            elif failed & (1 << index):
+            elif failed & (1 << index) or (is_overdue and name in self.failed):
                 self.results[name] = False
             else:
                 self.results[name] = None
@@ -291,6 +318,12 @@ class Forwarding:
         self._outage.was_tried = False
         self._at_fault = False
         self._trial = _Trial.UNUSED
+
+
+def _trial_ms(group: Group) -> int:
+    """Return the time for twice the runs that a verdict needs, because a lossy LAN spoils some of them."""
+    verdicts_ms = (check.fall * max(check.interval_ms, check.timeout_ms) for check in group.forwarding_checks)
+    return 2 * max(verdicts_ms) + (DIAL_MS if group.uplinks else 0)
 
 
 def _verdict(gateway_health: GatewayHealth, names: list[str], *, is_excused: bool) -> Verdict | None:

@@ -15,6 +15,7 @@ import itertools
 from collections.abc import Callable, Mapping
 
 from vyos_agent.core.election.damping import Damping
+from vyos_agent.core.ownership.forwarding import DIAL_MS
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway.client import Client, Inconclusive, OwnerSilent
 from vyos_agent.daemon.gateway.profile import Profile
@@ -22,9 +23,8 @@ from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group
 from vyos_api.states_and_reasons import State
 
-DIAL_S = 30.0
-"""How long failed checks are ignored while the owner has no uplink address. A DHCP client sends four requests in this
-time (RFC 2131 section 4.1)."""
+DIAL_S = DIAL_MS / 1000
+"""How long failed checks are ignored while the owner has no uplink address."""
 RECENT_RUNS = 30
 SHORT_OUTAGES = 5
 """This many separate outages within RECENT_RUNS, by default a minute, are reported even if each is shorter than `fall`.
