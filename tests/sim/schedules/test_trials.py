@@ -109,6 +109,16 @@ def test_trial_without_a_result_ends_if_the_previous_owner_can_still_serve(
     assert claims(world, 20_000) == ""
 
 
+@pytest.mark.rule("GATEWAY-5", "GATEWAY-9")
+def test_repair_of_the_owners_port_does_not_excuse_a_failed_trial() -> None:
+    world = ports.with_guests(checks=[INTERNET], monitors=ports.HOSTS[:1], auto_failback=True)
+    world.dropping = {"a"}
+    assert claims(world, 25_000) == "b"
+    assert ports.run(world, 30_000, b="loss") == "ab"
+    assert ports.run(world, 30_000) == ""
+    assert "ForwardingFailed" in dangers(world, "a")
+
+
 def test_member_that_has_replaced_a_dead_owner_needs_no_result() -> None:
     world = ports.site(neighbors=0, groups=[group(checks=[INTERNET])])
     blame_a(world)

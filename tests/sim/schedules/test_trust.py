@@ -67,7 +67,8 @@ def test_member_that_lacks_a_minor_lan_replaces_an_owner_that_fails_a_check(fail
     world = checked_pair()
     assert (silence(world, "b", 30_000), damaged(world)) == ("", "b")
     FAILURES[failure](world, "a")
-    assert silence(world, "b", LIMIT_MS) == "b", transcript(world)
+    trial = "ab" if failure == "forwarding" else ""  # [GATEWAY-9]
+    assert silence(world, "b", LIMIT_MS) == "b" + trial, transcript(world)
 
 
 @pytest.mark.rule("PORT-10")

@@ -299,7 +299,7 @@ class Groups:
         of_ports = self._health.damage(group, by_trust_order=reported.all_know_trust_order)
         is_doubted = any(port.is_doubted for port in self._health.ports_of(group).values())
         machine.forwarding.record_cause(
-            group, node.now, is_present=bool(of_ports.total) or is_doubted or gateway_health.unfit
+            group, node.now, is_present=bool(of_ports.total) or gateway_health.unfit, is_doubted=is_doubted
         )
         machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, gateway_health)
 

@@ -142,6 +142,8 @@ class Forwarding:
         is_excused = now < self._cause.excused_until_ms
         self.verdict = _verdict(latest, names, is_excused=is_excused) if state is State.STANDBY else None
         if state in (State.OWNER, State.ASKING):
+            if self._trial is _Trial.OFFERED and self._pass_by_ms is None:  # the trial begins; see `record_cause`
+                self._cause.awaits_repair = False
             self._limit_trial(group, list_hash, view, now)
             self._as_owner(names, claim, list_hash, view, now)
         elif state not in OWNING:  # an owner that is giving the group away keeps its last results
@@ -170,12 +172,15 @@ class Forwarding:
             awaits_trial=self._trial is _Trial.OFFERED and state not in OWNING,
         )
 
-    def record_cause(self, group: Group, now: int, *, is_present: bool) -> None:
+    def record_cause(self, group: Group, now: int, *, is_present: bool, is_doubted: bool) -> None:
         """Forget the failed checks when the fault that explains them has ended ([GATEWAY-5]).
 
-        `is_present` is whether this member has a broken or lossy port, or lacks NAT, IP forwarding or a next hop.
+        `is_present` is whether this member has a broken port, or lacks NAT, IP forwarding or a next hop. `is_doubted`
+        is whether the members lose many frames on a port. From a trial on, that is no cause: it may be the very fault
+        of the peer that led to the trial, and each move hides it for a moment, which would look like a repair.
         """
-        if is_present:
+        is_in_trial = self._trial is _Trial.OFFERED and self._pass_by_ms is not None
+        if is_present or (is_doubted and not is_in_trial and self._trial is not _Trial.FAILED):
             if not self.failed or now < self._cause.found_by_ms:
                 self._cause.awaits_repair = True
         elif self._cause.awaits_repair:
