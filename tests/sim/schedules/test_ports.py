@@ -145,7 +145,7 @@ def test_loss_on_all_ports_and_clients_that_come_and_go_move_nothing(loss: float
 def test_group_stays_on_a_damaged_member_only_if_no_other_one_forwards() -> None:
     world = with_guests(checks=[INTERNET])
     world.dropping = {"b"}
-    assert silence(world, "a", 120_000) == "baba", "the second attempt is the trial of [GATEWAY-9]"
+    assert silence(world, "a", 120_000) == "ba"
     world = with_guests(checks=[INTERNET])
     assert silence(world, "a", 60_000) == "b"
     world.dropping = {"a", "b"}

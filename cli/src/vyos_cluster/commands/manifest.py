@@ -45,6 +45,8 @@ RuntimeDirectory=vyos-cluster
 StateDirectory=vyos-cluster
 StateDirectoryMode=0700
 OOMScoreAdjust=-900
+# A hook's background job is in this unit. If the OOM killer ends it, the daemon must go on.
+OOMPolicy=continue
 # Hooks and checks inherit these limits, and must work as in root's shell. So there is no mount namespace, which could
 # not be set up with a full disk either (docs/security.md).
 CapabilityBoundingSet=~CAP_SYS_BOOT CAP_SYS_PACCT CAP_MAC_ADMIN CAP_MAC_OVERRIDE CAP_WAKE_ALARM CAP_BLOCK_SUSPEND

@@ -265,7 +265,9 @@ class Forwarding:
             name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
         )
 
-        if self._trial is _Trial.OFFERED and False in self.results.values():
+        # A member that has got the group because of another's ports has had its trial, also without an earlier blame.
+        is_trial = self._trial is _Trial.OFFERED or self._is_outdone(view)
+        if is_trial and False in self.results.values():
             self._trial = _Trial.FAILED
 
         passed_before = self.passes
