@@ -266,9 +266,10 @@ class Forwarding:
         )
 
         # A member that has got the group because of another's ports has had its trial, also without an earlier blame.
-        is_trial = self._trial is _Trial.OFFERED or self._is_outdone(view)
+        is_trial = self._trial is _Trial.OFFERED or (self._trial is _Trial.UNUSED and self._is_outdone(view))
         if is_trial and False in self.results.values():
             self._trial = _Trial.FAILED
+            self._cause.awaits_repair = False  # a doubt is no cause from now on, and its end must not count as a repair
 
         passed_before = self.passes
         self.passes = bool(names) and all(self.results.values())
