@@ -260,7 +260,7 @@ MEMBERSHIP = (
     Mutant(
         "later-claims-wait-as-well",
         "only a first claim waits for a usable link and for permanently configured addresses",
-        "_may_claim",
+        "_why_not_claim",
         "machine.owner_tracker.last is not None",
         "False",
         "core/test_blocked_ports.py::test_standby_that_cannot_send_takes_over_only_if_it_can_hear",

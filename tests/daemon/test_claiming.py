@@ -111,7 +111,7 @@ async def test_waiting_claim_does_not_affect_other_addresses(
     await desk.owns("edge")
     assert SLOW in shown()
     done = [line.split()[1:3] for line in caplog.messages if " added " in line or " removed " in line]
-    assert done == [["added", f"{OTHER}/32"], ["added", f"{SLOW}/32"]], (
+    assert done == [["added", f"{OTHER}/24"], ["added", f"{SLOW}/24"]], (
         "each address must be added once, and never removed"
     )
 

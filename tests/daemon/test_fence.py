@@ -306,9 +306,7 @@ async def test_renewal_does_not_change_the_ruleset_generation(desk: Desk) -> Non
     assert not re.findall(b"new generation", out)
 
 
-async def test_missing_nft_is_reported(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_missing_nft_is_reported(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "NFT", "/missing/nft")
     monkeypatch.setattr(module, "RETRY_S", 0.1)
     desk.fence.configure(core())
@@ -318,7 +316,7 @@ async def test_missing_nft_is_reported(
     assert await desk.answers(SHARED.ip), "without nft, the address must still answer"
     monkeypatch.setattr(module, "NFT", shutil.which("nft") or "/usr/sbin/nft")
     await until(lambda: desk.fence.problem == "")
-    assert caplog.text.count("no fence") == 1
+    assert desk.changes >= 2, "the end must be reported, too"
 
 
 @pytest.mark.parametrize("reload", ["flush ruleset", "flush ruleset\n{copy}", "flush table netdev {name}"])

@@ -457,6 +457,8 @@ class ProblemKind(enum.StrEnum):
 
     PEER = "Peer"
     """The heartbeats of another member do not arrive. The state is a Liveness."""
+    AUTHENTICATION = "Authentication"
+    """Frames fail authentication while another member is not heard."""
     MULTICAST = "Multicast"
     """The heartbeats of another member arrive by unicast only."""
     INTERFACE = "Interface"
@@ -534,7 +536,7 @@ class Reason(_Explained):
     SETTLED = "Settled", "A split brain ended, and the other owner keeps the group."
     LEAVING = "Leaving", "This member is stopping."
     REMOVED = "Removed", "This member or the group was removed from the configuration."
-    SLEPT = "Slept", "This process was suspended for longer than its lease, so it listens first."
+    SLEPT = "Slept", "This process was paused, or its heartbeat links had no carrier, so it listens first."
     HEARTBEATS_REFUSED = (
         "HeartbeatsRefused",
         "This member could not send heartbeats for longer than its lease, so another member may take over.",

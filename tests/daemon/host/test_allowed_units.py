@@ -104,7 +104,7 @@ async def test_without_allowed_units_systemd_is_not_contacted(tmp_path: Path, ca
     assert [(s.state, s.message) for s in reports] == [(Serving.RUNNING, "")]
     assert list(slot.forbidden["cluster"]) == ["a.service"]
     assert len(changes) == 1
-    assert [record.levelname for record in caplog.records if record.levelname != "INFO"] == ["ERROR"]
+    assert [record.levelname for record in caplog.records if record.levelname != "INFO"] == []
     await slot.close()
     await services.close()
 

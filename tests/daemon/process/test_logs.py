@@ -109,3 +109,28 @@ def test_json_log_lines_have_exception_fields_and_time() -> None:
         "reason": None,
     }
     assert "peer" not in about, "fields without a value must be left out"
+
+
+@pytest.mark.parametrize("is_journal", [True, False])
+def test_only_the_journal_gets_priorities(is_journal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    pipe = Pipe()
+    file = os.fstat(pipe.stream.fileno())
+    monkeypatch.setenv("JOURNAL_STREAM", f"{file.st_dev}:{file.st_ino if is_journal else 0}")
+    log = logs.configure("DEBUG", "text", pipe.stream)
+    for level in (logging.DEBUG, logging.INFO, logging.WARNING):
+        logger.log(level, "one line")
+    logger.error("two\nlines")
+    log.finish()
+    pipe.read()
+    pipe.close()
+    assert re.findall(r"^<(\d)>", "".join(pipe.lines), re.MULTILINE) == (list("76433") if is_journal else [])
+
+
+def test_copies_of_a_line_are_counted_and_hide_no_other() -> None:
+    stream = io.StringIO()
+    log = logs.configure("INFO", "json", stream)
+    for text, at_s in (*[("flap", 0)] * (logs.REPEATS_MAX + 77), ("other", 0), ("flap", logs.REPEATS_S)):
+        logger.handle(logging.makeLogRecord({"msg": text, "levelno": logging.INFO, "created": at_s}))
+    log.finish()
+    *copies, other, later = (json.loads(line)["message"] for line in stream.getvalue().splitlines())
+    assert (len(copies), other, "77" in later) == (logs.REPEATS_MAX, "other", True)

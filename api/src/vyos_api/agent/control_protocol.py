@@ -412,7 +412,7 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     service_state: str | None
     """The state of the host services here; None if there are none, or if nothing is known yet."""
     waits: tuple[str, ...]
-    """Why this member makes no first claim, as sentences."""
+    """Why this member does not claim a group without an owner, as clauses."""
     handover: HandoverReport | None
     candidates: tuple[CandidateReport, ...]
     """All members, best first."""
@@ -420,6 +420,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """The counters of connection sync; None without connection sync."""
     owner_forwarding: dict[str, bool | None] = {}
     """Whether the present owner passes each forwarding check, as this standby observes it; None without a result."""
+    kept_because: str = ""
+    """Why this member keeps the group although it has a fault, as a clause; empty otherwise, and from 0.4."""
     settle_ms: int = 0
     """How long a check with `when: Owner` may need to fail on a new owner. Until then, the check passes."""
     forwarding_ms: int = 10_000

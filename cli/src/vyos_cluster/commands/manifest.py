@@ -41,6 +41,8 @@ KillMode=mixed
 TimeoutStartSec=300
 Restart=always
 RestartSec=1
+# The daemon states the priority of each log line. Any other output is an error, such as why it cannot start.
+SyslogLevel=err
 RuntimeDirectory=vyos-cluster
 StateDirectory=vyos-cluster
 StateDirectoryMode=0700

@@ -74,6 +74,7 @@ class Explanation:
             "paused": spec is not None and spec.paused,
             "placement": spec.placement if spec else None,
             "waits": list(group.waits),
+            "keptBecause": group.kept_because or None,
             "inUse": [problem.message for problem in problems if problem.state == AddressProblem.IN_USE],
             "monitors": len(group.monitors),
             "checks": len(group.checks),
@@ -181,6 +182,8 @@ class Explanation:
             yield f"A handover is in progress: {move.target} {how} ({move.reason})."
         elif group.overridden:
             yield f"It stays on {group.owner} by force --override, until another command or a new fault there."
+        elif group.kept_because:
+            yield f"It stays on {node} despite a fault: {group.kept_because}."
         elif group.owner is not None:
             yield from self._stays(from_daemon.candidate_of(group, group.owner))
 

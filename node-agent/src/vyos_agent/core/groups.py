@@ -454,4 +454,4 @@ def _shown(machine: GroupMachine) -> object:
     forwarding = machine.forwarding.results, machine.forwarding.health
     addresses = machine.first_use.withheld, machine.held_by_peer
     owner = machine.owner_tracker.owner, machine.is_overridden
-    return owner, machine.services.shown, machine.copy.in_sync, forwarding, addresses
+    return owner, machine.services.shown, machine.copy.in_sync, forwarding, addresses, machine.wait

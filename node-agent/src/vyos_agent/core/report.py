@@ -20,6 +20,7 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName, MemberId, Obstacle, member_ids, placeholder_name, rank_of, wire_id
 from vyos_agent.core.ownership import handover, obstacles, states
 from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.agent.control_protocol import CandidateReport, HandoverReport
@@ -71,8 +72,8 @@ class CoreGroupReport:
     """Whether the owner has the group by `force --override`."""
     ceded: tuple[Address, ...] = ()
     """The addresses that this owner leaves to a peer that it does not hear."""
-    probes_owner: bool = False
-    """Whether this standby claims nothing, because the unheard owner may still serve the LAN."""
+    wait: NoClaim | NoMove | None = None
+    """Why this member leaves the group without an owner, or keeps it despite a fault."""
     default_route_down: frozenset[str] = frozenset()
     """The other members whose default route has no carrier."""
     obstacles: Mapping[str, Obstacle] = dataclasses.field(default_factory=dict)
@@ -216,7 +217,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         ceded=tuple(
             address for address in machine.group.addresses if address in machine.ceded and machine.state in OWNING
         ),
-        probes_owner=machine.owner_probe is not None and machine.owner_probe.holds_back,
+        wait=machine.wait,
         default_route_down=frozenset(name for name, entry in of_peers.items() if entry.health.default_route_down),
         obstacles={name: entry.obstacles for name, entry in of_peers.items()}
         | {machine.me: obstacles.find(machine, snap)},

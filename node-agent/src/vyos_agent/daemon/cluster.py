@@ -43,6 +43,7 @@ from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.core.ports import verification
 from vyos_agent.daemon.components.addresses import AddressComponent
+from vyos_agent.daemon.components.authentication import AuthenticationComponent
 from vyos_agent.daemon.components.component import Change, Component, Notice, PeerAddress
 from vyos_agent.daemon.components.configuration import ConfigurationComponent
 from vyos_agent.daemon.components.connections import ConnectionComponent
@@ -83,6 +84,7 @@ from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.system import System
 from vyos_agent.daemon.telemetry import counters, status
+from vyos_agent.daemon.telemetry.problem_log import ProblemLog
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.daemon.transport.heartbeats import Heartbeats
@@ -166,6 +168,7 @@ class Cluster:
         self._connections = ConnectionComponent(self, shared.sync, shared.links, uplinks)
         self._gateways = GatewayComponent(self, shared.profile_reader)
         self._journal = Journal(self)
+        self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
         self._components: list[Component] = [
             # The fence is first, so that a new address is reachable at once.
@@ -187,6 +190,7 @@ class Cluster:
             HealthComponent(self, shared.monitors, shared.checks, shared.links, self._link_states.scope),
             self._gateways,
             ConfigurationComponent(self),
+            AuthenticationComponent(self),
             RestartComponent(self, shared.links, shared.state, shared.system.boot_id()),
             StaleSocketComponent(self, shared.system.close_sockets),
             HookComponent(self, shared.hooks),
@@ -259,6 +263,7 @@ class Cluster:
             self._runner.end()
             self._runner = None
         self._release.close()
+        self._problem_log.close()
         self._shared.witness.forget(self.desired.uid)
         self._link_states.close()
         components = self._components
@@ -272,8 +277,6 @@ class Cluster:
 
     def _configure(self) -> list[Event]:
         """Configure the components. Returns the events that the core must get before the new configuration."""
-        for edit in self.desired.deferred:
-            self._log.warning("deferred an edit of group %s: %s", edit.group, edit.message)
         self._save_endpoints()
         events = [event for component in self._components for event in component.configure()]
         return [*self._link_states.events(self.desired), *events, self._unprepared()]
@@ -311,7 +314,14 @@ class Cluster:
             return None
         if self._report is None:
             self._report = self._build_report()
+            self._log_problems(self._report.problems)  # the daemon asks for the report after each change
         return self._report
+
+    def _log_problems(self, problems: tuple[control_protocol.Problem, ...]) -> None:
+        report = self.node.report()
+        waits = status.waits_as_problems(self.desired.core.me, report, problems)
+        owned = [group.name for group in report.groups if self.owns(group.name)]
+        self._problem_log.update([*problems, *waits], owned)
 
     def _build_report(self) -> control_protocol.ClusterReport:
         problems = list(self._link_states.problems())
@@ -421,6 +431,7 @@ class Cluster:
 
     def turn(self, *events: Event) -> None:
         if self._runner is not None:
+            self._journal.log_events(events)
             self._runner.turn(*events)
 
     def notify(self, notice: Notice) -> None:

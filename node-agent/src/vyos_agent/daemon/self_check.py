@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.realtime import ProcessTuning
 from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.daemon.telemetry.problem_log import ProblemLog
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
-
-logger = logging.getLogger(__name__)
 
 INTERVAL_S = 5.0
 THROTTLED_MS = 600_000
@@ -31,6 +29,7 @@ class SelfCheck:
         self.problems: tuple[Problem, ...] = ()
         """The current problems. The `name` of each is the affected cluster, or "" for all clusters."""
         self._daemon = f"the daemon on {node}"
+        self._log = ProblemLog("daemon", node)
         self._state = state
         self._tuning = tuning
         self._throttled_until_ms = 0
@@ -49,9 +48,7 @@ class SelfCheck:
                 for name, reason, text in self._find(configs())
             )
             if problems != self.problems:
-                for problem in problems:
-                    if problem not in self.problems:
-                        logger.warning("%s", problem.message)
+                self._log.update(problems)
                 self.problems = problems
                 on_change()
 

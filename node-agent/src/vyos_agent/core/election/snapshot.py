@@ -149,6 +149,11 @@ class GroupSnapshot:
         return not self.down
 
     @property
+    def has_fault(self) -> bool:
+        """Whether this member has a fault that lowers its rank."""
+        return bool(self.failed_checks) or self.mine.health.has_handicap
+
+    @property
     def is_more_damaged(self) -> bool:
         """Whether a port is broken, and the owner, or without one any other member, is sounder ([LINK-8])."""
         if not (self.down or self.damaged):

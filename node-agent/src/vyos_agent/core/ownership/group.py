@@ -33,6 +33,7 @@ from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_agent.core.ownership.relocation import Relocated
 from vyos_agent.core.ownership.status_claim import ReportedClaims
 from vyos_agent.core.ownership.takeover import OwnerTracker
+from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.quorum.authority import Authority
 from vyos_agent.core.quorum.ballot import Ballot
 from vyos_agent.core.wire import Handover
@@ -120,6 +121,8 @@ class GroupMachine:
         """This member's vote for another member's claim."""
         self.lacks_quorum = False
         """Whether this member would claim the group now if a quorum could support it."""
+        self.wait: NoClaim | NoMove | None = None
+        """Why the last decision has left the group without an owner, or on this owner despite a fault."""
         self._decided: list[Decided] = []
 
     # -- derived from the state

@@ -16,7 +16,9 @@ from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import Cause, MemberId, member_ids
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
+from vyos_agent.core.ownership.move_policy import ProposedMove, why_no_candidate
 from vyos_agent.core.ownership.owner_probe import OwnerProbe
+from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
@@ -57,6 +59,7 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
 def _run_guard(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
     before = machine.state
+    machine.wait = None
     machine.review_override(snap)
     machine.update_ceded(snap)
     match machine.current:
@@ -121,7 +124,10 @@ def _standby(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot
         return
 
     machine.lacks_quorum = False
-    if not _is_vacant(machine, snap) or not _may_claim(machine, snap) or _has_just_failed(machine, snap):
+    is_vacant = _is_vacant(machine, snap)
+    if is_vacant:
+        machine.wait = _why_not_claim(machine, snap)
+    if not is_vacant or machine.wait:
         standby.vacant_since_ms = None
         standby.owner_probe = None
         return
@@ -129,6 +135,7 @@ def _standby(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot
     if standby.vacant_since_ms is None:
         standby.vacant_since_ms = snap.now
     if _owner_may_still_serve(machine, standby, snap) and not machine.wants_override:
+        machine.wait = NoClaim.OWNER_REPLIES
         return
     place = machine.owner_tracker.place(snap, since=machine.candidate_since)
     # All candidates notice the vacancy at once. Each waits until a better candidate's claim could have arrived.
@@ -139,6 +146,7 @@ def _standby(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot
         machine.take_over(snap)
     else:
         machine.lacks_quorum = True
+        machine.wait = NoClaim.NO_QUORUM
 
 
 def _is_vacant(machine: GroupMachine, snap: GroupSnapshot) -> bool:
@@ -149,18 +157,24 @@ def _is_vacant(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     return snap.view.blocked_until_ms is None and machine.pending_config.since_ms is None
 
 
-def _may_claim(machine: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Whether this member could hold the group, and would hear an owner if there were one."""
+def _why_not_claim(machine: GroupMachine, snap: GroupSnapshot) -> NoClaim | None:
+    """Return None if this member could hold the group, and would hear an owner if there were one."""
     node = snap.node
-    if not node.awake or not node.may_claim or machine.group.name in node.barred:
-        return False
+    if not node.awake:
+        return NoClaim.STALLED
+    if not node.may_claim:
+        return NoClaim.LINKS_FAILED
+    if machine.group.name in node.barred:
+        return NoClaim.FAST_TAKEOVER
     # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
     has_known_owner = machine.owner_tracker.last is not None
     if not has_known_owner and not snap.may_claim_first(machine.group):
-        return False
+        return NoClaim.NO_FIRST_CLAIM
     if _may_miss_the_owner(machine, snap) and not machine.wants_override:
-        return False
-    return machine.can_hold(snap)
+        return NoClaim.OWN_PORT_BROKEN
+    if not machine.can_hold(snap):
+        return NoClaim.CANNOT_HOLD
+    return NoClaim.JUST_FAILED if _has_just_failed(machine, snap) else None
 
 
 def _has_just_failed(machine: GroupMachine, snap: GroupSnapshot) -> bool:
@@ -206,10 +220,12 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
             machine.release(Reason.NO_QUORUM, snap.now)
         return
 
-    proposal = None
+    proposal: ProposedMove | NoMove | None = NoMove.OTHER_HOLDER
     if not _is_unsettled(machine, snap):
         proposal = machine.move_policy.choose(machine.group, machine.me, snap, is_overridden=machine.is_overridden)
-    if proposal is not None:
+    if isinstance(proposal, NoMove):
+        machine.wait = proposal if snap.has_fault or machine.move_policy.failed_here else None
+    elif proposal is not None:
         if proposal.target is not None:
             machine.ask(owner, snap, proposal.reason, proposal.target, override=proposal.override)
             return
@@ -218,6 +234,8 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
             return
         # No member can take the group, so it stays here.
         machine.move_policy.forced = None
+        if proposal.reason is Reason.SERVICE_FAILED:
+            machine.wait = why_no_candidate(snap)
         machine.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
 
     _keep_epoch_ahead(machine, snap)

@@ -19,6 +19,7 @@ from vyos_agent.core.model import UNICAST, Cause, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.failed_handovers import FailedHandovers
 from vyos_agent.core.ownership.recheck import OwnRecheck, RecheckRequest
+from vyos_agent.core.ownership.waits import NoMove
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
@@ -114,8 +115,10 @@ class MovePolicy:
             return Reason.CHECK_FAILED
         return Reason.SERVICE_FAILED if self.failed_here else None
 
-    def choose(self, group: Group, me: str, snap: GroupSnapshot, *, is_overridden: bool) -> ProposedMove | None:
-        """Return the move that should begin now; None to keep the group."""
+    def choose(
+        self, group: Group, me: str, snap: GroupSnapshot, *, is_overridden: bool
+    ) -> ProposedMove | NoMove | None:
+        """Return the move that should begin now, or why none should. None is a short wait before a hard move."""
         self._due_ms = [*self.failed_handovers.due_ms(), self._refused.until_ms]
         hard = self.hard(group, me, snap)
         if hard in _CONFIGURED and not self._successor_has_config(group, snap):
@@ -131,7 +134,7 @@ class MovePolicy:
             return requested
         if is_overridden:
             self._restart_watches()
-            return None
+            return NoMove.OVERRIDDEN
 
         # Track since when each member has been better, even during a backoff.
         self.recheck.update(snap)
@@ -160,8 +163,11 @@ class MovePolicy:
         proposal = self._better(group, health_targets, snap)
         if proposal is None:
             self.own_recheck = OwnRecheck()
-        elif self._awaits_own_recheck(proposal, group, snap):
-            return None
+            if any(target.member in healthier for target in health_targets):
+                return NoMove.CONFIRMING
+            return NoMove.BACKING_OFF if healthier else _why_none_is_worth_a_move(group, snap)
+        if self._awaits_own_recheck(proposal, group, snap):
+            return NoMove.CONFIRMING
         return proposal
 
     def _may_try(self, target: Candidate, snap: GroupSnapshot, *, is_for_fault: bool) -> bool:
@@ -211,7 +217,7 @@ class MovePolicy:
         successor = handover.successor(group, snap, tried=self._tried)
         return successor is not None and successor.peer.generation >= snap.node.config.generation
 
-    def _to_a_candidate(self, snap: GroupSnapshot) -> ProposedMove | None:
+    def _to_a_candidate(self, snap: GroupSnapshot) -> ProposedMove | NoMove:
         """Propose a move away from a failed service.
 
         A member that backs off after its own failure is no target, because the group would move back and forth. Without
@@ -224,7 +230,7 @@ class MovePolicy:
             if handover.is_candidate(candidate, snap)
         ]
         if not targets and self._kept:
-            return None
+            return why_no_candidate(snap)
         self._kept = not targets
         return _to_best(Reason.SERVICE_FAILED, targets)
 
@@ -327,6 +333,31 @@ def _advantage(
     if candidate.health.favored and candidate.health.unserved == mine.health.unserved:
         wait_ms = max(wait_ms, FAVORED_MS)
     return _Advantage(Reason.CHECK_FAILED, wait_ms, is_urgent=False)
+
+
+def why_no_candidate(snap: GroupSnapshot) -> NoMove:
+    """Return why an owner finds no member to take its group."""
+    return NoMove.NO_CANDIDATE if _standbys(snap) else NoMove.NO_STANDBY
+
+
+def _why_none_is_worth_a_move(group: Group, snap: GroupSnapshot) -> NoMove:
+    """Return the step of `MovePolicy.choose` at which the last standby was ruled out."""
+    standbys = _standbys(snap)
+    if not standbys:
+        return NoMove.NO_STANDBY
+    if not any(standby.is_healthier(snap.mine) for standby in standbys):
+        return NoMove.OTHER_CHECKS if snap.with_other_checks else NoMove.NONE_HEALTHIER
+    ready = [target for target in handover.health_targets(group, snap) if target.is_healthier(snap.mine)]
+    if not ready:
+        return NoMove.NOT_READY
+    if all(_would_lose_default_route(target, snap.mine) for target in ready):
+        return NoMove.DEFAULT_ROUTE
+    return NoMove.RECOVERING if snap.recovering_checks else NoMove.CANNOT_FORWARD
+
+
+def _standbys(snap: GroupSnapshot) -> list[Candidate]:
+    heard = (standing for standing in snap.view.standings.values() if standing.direct and not standing.peer.leaving)
+    return [standing.candidate for standing in heard if standing.entry.state is not State.NONE]
 
 
 def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], snap: GroupSnapshot) -> list[MemberId]:

@@ -253,10 +253,6 @@ class ConnectionComponent(Component):
         self._problems = list(self._find_problems())
         if before != self._problems:
             self._member.problems_changed()
-        for problem in self._problems:
-            if problem not in before and problem.group:
-                level = logging.INFO if problem.state == FailoverReason.NOT_IN_SYNC else logging.WARNING
-                self._log(problem.group).log(level, "%s: %s", problem.state, problem.message)
 
     def _caught_up(self) -> None:
         self.catching_up = False

@@ -271,8 +271,6 @@ class NftablesFence:
     def _set_problem(self, problem: str) -> None:
         before = self.problem
         self.problem = problem
-        if problem and problem != before:
-            self._log.error("no fence: %s; trying again", problem)
         if problem or before:  # the same problem may have another effect now
             self._on_change()
 

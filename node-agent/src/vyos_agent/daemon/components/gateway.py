@@ -6,17 +6,11 @@ the peers, and tests the owner. This component creates them, passes changes on t
 
 from __future__ import annotations
 
-import logging
-
 from vyos_agent.core.events import GatewaysChecked
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.gateway.local_gateway import LocalGateway
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import ProblemKind
-
-logger = logging.getLogger(__name__)
 
 
 class GatewayComponent(Component):
@@ -80,22 +74,9 @@ class GatewayComponent(Component):
             problem for local_gateway in self._local_gateways.values() for problem in local_gateway.problems()
         ]
         if self._problems != before:
-            self._log_changes(before)
             self._member.problems_changed()
         results = {name: local_gateway.health() for name, local_gateway in self._local_gateways.items()}
         examined = GatewaysChecked({name: result for name, result in results.items() if result})
         if examined != self._reported:
             self._reported = examined
             self._member.turn(examined)
-
-    def _log_changes(self, before: list[Problem]) -> None:
-        """Log the problems that have ended, and then those that are new or have changed."""
-        lasting = {(problem.group, problem.name, problem.state) for problem in self._problems}
-        for problem in (*before, *self._problems):
-            if problem.kind != ProblemKind.GATEWAY:
-                continue
-            log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{problem.group}")
-            if problem not in before:
-                log.warning("%s: %s", problem.state, problem.message)
-            elif (problem.group, problem.name, problem.state) not in lasting:
-                log.info("%s has ended", f"{problem.state} {problem.name}".strip())

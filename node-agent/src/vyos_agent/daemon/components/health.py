@@ -7,7 +7,6 @@ The results have three sources. `Monitors` pings addresses. `Checks` runs the pe
 from __future__ import annotations
 
 import functools
-import logging
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.effects import Decided, Effect, Recheck
@@ -21,10 +20,7 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api import service_checks
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe, LinkProbe
-from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, ProblemKind
-
-logger = logging.getLogger(__name__)
 
 
 class HealthComponent(Component):
@@ -154,13 +150,7 @@ class HealthComponent(Component):
         self._carriers = {}
         for group, check in self._configured():
             if isinstance(check.probe, LinkProbe) and check.immediate and check.runs_on(config.node):
-                problem = probes.link(check.probe, self._links.get)
-                self._carriers[group, check.name] = problem
-                log = ClusterLogger(logger, f"{config.cluster}/{group}")
-                if problem and problem != before.get((group, check.name)):
-                    log.warning("check %s fails: %s", check.name, problem)
-                elif not problem and before.get((group, check.name)):
-                    log.info("check %s passes again", check.name)
+                self._carriers[group, check.name] = probes.link(check.probe, self._links.get)
         return self._carriers != before
 
     def _all_results(self) -> Checked:

@@ -15,7 +15,6 @@ import contextlib
 import dataclasses
 import functools
 import ipaddress
-import logging
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, AskNeighbors, Decided, Effect
@@ -39,7 +38,6 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, macvlans
-from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import (
     AWAY,
     AddressProblem,
@@ -50,8 +48,6 @@ from vyos_api.states_and_reasons import (
     Reason,
     State,
 )
-
-logger = logging.getLogger(__name__)
 
 TEACH_S = 1.0
 """How often an owner sends a frame from each virtual MAC address, as VRRP does by default. The frame corrects the MAC
@@ -273,8 +269,6 @@ class LanComponent(Component):
                 continue  # a standby has asked for the owner, so a reply is no conflict
             self._in_use[address] = known.get(address, mac)
             if address not in known:
-                log = ClusterLogger(logger, self._member.desired.config.cluster)
-                log.warning("%s has %s, so it is not added here", mac.hex(":"), address.ip)
                 self._member.notify(DuplicateAddress(address, mac))
         self._member.turn(LanAnswered(frozenset(asked), frozenset(duplicates)))
 

@@ -1,4 +1,4 @@
-"""Ask the neighbors on the links that the core doubts, and log what it concludes.
+"""Ask the neighbors on the links that the core doubts.
 
 When heartbeats get lost, the members find the damaged port by comparing how well other hosts on that LAN reply to each
 of them. Each `AskNeighbors` starts one *round* of ARP or NDP requests, whose result returns as `NeighborsReplied`.
@@ -13,9 +13,8 @@ import logging
 from vyos_agent.core.effects import AskNeighbors, Effect, VerifyPort
 from vyos_agent.core.events import NeighborsReplied, PortProbed
 from vyos_agent.core.wire import MACS_MAX
-from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
+from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.lan.neighborhood import Members, Neighborhood
-from vyos_agent.daemon.telemetry import core_problems
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import AWAY
 
@@ -33,8 +32,6 @@ class PortComponent(Component):
         """The latest `VerifyPort`. It may wait for the port's packet budget, and no other begins meanwhile."""
         self._results: list[NeighborsReplied] = []
         """The results that the core does not have yet. On a trunk, ten rounds end together, and share one turn."""
-        self._logged: dict[tuple[str, str], str] = {}
-        """The message of each present problem, by its state and its interface."""
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, AskNeighbors):
@@ -45,18 +42,6 @@ class PortComponent(Component):
             )
         elif isinstance(effect, VerifyPort) and (self._probe is None or self._probe.done()):
             self._probe = asyncio.get_running_loop().create_task(self._verify(effect), name="port probe")
-
-    def observe(self, notice: Notice) -> None:
-        if notice is not Change.REPORT:
-            return
-        config = self._member.desired.config
-        before = self._logged
-        problems = core_problems.of_ports(self._member.node.config, self._member.node.report())
-        self._logged = {(problem.state, problem.name): problem.message for problem in problems}
-        for state, interface in sorted(before.keys() - self._logged.keys()):
-            ClusterLogger(logger, config.cluster).info("%s %s has ended", state, interface)
-        for state, interface in sorted(self._logged.keys() - before.keys()):
-            ClusterLogger(logger, config.cluster).warning("%s: %s", state, self._logged[state, interface])
 
     async def close(self, *, keep: bool) -> None:
         for task in filter(None, (*self._rounds.values(), self._probe)):

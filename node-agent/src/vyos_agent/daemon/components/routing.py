@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import ipaddress
-import logging
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.backoff import FailureBackoff
@@ -23,10 +22,7 @@ from vyos_agent.daemon.kernel.routing.objects import ObjectErrors
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, KernelObject, Macvlan, Route
-from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
-
-logger = logging.getLogger(__name__)
 
 GRACE_MS = 2_000
 """How long a failure must last before it counts. A host service of the group may still be creating the interface."""
@@ -141,16 +137,9 @@ class RoutingComponent(Component):
         before = self._failures
         self._failures = {}
         for group in self._member.desired.core.groups:
-            known = before.get(group.name)
-            failure = self._next_failure(group, known)
-            if failure is None:
-                continue
-            self._failures[group.name] = failure
-
-            logged = known.errors if known else {}
-            for obj in failure.errors.keys() - logged.keys():
-                log = ClusterLogger(logger, f"{self._member.desired.config.cluster}/{group.name}")
-                log.warning("cannot add %s: %s; trying again", obj.text, failure.errors[obj])
+            failure = self._next_failure(group, before.get(group.name))
+            if failure is not None:
+                self._failures[group.name] = failure
         return self._failures != before
 
     def _next_failure(self, group: Group, known: _Failure | None) -> _Failure | None:

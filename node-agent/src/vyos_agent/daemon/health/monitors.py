@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from vyos_agent.daemon.health.icmp import Pinger
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.daemon.process.clock import now
-from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
 
@@ -192,7 +191,6 @@ class Monitors:
         for target in self._due(at_ms):
             if target.times_out(at_ms):
                 changed[target.cluster] = None
-                ClusterLogger(logger, target.cluster.name).warning("monitor %s does not reply", target.ip)
             if target.next_ms <= at_ms:
                 self._ping(target, at_ms)
             self._enqueue(target)
@@ -263,11 +261,8 @@ class Monitors:
             target = self._targets.get(reply.number)
             if target is None or reply.source != target.ip.packed:
                 continue
-            dead = target.verdict is False
             if target.record_reply(reply.sequence):
                 changed[target.cluster] = None
-                if dead:
-                    ClusterLogger(logger, target.cluster.name).info("monitor %s replies again", target.ip)
         return changed
 
     def _log_once(self, text: str) -> None:

@@ -186,10 +186,5 @@ class ScheduledCheck:
             self._on_change()
 
     def _set_problem(self, problem: str) -> None:
-        before = self.problem
         self.problem = problem
-        if problem:
-            self._log.warning("check %s fails: %s", self.spec.name, problem)
-        elif before:
-            self._log.info("check %s passes again", self.spec.name)
         self._on_change()

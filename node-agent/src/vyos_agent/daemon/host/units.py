@@ -38,7 +38,6 @@ from vyos_agent.daemon.host.systemd import (
     UnitState,
     result_text,
 )
-from vyos_api import host_units
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import ClusterLogger
@@ -271,8 +270,6 @@ class UnitGroup:
 
     async def _failed(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
-        if self._reported != (state, text):
-            self._log.warning("%s", text)
         self._report(state, text)
         self._ran.clear()
         self.started.clear()
@@ -388,12 +385,10 @@ class UnitGroup:
         for unit, history in self._histories.items():
             if unit in looping and unit not in self._loops:
                 self._loops[unit] = f"{unit} is in a crash loop: {history.failure}"
-                self._log.warning("%s", self._loops[unit])
                 self.started.discard(unit)
                 self._cluster.record_run(unit, self._loops[unit])
             if history.waited_s(now_s) >= self.times.restart_s and unit not in self.delayed:
                 self.delayed[unit] = f"{unit} has failed ({history.failure}), and systemd delays its restart"
-                self._log.warning("%s", self.delayed[unit])
                 self.started.discard(unit)
                 self._cluster.on_change()
         if self._loops:
@@ -422,8 +417,6 @@ class UnitGroup:
                 if state.active in UP and not state.job and (await self._state(unit)).at_rest:
                     triggered[unit] = f"{service} keeps running without it: list {service} after it"
         if triggered != self.triggered:
-            for unit, problem in sorted(triggered.items() - self.triggered.items()):
-                self._log.warning("cannot confine %s to the owner: %s", unit, problem)
             self.triggered = triggered
             self._cluster.on_change()
 
@@ -438,8 +431,6 @@ class UnitGroup:
                 aliases = sorted(affected.names - {unit})
                 forbidden[unit] = f"{reason} (it is also named {aliases[0]})" if aliases else reason
         if forbidden != self.forbidden:
-            for unit, reason in sorted(forbidden.items() - self.forbidden.items()):
-                self._log.error("not managing %s: %s: %s", unit, reason, host_units.hint(reason))
             self.forbidden = forbidden
             self._cluster.on_change()
         if forbidden and not self._swept and not self._allowed.none:

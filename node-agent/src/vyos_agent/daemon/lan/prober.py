@@ -573,17 +573,14 @@ class Prober:
             probe.peer_ip = ipaddress.ip_address(text) if text is not None else None
 
     def _set_verdict(self, probe: AddressProbe, verdict: ProbeFailure | None) -> bool:
-        """Store and log a verdict. Returns whether it has changed."""
+        """Store a verdict, and log the MAC addresses, which its problem lacks. Returns whether it has changed."""
         if verdict is probe.verdict:
             return False
         probe.verdict = verdict
-        name = probe.cluster.name
-        address = probe.address.ip
-        if verdict is None:
-            ClusterLogger(logger, name).info("%s: the replies on the LAN are correct again", address)
-        else:
-            macs = ", ".join(sorted(mac.hex(":") for mac in probe.heard)) or "nobody"
-            ClusterLogger(logger, name).warning("%s: %s (replies from %s)", address, verdict, macs)
+        if verdict in (ProbeFailure.WRONG_MAC, ProbeFailure.TWO_MACS):
+            macs = ", ".join(sorted(mac.hex(":") for mac in probe.heard))
+            log = ClusterLogger(logger, probe.cluster.name)
+            log.warning("%s: %s (replies from %s)", probe.address.ip, verdict, macs)
         return True
 
     # -- listeners

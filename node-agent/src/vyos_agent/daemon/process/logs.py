@@ -5,10 +5,13 @@ A container's log is a pipe. A write blocks while its reader stalls, which must 
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import logging.handlers
+import os
 import queue
 import sys
+import syslog
 import threading
 from typing import TextIO
 
@@ -22,18 +25,83 @@ RECORDS_MAX = 1_000
 """Limit of records that wait for the log's reader. Further records are dropped and counted."""
 CLOSE_S = 2.0
 """How long the process waits for the log's reader when it ends."""
+REPEATS_MAX = 10
+REPEATS_S = 60.0
+"""How often the same line may appear in this time, as when a link flaps. Further copies are only counted."""
+LINES_MAX = 2_048
+"""How many different lines are remembered for that. A flapping trunk has a few for each VLAN."""
+_PRIORITIES = {logging.DEBUG: syslog.LOG_DEBUG, logging.INFO: syslog.LOG_INFO, logging.WARNING: syslog.LOG_WARNING}
 
 
 def configure(level: str, log_format: str, stream: TextIO | None = None) -> Queued:
     """Log every record of at least `level` to `stream`, stderr by default."""
-    handler = logging.StreamHandler(stream or sys.stderr)
-    handler.setFormatter(JsonFormatter() if log_format == "json" else logging.Formatter(TEXT_FORMAT))
+    stream = stream or sys.stderr
+    handler = logging.StreamHandler(stream)
+    if _is_journal(stream):  # it records the time and the level itself
+        handler.setFormatter(_WithPriority(JsonFormatter() if log_format == "json" else logging.Formatter()))
+    else:
+        handler.setFormatter(JsonFormatter() if log_format == "json" else logging.Formatter(TEXT_FORMAT))
+    handler.addFilter(_Repeats())
     queued = Queued(handler)
     root = logging.getLogger()
     root.handlers[:] = [queued]
     root.setLevel(level)
     logging.getLogger("asyncio").setLevel(logging.WARNING)
     return queued
+
+
+def _is_journal(stream: TextIO) -> bool:
+    """Return whether systemd has connected a stream to its journal. See $JOURNAL_STREAM in systemd.exec(5)."""
+    if "JOURNAL_STREAM" not in os.environ:
+        return False
+    try:
+        file = os.fstat(stream.fileno())
+    except OSError:
+        return False
+    return os.environ["JOURNAL_STREAM"] == f"{file.st_dev}:{file.st_ino}"
+
+
+class _WithPriority(logging.Formatter):
+    """Begins each line with its syslog priority, as in sd-daemon(3). That includes the lines of a traceback."""
+
+    def __init__(self, formatter: logging.Formatter) -> None:
+        super().__init__()
+        self._formatter = formatter
+
+    def format(self, record: logging.LogRecord) -> str:
+        priority = _PRIORITIES.get(record.levelno, syslog.LOG_ERR)
+        return "\n".join(f"<{priority}>{line}" for line in self._formatter.format(record).splitlines())
+
+
+@dataclasses.dataclass(slots=True)
+class _Copies:
+    since_s: float
+    count: int = 0
+
+
+class _Repeats(logging.Filter):
+    """Drops the copies of a line beyond REPEATS_MAX. It runs in the writing thread, where `msg` is formatted."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._copies: dict[str, _Copies] = {}
+        """By line, the least recently seen first."""
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        line = str(record.msg)
+        copies = self._copies.pop(line, None) or _Copies(record.created)
+        if abs(record.created - copies.since_s) >= REPEATS_S:  # the wall clock may have been set back
+            if copies.count > REPEATS_MAX:
+                record.msg = f"{line} [{copies.count - REPEATS_MAX} earlier copies of this line were omitted]"
+            copies = _Copies(record.created)
+        copies.count += 1
+        if copies.count == REPEATS_MAX:
+            record.msg = f"{line} [further copies are omitted for up to a minute]"
+
+        self._copies[line] = copies
+        if len(self._copies) > LINES_MAX:
+            del self._copies[next(iter(self._copies))]
+        return copies.count <= REPEATS_MAX
 
 
 class Queued(logging.handlers.QueueHandler):
@@ -60,7 +128,7 @@ class Queued(logging.handlers.QueueHandler):
             return
         if self._dropped:
             text = f"{self._dropped} log lines were dropped because the log's reader was too slow"
-            self._records.put(logging.makeLogRecord({"name": __name__, "levelname": "WARNING", "msg": text}))
+            self._records.put(logging.LogRecord(__name__, logging.WARNING, "", 0, text, None, None))
             self._dropped = 0
         self._records.put(record)
 

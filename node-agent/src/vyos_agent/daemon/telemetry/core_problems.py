@@ -75,7 +75,9 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
     for name, up in report.interfaces.items():
         if not up:
             yield from _for_users(interface_down(core.me, name, exists=exists(name)), core, FailoverEffect.RANKS_LOWER)
-    yield from of_ports(core, report)
+    yield from _of_lossy_links(core, report)
+    yield from _of_damaged_ports(core.me, report)
+    yield from _of_overrides_and_ceded_addresses(core.me, report)
     if all(group.state is not State.LISTENING for group in report.groups):  # a listening member gets no votes
         yield from _of_quorum(core.me, report, witness)
     yield from _of_monitors(core, report)
@@ -97,13 +99,6 @@ def obstacles(group: CoreGroupReport, member: str, *, port: str = "") -> Iterato
                 effect=FailoverEffect.RISKS_OUTAGE,  # any other effect would stop rollouts, for up to an hour
                 message=message.format(member=member, port=port or "a port"),
             )
-
-
-def of_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
-    """Yield the links that lose frames, the ports that are at fault, and the commands that override such verdicts."""
-    yield from _of_lossy_links(core, report)
-    yield from _of_damaged_ports(core.me, report)
-    yield from _of_overrides_and_ceded_addresses(core.me, report)
 
 
 def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:

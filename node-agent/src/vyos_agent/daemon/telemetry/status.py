@@ -15,13 +15,16 @@ import msgspec
 
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import LinkName
+from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.telemetry import core_problems
+from vyos_agent.daemon.telemetry.problem_log import NOT_CLAIMED, NOT_MOVED
 from vyos_agent.sync_protocol import GroupState
 from vyos_api import standby_rules
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, RankingCriterion
+from vyos_api.problems import complete, stops_service
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, RankingCriterion, State
 
 _FAULTS: Mapping[str, str] = {
     criterion: criterion.text
@@ -100,6 +103,7 @@ def _group(
         },
         service_state=group.services,
         waits=tuple(_waits(group, report, problems)),
+        kept_because=_why_kept(me, group, problems),
         handover=group.handover,
         candidates=group.candidates,
         objects=object_texts(configured.addresses, configured.objects),
@@ -214,14 +218,37 @@ def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[protoc
     if report.quorum is not None and not report.quorum.reached:
         witness = f"; the vote of the Kubernetes API is {report.quorum.witness}" if report.quorum.witness else ""
         reasons.append(f"it has {report.quorum.votes} of {report.quorum.needed} votes{witness}")
-    if group.probes_owner:
-        reasons.append(
-            "it has lacked an uplink, and the previous owner still replies on the LAN: repair the heartbeats"
-        )
     if report.mute:
         reasons.append("no heartbeat link carries a frame here")
         reasons += [problem.message for problem in problems if problem.kind == ProblemKind.HEARTBEAT and problem.name]
+    if isinstance(group.wait, NoClaim) and not reasons:  # those are the same reason in more detail
+        reasons.append(group.wait.value)
     return reasons
+
+
+def _why_kept(me: str, group: CoreGroupReport, problems: Sequence[protocol.Problem]) -> str:
+    """Return why this member keeps a group although it has a fault; "" if it has none, or is not the owner."""
+    if isinstance(group.wait, NoMove):
+        return group.wait.value
+    reported = [complete(problem, me) for problem in problems if problem.concerns(group.name)]
+    if group.state is State.OWNER and any(stops_service(problem, me, reported) for problem in reported):
+        return "such a fault does not lower its rank, so only force would move the group"
+    return ""
+
+
+def waits_as_problems(me: str, report: NodeReport, problems: Sequence[protocol.Problem]) -> Iterator[protocol.Problem]:
+    """Yield why groups stay without an owner, or on this owner despite a fault. For the log, these are problems."""
+    for group in report.groups:
+        if isinstance(group.wait, NoClaim):
+            state = NOT_CLAIMED
+            cause = "; ".join(_waits(group, report, problems)) or group.wait.value
+            message = f"{me} hears no owner, but does not claim the group: {cause}"
+        elif group.wait is not NoMove.CONFIRMING and (cause := _why_kept(me, group, problems)):
+            state = NOT_MOVED
+            message = f"the group stays on {me} despite its fault: {cause}"
+        else:
+            continue
+        yield protocol.Problem(ProblemKind.FAILOVER, "", state, group.name, message, cause, effect=FailoverEffect.NONE)
 
 
 def _link(link: LinkName) -> str:

@@ -606,7 +606,7 @@ class AddressWorker(threading.Thread):
         removed = []
         for entry, error in zip(entries, kernel.remove(entries), strict=True):
             if error is None:
-                removed.append(f"removed {entry.address}/{entry.prefix}")
+                removed.append(f"removed {entry.address}")
             elif error.errno not in GONE:
                 scope.log.error("cannot remove %s/%d: %s", entry.address, entry.prefix, error.strerror)
         scope.log.changes(removed)
@@ -675,7 +675,7 @@ class AddressWorker(threading.Thread):
                 scope.placed[address] = put.entry
                 scope.added.add(address)
                 device = address.interface if address.macvlan in scope.macvlans.errors else address.device
-                added.append(f"added {address.ip}/{put.entry.prefix} to {device} for {put.life_s} s")
+                added.append(f"added {address.ip}/{address.prefix} to {device}")
         scope.log.changes(added)
         return failed
 

@@ -1,0 +1,190 @@
+"""Log each problem when it begins and when it ends. No other module logs a `Problem`.
+
+    WARNING edge/lan: InterfaceDown: eth1 is down on r2: connect it and set it up, or correct the spec
+    INFO    edge/lan: InterfaceDown cleared after 41 s (was: eth1 is down on r2)
+
+A flapping trunk changes a hundred problems each second. So problems of the same kind and state, a *family*, share a
+budget of lines. When that is used up, one line a minute counts the changes and names the problems that remain. The
+last state is therefore always logged, and no family can silence another one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+import msgspec
+
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.problems import causes_first, complete, stops_service
+from vyos_api.runtime.log_format import ClusterLogger
+from vyos_api.states_and_reasons import FailoverReason, Liveness, ProblemKind
+
+logger = logging.getLogger(__name__)
+
+BURST_LINES = 10
+LINE_MS = 60_000
+"""A family may log BURST_LINES lines at once, and regains one in each LINE_MS."""
+NAMES_MAX = 8
+"""How many of the remaining problems a summary names."""
+
+NOT_CLAIMED = "NotClaimed"
+NOT_MOVED = "NotMoved"
+"""The states of a group that stays without an owner, or on an owner with a fault."""
+GRACE_MS = {
+    FailoverReason.NOT_IN_SYNC: 5_000,
+    FailoverReason.PORT_UNVERIFIED: 5_000,
+    NOT_CLAIMED: 1_000,
+    NOT_MOVED: 1_000,
+}
+"""How long a problem with one of these states must last to be logged. Each healthy start or move causes them."""
+_OF_PEERS: dict[str, str] = {
+    Liveness.DEAD: "{me} has received no heartbeat from {peer} for a dead interval: check {peer}, and the links to it",
+    Liveness.LEFT: "{peer} has left the cluster: its daemon was stopped, or has crashed",
+    Liveness.UNHEARD: "{me} has received no heartbeat from {peer} since its start: check {peer}, and the links to it",
+}
+"""The messages that reports omit, because those of 63 peers would not fit into the status."""
+
+
+class _Family(NamedTuple):
+    kind: str
+    state: str
+    endangers_failover: bool
+    """This keeps the checks of tenants' Services from using up the lines of the administrator's checks."""
+
+    @classmethod
+    def of(cls, problem: Problem) -> _Family:
+        return cls(problem.kind, problem.state, problem.endangers_failover)
+
+
+@dataclasses.dataclass(slots=True)
+class _Budget:
+    next_ms: int
+    """The earliest time of the family's next line. It lies in the past while lines are saved up."""
+    omitted: int = 0
+    omitted_ms: int = 0
+    """When the last of the omitted changes happened."""
+
+
+@dataclasses.dataclass(slots=True)
+class _Present:
+    problem: Problem
+    since_ms: int
+    level: int = logging.WARNING
+    logged_cause: str | None = None
+    """The `cause` in the problem's last line; None before its first."""
+
+
+class ProblemLog:
+    """The problems of one cluster or, with the name "daemon", of the process. Use it in the event loop's thread."""
+
+    def __init__(self, name: str, me: str) -> None:
+        self._name = name
+        self._me = me
+        self._present: dict[tuple[str, ...], _Present] = {}
+        self._budgets: dict[_Family, _Budget] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    def update(self, problems: Iterable[Problem], owned: Collection[str] = ()) -> None:
+        """Log the changes since the last call. A problem that cuts off clients of an `owned` group is an error."""
+        reported = causes_first(map(self._complete, problems))
+        # One interface is reported for each group that uses it, and a forwarding check also as a health check.
+        distinct: dict[tuple[str, str], Problem] = {}
+        for problem in reported:
+            distinct.setdefault((problem.name or problem.group, problem.message), problem)
+
+        ended = self._present
+        self._present = {}
+        for problem in distinct.values():
+            identity: tuple[str, ...] = (problem.kind, problem.state, problem.group, problem.name)
+            if identity in self._present:
+                identity += (problem.message,)
+            present = ended.pop(identity, None) or _Present(problem, now())
+            present.problem = problem
+            is_outage = any(map(problem.concerns, owned)) and stops_service(problem, self._me, reported)
+            present.level = logging.ERROR if is_outage else logging.WARNING
+            self._present[identity] = present
+
+        for present in ended.values():
+            if present.logged_cause is not None:
+                self._log_end(present)
+        self._log_due()
+
+    def close(self) -> None:
+        """Log the pending summaries, and stop. The present problems have not ended, so they get no line."""
+        if self._timer is not None:
+            self._timer.cancel()
+        for family, budget in self._budgets.items():
+            if budget.omitted:
+                self._summarize(family, budget)
+
+    def _complete(self, problem: Problem) -> Problem:
+        if problem.kind == ProblemKind.PEER and not problem.message and problem.state in _OF_PEERS:
+            message = _OF_PEERS[problem.state].format(me=self._me, peer=problem.name)
+            problem = msgspec.structs.replace(problem, message=message, reason=f"Peer{problem.state}")
+        return complete(problem, self._me)
+
+    def _log_due(self) -> None:
+        """Log the new problems and the summaries whose time has come, and set the timer for the others."""
+        later_ms = []
+        for present in self._present.values():
+            problem = present.problem
+            due_ms = present.since_ms + GRACE_MS.get(problem.state, 0)
+            if now() < due_ms:
+                later_ms.append(due_ms)
+            elif present.logged_cause != problem.cause:
+                present.logged_cause = problem.cause
+                self._log(problem, present.level, f"{problem.reason}: {problem.message}")
+
+        for family, budget in self._budgets.items():
+            if budget.omitted and now() < budget.next_ms:
+                later_ms.append(budget.next_ms)
+            elif budget.omitted:
+                self._summarize(family, budget)
+
+        if self._timer is not None:
+            self._timer.cancel()
+        if later_ms:
+            self._timer = asyncio.get_running_loop().call_later((min(later_ms) - now()) / 1000, self._log_due)
+
+    def _log_end(self, present: _Present) -> None:
+        problem = present.problem
+        lasted_s = (now() - present.since_ms) / 1000
+        without_advice = problem.message.rpartition(": ")[0] or problem.message
+        self._log(problem, logging.INFO, f"{problem.reason} cleared after {lasted_s:.0f} s (was: {without_advice})")
+
+    def _log(self, problem: Problem, level: int, text: str) -> None:
+        """Write a line if the family's budget allows that, and otherwise count it."""
+        saved_up_ms = now() - (BURST_LINES - 1) * LINE_MS
+        budget = self._budgets.setdefault(_Family.of(problem), _Budget(saved_up_ms))
+        log = ClusterLogger(logger, f"{self._name}/{problem.group}".removesuffix("/"), reason=problem.reason)
+        if budget.omitted or now() < budget.next_ms:
+            budget.omitted += 1
+            budget.omitted_ms = now()
+            return
+        budget.next_ms = max(budget.next_ms, saved_up_ms) + LINE_MS
+        if now() < budget.next_ms:
+            text += " [further changes of this kind are summarized once a minute]"
+        log.log(level, "%s", text)
+
+    def _summarize(self, family: _Family, budget: _Budget) -> None:
+        remaining = [present for present in self._present.values() if _Family.of(present.problem) == family]
+        remaining.sort(key=lambda present: present.since_ms, reverse=True)
+        names = [present.problem.name or present.problem.group or self._me for present in remaining[:NAMES_MAX]]
+        if len(remaining) > NAMES_MAX:
+            names.append(f"{len(remaining) - NAMES_MAX} more")
+        ClusterLogger(logger, self._name).log(
+            max((present.level for present in remaining), default=logging.WARNING),
+            "%s %s began or ended %d more times, last %d s ago; affected now: %s",
+            family.kind,
+            family.state,
+            budget.omitted,
+            (now() - budget.omitted_ms) // 1000,
+            ", ".join(names) or "none",
+        )
+        budget.omitted = 0
+        budget.next_ms = now() + LINE_MS

@@ -1,0 +1,30 @@
+"""The log of real daemons at the level DEBUG."""
+
+from __future__ import annotations
+
+import base64
+from pathlib import Path
+
+import pytest
+
+from daemon.support import values
+from testbed.lan.routers import lan
+
+pytestmark = pytest.mark.netns
+
+
+def test_log_has_a_lost_carrier_and_no_key(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1", "r2") as network:
+        for name, router in network.routers.items():
+            router.start("--log-level", "DEBUG")
+            for generation in (1, 2):
+                router.configure(values.entry(values.config(name, generation=generation)))
+        network.all_hear_all()
+        network.cable("r2", plugged=False)
+        network["r1"].logged("PeerDead")
+        network["r2"].logged("InterfaceDown")
+        log = network["r1"].log + network["r2"].log
+
+    for key in (values.SECRET, *values.desired().core.keyring.keys.values()):
+        for spelling in (key.hex(), base64.b64encode(key).decode(), repr(key)[2:-1]):
+            assert spelling not in log

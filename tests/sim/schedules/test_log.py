@@ -1,0 +1,128 @@
+"""What the daemons log about problems, and about groups that stay where they are."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+import msgspec
+import pytest
+
+from sim import ports
+from sim.build import INTERNET, KEY, SHARED, check, config, group
+from sim.cluster import UNITS, cluster, reconfigure
+from sim.readiness import MONITOR
+from sim.world import World
+from vyos_agent.core.events import Forced
+from vyos_agent.core.ownership.waits import NoClaim, NoMove
+from vyos_agent.daemon.telemetry import problem_log
+from vyos_api.agent.control_protocol import GroupStatus
+from vyos_api.states_and_reasons import Force
+
+Log = pytest.LogCaptureFixture
+
+
+@pytest.fixture(autouse=True)
+def _capture(caplog: Log, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The simulator keeps the daemons' lines from the root logger."""
+    caplog.set_level(logging.INFO, "vyos_agent.daemon")
+    monkeypatch.setattr(logging.getLogger("vyos_agent.daemon"), "handlers", [caplog.handler])
+
+
+def lines(world: World, log: Log, for_ms: int) -> list[tuple[str, str]]:
+    """Run, and return the level and the reason of each line about a problem since the last call."""
+    world.run(for_ms)
+    records = [record for record in log.records if record.name == problem_log.__name__]
+    log.clear()
+    return [(record.levelname, getattr(record, "reason", "summary")) for record in records]
+
+
+def status(world: World, name: str) -> GroupStatus:
+    agent = world.hosts[name].agent
+    assert agent is not None
+    return agent.status().clusters[0].groups[0]
+
+
+def with_second_lan() -> World:
+    shared = msgspec.structs.replace(group(checks=[check()]), addresses=(SHARED, ports.GUESTS))
+    return cluster(groups=[shared], check=False)
+
+
+def test_healthy_pair_logs_no_problem_and_then_nothing(caplog: Log) -> None:
+    world = cluster(checks=[INTERNET, check()], monitors=[MONITOR], units=UNITS, syncs=True, check=False)
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    assert lines(world, caplog, 10_000) == []
+    world.run(70_000)
+    assert caplog.messages == []
+
+
+def test_dead_standby_is_logged_with_its_return(caplog: Log) -> None:
+    world = cluster()
+    world.hosts["b"].power_off()
+    assert lines(world, caplog, 40_000) == [("WARNING", "PeerDead")]
+    world.hosts["b"].start()
+    assert lines(world, caplog, 5_000) == [("INFO", "PeerDead")]
+
+
+def test_fault_is_an_error_only_on_the_owner_which_says_why_it_stays(caplog: Log) -> None:
+    world = with_second_lan()
+    world.hosts["b"].kernel.set_carrier("eth2", up=False)
+    assert lines(world, caplog, 5_000) == [("WARNING", "InterfaceDown")]
+    world.hosts["a"].kernel.set_carrier("eth2", up=False)
+    assert lines(world, caplog, 5_000) == [("ERROR", "InterfaceDown"), ("WARNING", "NotMoved")]
+
+
+def test_flapping_is_summarized_up_to_its_end_and_hides_no_other_problem(caplog: Log) -> None:
+    world = with_second_lan()
+    for count in range(101):
+        world.hosts["b"].kernel.set_carrier("eth2", up=bool(count % 2))
+        world.run(200)
+    assert len(lines(world, caplog, 0)) == problem_log.BURST_LINES
+    world.hosts["b"].check("g", "web", passes=False)
+    assert lines(world, caplog, 1_000) == [("WARNING", "CheckFailed")]
+    world.run(2 * problem_log.LINE_MS)
+    (summary,) = caplog.messages
+    assert "eth2" in summary
+
+
+def test_other_secret_is_logged_until_it_is_corrected(caplog: Log) -> None:
+    world = cluster(check=False)
+    right = world.hosts["b"].config.keyring
+    reconfigure(world, "b", keyring=config("b", [group()], key=KEY[::-1]).keyring, generation=1)
+    assert lines(world, caplog, 30_000).count(("WARNING", "PeerUnheard")) == 2
+    reconfigure(world, "b", keyring=right, generation=1)
+    assert lines(world, caplog, 5_000).count(("INFO", "PeerUnheard")) == 2
+
+
+CIRCUMSTANCES: dict[NoMove, Callable[[World], object]] = {
+    NoMove.NO_STANDBY: lambda world: world.hosts["b"].power_off(),
+    NoMove.NONE_HEALTHIER: lambda world: world.hosts["b"].reaches({MONITOR: False}),
+    NoMove.NOT_READY: lambda world: reconfigure(world, "b", standby=True, generation=1),
+    NoMove.OTHER_CHECKS: lambda world: reconfigure(world, "b", groups=(group(),), generation=1),
+}
+
+
+@pytest.mark.parametrize("reason", CIRCUMSTANCES, ids=lambda reason: reason.name)
+def test_only_an_owner_with_a_fault_says_why_it_stays(reason: NoMove, caplog: Log) -> None:
+    world = cluster(monitors=[MONITOR], check=False)
+    CIRCUMSTANCES[reason](world)
+    world.run(5_000)
+    assert status(world, "a").kept_because == ""
+    world.hosts["a"].reaches({MONITOR: False})
+    world.run(5_000)
+    assert status(world, "a").kept_because == reason
+    assert caplog.text.count(reason) == 1
+
+
+def test_group_that_moves_needs_no_reason_for_staying(caplog: Log) -> None:
+    world = cluster(monitors=[MONITOR], keepalive_ms=5_000, dead_ms=20_000, init_dead_ms=20_000, check=False)
+    world.hosts["a"].reaches({MONITOR: False})
+    assert lines(world, caplog, 20_000) == [("WARNING", "MonitorUnreachable")]
+
+
+def test_standby_says_why_it_does_not_claim(caplog: Log) -> None:
+    world = cluster(checks=[check(releases=True)], check=False)
+    world.hosts["b"].check("g", "web", passes=False)
+    world.hosts["a"].power_off()
+    assert ("WARNING", "NotClaimed") in lines(world, caplog, 6_000)
+    assert status(world, "b").waits == (NoClaim.CANNOT_HOLD,)
