@@ -50,10 +50,10 @@ class Pipe:
 
 def test_stalled_log_reader_does_not_block_the_process() -> None:
     pipe = Pipe()
-    log = logs.configure("INFO", "text", pipe.stream)
+    log = logs.configure("DEBUG", "text", pipe.stream)
     begin = time.monotonic()
     for number in range(5 * logs.RECORDS_MAX):
-        logger.info("%d %s", number, "x" * 200)
+        logger.debug("%d %s", number, "x" * 200)  # this level has no rate limit
     assert time.monotonic() - begin < 10, "writing a megabyte into a pipe of 64 KiB without a reader must not block"
     pipe.read()
     deadline = time.monotonic() + 10
@@ -126,11 +126,11 @@ def test_only_the_journal_gets_priorities(is_journal: bool, monkeypatch: pytest.
     assert re.findall(r"^<(\d)>", "".join(pipe.lines), re.MULTILINE) == (list("76433") if is_journal else [])
 
 
-def test_copies_of_a_line_are_counted_and_hide_no_other() -> None:
+def test_lines_beyond_the_limit_are_counted_and_hide_no_other() -> None:
     stream = io.StringIO()
     log = logs.configure("INFO", "json", stream)
-    for text, at_s in (*[("flap", 0)] * (logs.REPEATS_MAX + 77), ("other", 0), ("flap", logs.REPEATS_S)):
+    for text, at_s in (*[("flap", 0)] * (logs.SIMILAR_MAX + 77), ("other", 0), ("flap", logs.SIMILAR_S)):
         logger.handle(logging.makeLogRecord({"msg": text, "levelno": logging.INFO, "created": at_s}))
     log.finish()
     *copies, other, later = (json.loads(line)["message"] for line in stream.getvalue().splitlines())
-    assert (len(copies), other, "77" in later) == (logs.REPEATS_MAX, "other", True)
+    assert (len(copies), other, "77" in later) == (logs.SIMILAR_MAX, "other", True)

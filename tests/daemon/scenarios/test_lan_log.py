@@ -1,4 +1,4 @@
-"""The log of real daemons at the level DEBUG."""
+"""The log of real daemons."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 
 from daemon.support import values
 from testbed.lan.routers import lan
+from testbed.lan.waiting import wait
 
 pytestmark = pytest.mark.netns
 
@@ -23,8 +24,21 @@ def test_log_has_a_lost_carrier_and_no_key(tmp_path: Path) -> None:
         network.cable("r2", plugged=False)
         network["r1"].logged("PeerDead")
         network["r2"].logged("InterfaceDown")
+        assert not network["r1"].reported("Authentication")
         log = network["r1"].log + network["r2"].log
 
     for key in (values.SECRET, *values.desired().core.keyring.keys.values()):
         for spelling in (key.hex(), base64.b64encode(key).decode(), repr(key)[2:-1]):
             assert spelling not in log
+
+
+def test_other_secret_is_reported_until_it_is_corrected(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1", "r2") as network:
+        for name, secret in (("r1", values.SECRET), ("r2", values.SECRET[::-1])):
+            network[name].start()
+            network[name].configure(values.entry(values.config(name), values.keys(secret)))
+        (problem,) = wait(lambda: network["r1"].reported("Authentication"), "the report")
+        network["r1"].logged(problem.message)
+        network["r2"].configure(values.entry(values.config("r2")))
+        network.all_hear_all()
+        assert not network["r1"].reported("Authentication")

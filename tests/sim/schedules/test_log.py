@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from sim import ports
-from sim.build import INTERNET, KEY, SHARED, check, config, group
+from sim.build import INTERNET, SHARED, check, group
 from sim.cluster import UNITS, cluster, reconfigure
 from sim.readiness import MONITOR
 from sim.world import World
@@ -83,15 +83,6 @@ def test_flapping_is_summarized_up_to_its_end_and_hides_no_other_problem(caplog:
     world.run(2 * problem_log.LINE_MS)
     (summary,) = caplog.messages
     assert "eth2" in summary
-
-
-def test_other_secret_is_logged_until_it_is_corrected(caplog: Log) -> None:
-    world = cluster(check=False)
-    right = world.hosts["b"].config.keyring
-    reconfigure(world, "b", keyring=config("b", [group()], key=KEY[::-1]).keyring, generation=1)
-    assert lines(world, caplog, 30_000).count(("WARNING", "PeerUnheard")) == 2
-    reconfigure(world, "b", keyring=right, generation=1)
-    assert lines(world, caplog, 5_000).count(("INFO", "PeerUnheard")) == 2
 
 
 CIRCUMSTANCES: dict[NoMove, Callable[[World], object]] = {

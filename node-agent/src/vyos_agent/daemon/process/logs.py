@@ -25,11 +25,11 @@ RECORDS_MAX = 1_000
 """Limit of records that wait for the log's reader. Further records are dropped and counted."""
 CLOSE_S = 2.0
 """How long the process waits for the log's reader when it ends."""
-REPEATS_MAX = 10
-REPEATS_S = 60.0
-"""How often the same line may appear in this time, as when a link flaps. Further copies are only counted."""
-LINES_MAX = 2_048
-"""How many different lines are remembered for that. A flapping trunk has a few for each VLAN."""
+SIMILAR_MAX = 60
+SIMILAR_S = 60.0
+"""How many lines one statement may log about one group in this time. A move of a large gateway needs 24."""
+STATEMENTS_MAX = 4_096
+"""How many statements are tracked for that. The limit only bounds the memory."""
 _PRIORITIES = {logging.DEBUG: syslog.LOG_DEBUG, logging.INFO: syslog.LOG_INFO, logging.WARNING: syslog.LOG_WARNING}
 
 
@@ -41,8 +41,8 @@ def configure(level: str, log_format: str, stream: TextIO | None = None) -> Queu
         handler.setFormatter(_WithPriority(JsonFormatter() if log_format == "json" else logging.Formatter()))
     else:
         handler.setFormatter(JsonFormatter() if log_format == "json" else logging.Formatter(TEXT_FORMAT))
-    handler.addFilter(_Repeats())
     queued = Queued(handler)
+    queued.addFilter(_RateLimit())
     root = logging.getLogger()
     root.handlers[:] = [queued]
     root.setLevel(level)
@@ -74,34 +74,37 @@ class _WithPriority(logging.Formatter):
 
 
 @dataclasses.dataclass(slots=True)
-class _Copies:
+class _Window:
     since_s: float
-    count: int = 0
+    lines: int = 0
 
 
-class _Repeats(logging.Filter):
-    """Drops the copies of a line beyond REPEATS_MAX. It runs in the writing thread, where `msg` is formatted."""
+class _RateLimit(logging.Filter):
+    """Drops the lines of a statement beyond SIMILAR_MAX, as when a trunk flaps or a stranger forges ARP replies.
+
+    Lines with a `reason` always pass. They are the moves, and the problems, which have a limit of their own.
+    """
 
     def __init__(self) -> None:
         super().__init__()
-        self._copies: dict[str, _Copies] = {}
-        """By line, the least recently seen first."""
+        self._windows: dict[tuple[str, int, str], _Window] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        line = str(record.msg)
-        copies = self._copies.pop(line, None) or _Copies(record.created)
-        if abs(record.created - copies.since_s) >= REPEATS_S:  # the wall clock may have been set back
-            if copies.count > REPEATS_MAX:
-                record.msg = f"{line} [{copies.count - REPEATS_MAX} earlier copies of this line were omitted]"
-            copies = _Copies(record.created)
-        copies.count += 1
-        if copies.count == REPEATS_MAX:
-            record.msg = f"{line} [further copies are omitted for up to a minute]"
-
-        self._copies[line] = copies
-        if len(self._copies) > LINES_MAX:
-            del self._copies[next(iter(self._copies))]
-        return copies.count <= REPEATS_MAX
+        if record.levelno <= logging.DEBUG or getattr(record, "reason", None):
+            return True
+        if len(self._windows) >= STATEMENTS_MAX:
+            self._windows.clear()
+        statement = (record.name, record.lineno, str(record.msg))  # `msg` has the group, but not yet the arguments
+        window = self._windows.setdefault(statement, _Window(record.created))
+        if abs(record.created - window.since_s) >= SIMILAR_S:  # the wall clock may have been set back
+            if window.lines > SIMILAR_MAX:
+                record.msg = f"{record.msg} [{window.lines - SIMILAR_MAX} similar lines were omitted before]"
+            window.since_s = record.created
+            window.lines = 0
+        window.lines += 1
+        if window.lines == SIMILAR_MAX:
+            record.msg = f"{record.msg} [similar lines are omitted for up to a minute]"
+        return window.lines <= SIMILAR_MAX
 
 
 class Queued(logging.handlers.QueueHandler):
