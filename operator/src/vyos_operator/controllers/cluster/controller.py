@@ -20,6 +20,7 @@ from vyos_api.agent.control_protocol import Problem
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import Plan, World
 from vyos_operator.controllers.cluster.plan import Assessment, assess, plan_for
+from vyos_operator.controllers.cluster.redundancy import RedundancyEvents
 from vyos_operator.controllers.cluster.spec.service_checks import LocalServices
 from vyos_operator.controllers.cluster.watches import ClusterWatches
 from vyos_operator.controllers.controller import Controller, collect
@@ -56,6 +57,7 @@ class ClusterController(Controller):
             self.watches.reserve_addresses(name, frozenset())
             history.contradicted_since_s = None
             history.down = frozenset()
+            history.redundancy = RedundancyEvents()
         self.watches.agent_leases.extend()
         super().begin_leading()
 
@@ -80,6 +82,8 @@ class ClusterController(Controller):
         problems = self.review(assessment)
         plan = plan_for(assessment, problems)
         self._record(name, plan)  # before any request, so that no other worker assigns the same address
+        redundancy = self.watches.histories[name].redundancy
+        redundancy_due_s = redundancy.observe(world, assessment.health, plan.status)
         if plan.verify_uid is not None and not await api.cluster_exists(name, plan.verify_uid):
             logger.warning("VyosCluster %s was deleted, but the watch missed the event", name)
             self._cache.drop(resources.CLUSTERS, None, name, plan.verify_uid)
@@ -88,13 +92,13 @@ class ClusterController(Controller):
         errors = await _write_objects(name, plan, api)
         if denials := [error.denial for error in errors if error.denial]:
             plan = plan_for(assessment, problems, denials)
-        await api.send_events(plan.events)
+        await api.send_events((*plan.events, *redundancy.recent(world)))
         if plan.status is not None:
             with collect(errors):
                 await api.apply_status(name, plan.status, names.OPERATOR_MANAGER)
         if errors:
             raise errors[0]
-        return plan.requeue_s
+        return min(filter(None, (plan.requeue_s, redundancy_due_s)), default=None)
 
     def _record(self, name: str, plan: Plan) -> None:
         """Remember what the next plan needs to know of this one, and reserve its addresses."""

@@ -10,6 +10,7 @@ import datetime
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from vyos_operator.controllers.cluster.redundancy import RedundancyEvents
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode
 from vyos_operator.controllers.cluster.spec.render_cache import Rendering
 from vyos_operator.controllers.cluster.status.witness_changes import WitnessChanges
@@ -33,6 +34,7 @@ class ClusterHistory:
         self.reserved: frozenset[AddressOnNode] = frozenset()
         """The addresses in ConfigMaps that are about to be written."""
         self.witness = WitnessChanges()
+        self.redundancy = RedundancyEvents()
         self.contradicted_since_s: float | None = None
         """The monotonic time since which the members' reports contradict the Available condition."""
         self.down: frozenset[str] = frozenset()

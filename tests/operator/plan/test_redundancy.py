@@ -1,0 +1,82 @@
+"""A lasting loss of FailoverReady is an Event, and so is its end. Routine changes are not."""
+
+import dataclasses
+import datetime
+
+import pytest
+
+from vyos_operator.controllers.cluster import plan
+from vyos_operator.controllers.cluster.redundancy import LOST, RESTORED, WARNINGS_MAX, WINDOW_S, RedundancyEvents
+from vyos_operator.kube.resources import Body
+
+from ..worlds import Json, carried_out, node_entry, owned, reported, world
+
+OWNER = node_entry("node1", cluster=("Owner", "node1"))
+STANDBY = node_entry("node2", cluster=("Standby", "node1"))
+NO_CARRIER = ("Interface", "eth1", "Down", "cluster", "eth1 of node2 is down", "", "RanksLower", "InterfaceDown")
+HEALTHY = [OWNER, STANDBY]
+DEAD = [node_entry("node1", dead={"node2": 0}, cluster=("Owner", "node1")), STANDBY]
+LEFT = [node_entry("node1", problems=(("Peer", "node2", "Left"),), cluster=("Owner", "node1")), STANDBY]
+FAULTY = [OWNER, node_entry("node2", problems=(NO_CARRIER,), cluster=("Standby", "node1"))]
+LISTENING = [OWNER, node_entry("node2", cluster=("Listening", None))]
+MOVING = [node_entry("node1", cluster=("Standby", "node2")), STANDBY]
+NEW_LEADER = None
+Phase = tuple[list[Json], float] | None
+
+
+def events_of(*phases: Phase) -> list[Body]:
+    """Return the Events for reports that each last so many seconds. Plan only at a change, or when asked to."""
+    observed = carried_out(world())
+    redundancy = RedundancyEvents()
+    sent: dict[str, Body] = {}
+    for phase in phases:
+        if phase is None:
+            redundancy = RedundancyEvents()
+            continue
+        entries, left_s = phase
+        observed = reported(observed, *entries, groups=(owned("node1"),))
+        while left_s > 0:
+            assessment = plan.assess(observed)
+            planned = plan.plan_for(assessment)
+            wait_s = min(left_s, redundancy.observe(observed, assessment.health, planned.status) or left_s)
+            sent |= {event["metadata"]["name"]: event for event in redundancy.recent(observed)}
+            later = observed.now + datetime.timedelta(seconds=wait_s)
+            observed = dataclasses.replace(carried_out(observed, planned), now=later)
+            left_s -= wait_s
+    return list(sent.values())
+
+
+@pytest.mark.parametrize(
+    ("phases", "reasons"),
+    [
+        pytest.param([([], 30), ([OWNER], 30), (LISTENING, 30)], [], id="start"),
+        pytest.param([(MOVING, 2), (HEALTHY, 60)] * 5, [], id="moves"),
+        pytest.param([(LEFT, 15), (LISTENING, 20), (FAULTY, 2)], [], id="rollout"),
+        pytest.param([(HEALTHY, 60), NEW_LEADER], [], id="new leader"),
+        pytest.param([(LISTENING, 20), NEW_LEADER], [], id="new leader in a start"),
+        pytest.param([(DEAD, 15), (LISTENING, 20)], [LOST, RESTORED], id="dead standby"),
+        pytest.param([(LEFT, 40)], [LOST, RESTORED], id="stopped standby"),
+        pytest.param([([OWNER], 200)], [LOST, RESTORED], id="standby does not start"),
+        pytest.param([(DEAD, 200), (FAULTY, 15), (DEAD, 15)], [LOST, LOST, LOST, RESTORED], id="other causes"),
+        pytest.param([(DEAD, 60), NEW_LEADER, (DEAD, 60)], [LOST, RESTORED], id="new leader in a loss"),
+        pytest.param([(DEAD, 60), NEW_LEADER], [LOST, RESTORED], id="recovery without a leader"),
+        pytest.param([(FAULTY, 5), (HEALTHY, 5)] * 30, [LOST, RESTORED], id="fast flapping"),
+    ],
+)
+def test_only_a_lasting_loss_is_reported(phases: list[Phase], reasons: list[str]) -> None:
+    assert [event["reason"] for event in events_of(*phases, (HEALTHY, 300))] == reasons
+
+
+@pytest.mark.parametrize(("entries", "cause"), [(DEAD, "NoStandby"), (FAULTY, "eth1")])
+def test_warning_names_the_member_and_the_cause(entries: list[Json], cause: str) -> None:
+    (event,) = events_of((entries, 15))
+    assert event["type"] == "Warning"
+    assert "node2" in event["note"]
+    assert cause in event["note"]
+
+
+@pytest.mark.parametrize(("entries", "last"), [(HEALTHY, RESTORED), (DEAD, LOST)])
+def test_slow_flapping_is_bounded_and_its_last_state_is_reported(entries: list[Json], last: str) -> None:
+    sent = events_of(*[(FAULTY, 15), (HEALTHY, 15)] * (WINDOW_S // 30), (entries, WINDOW_S))
+    assert len(sent) == 2 * WARNINGS_MAX
+    assert sent[-1]["reason"] == last
