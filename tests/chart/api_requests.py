@@ -197,7 +197,7 @@ AGENT_TRIES = (
     read("a key", core(AGENT_NAMESPACE, "secrets", "fenced")),
     read("Nodes", "/api/v1/nodes"),
 )
-OPERATOR_TRIES = (*CLUSTER_ITSELF, *EVERYTHING_ELSE, read("Events", "/apis/events.k8s.io/v1/namespaces/default/events"))
+OPERATOR_TRIES = (*CLUSTER_ITSELF, *EVERYTHING_ELSE, read("Events", "/apis/events.k8s.io/v1/events"))
 STRANGER_TRIES = (
     *AGENT_TRIES,
     read("clusters", CLUSTERS),

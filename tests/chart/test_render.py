@@ -176,7 +176,7 @@ def test_permissions(objects: list[dict[str, Any]]) -> None:
         ("operator", AGENT_NAMESPACE, "leases"): read | {"create", "patch"},
         ("operator", RELEASE_NAMESPACE, "secrets"): read,
         ("operator", RELEASE_NAMESPACE, "leases"): {"get", "create", "update"},
-        ("operator-events", "default", "events"): {"create"},
+        ("operator-events", "default", "events"): {"create", "list"},
     }
     assert rights(render("--set=operator.services.enabled=true")) == rights(objects) | {
         ("operator", "", "services"): read,

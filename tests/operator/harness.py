@@ -82,7 +82,7 @@ items:
   kind: Role
   metadata: {{name: {ACCOUNT}-events, namespace: default}}
   rules:
-  - {{apiGroups: [events.k8s.io], resources: [events], verbs: [create]}}
+  - {{apiGroups: [events.k8s.io], resources: [events], verbs: [create, list]}}
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: RoleBinding
   metadata: {{name: {ACCOUNT}-events, namespace: default}}

@@ -126,9 +126,10 @@ metadata:
   labels:
     {{- $labels | nindent 4 }}
 rules:
+  # A new leader lists the Events of the previous one, so that it does not repeat them.
   - apiGroups: [events.k8s.io]
     resources: [events]
-    verbs: [create]
+    verbs: [create, list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

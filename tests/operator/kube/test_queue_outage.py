@@ -90,7 +90,9 @@ def test_one_failing_object_does_not_delay_the_others() -> None:
 def test_denied_write_is_reported_in_the_status(kind: str, error: ApiError, monkeypatch: pytest.MonkeyPatch) -> None:
     statuses: list[Any] = []
 
-    async def request(method: str, path: str, *_: Any, body: Any, **more: Any) -> Any:
+    async def request(method: str, path: str, *_: Any, body: Any = None, **more: Any) -> Any:
+        if method == "GET":
+            return {}
         if body["kind"] == kind:
             raise error
         if path.endswith("/status"):

@@ -70,9 +70,7 @@ def test_failed_events_do_not_delay_the_status(
         agents.says("node2", 1, {"cluster": ("Standby", "node1")})
         api.says("edge", "Available", "True", "Available")
         assert len(way.refused) > tried, "the operator must also have tried to create the Event of the move"
-        assert {(method, path.partition("?")[0]) for _, method, path in way.refused} == {
-            ("POST", f"{EVENTS}v1/namespaces/default/events")
-        }
+        assert {path.partition("?")[0] for _, _, path in way.refused} == {f"{EVENTS}v1/namespaces/default/events"}
         assert event_reasons(api) == []
         way.mend()
         agents.says("node2", 1, {"cluster": ("Standby", "node1")}, {"node3": harness.ago(1)})

@@ -43,6 +43,7 @@ class Manager:
         def reconcile(controller: Controller, name: str) -> Awaitable[None]:
             return timed(self._reconcile(controller, name, api))
 
+        api.begin_leading()
         async with asyncio.TaskGroup() as group:
             for controller in self._all:
                 controller.begin_leading()

@@ -7,10 +7,12 @@ The chart's templates/operator-rbac.yaml grants the permissions. Server-side app
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import json
 import logging
 import os
 import re
+import time
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from typing import Any
@@ -42,7 +44,12 @@ QUOTED_MAX = 1_024
 _ENCODED = re.compile(r"[A-Za-z0-9+/]{40,}=*")
 """Base64 that is long enough for a heartbeat key. An admission webhook may repeat the object that it denies."""
 SENT_MAX = 10_000
-"""Number of sent Events whose names are remembered. The API server also rejects a second Event with the same name."""
+"""Number of sent Events that are remembered."""
+OWN_EVENTS = ResourceWatch(
+    dataclasses.replace(resources.EVENTS, field_selector=f"reportingController={resources.EVENT_REPORTER}"),
+    resources.EVENT_NAMESPACE,
+)
+"""The Events of VyosClusters. Those of Services are hourly reminders, which a new leader may repeat."""
 
 
 class ApiError(Retry):
@@ -96,7 +103,8 @@ class KubeClient:
         self._api = api
         self._may_write = may_write
         self._sent: dict[str, None] = {}
-        """The names of the Events that were sent, the oldest first."""
+        """The digests that end the names of the Events that were sent, the oldest first."""
+        self._knows_sent = False
 
     async def close(self) -> None:
         """Close the connections."""
@@ -197,25 +205,51 @@ class KubeClient:
             return
         self._cache.put(resources.CLUSTERS, response)
 
+    def begin_leading(self) -> None:
+        """Note that another operator may have sent Events."""
+        self._knows_sent = False
+
     async def send_events(self, events: Iterable[Body]) -> None:
-        """Create the Events that were not sent before. An outage leaves the rest to the next reconciliation."""
+        """Create the Events that were not sent before. An outage leaves the rest to the next reconciliation.
+
+        `kubectl describe` and `kubectl get` show these Events in the order of their names. So the time is inserted
+        before the digest that ends each name.
+        """
         for event in events:
-            name = event["metadata"]["name"]
+            subject, _, digest = event["metadata"]["name"].rpartition(".")
             namespace = event["metadata"]["namespace"]
-            if name in self._sent:
-                continue
             try:
-                await self.request("POST", resources.EVENTS.path(namespace), body=event, what=f"Event {name}")
+                if await self._was_sent(digest):
+                    continue
+                name = f"{subject}.{time.time_ns():016x}.{digest}"
+                body = {**event, "metadata": {**event["metadata"], "name": name}}
+                await self.request("POST", resources.EVENTS.path(namespace), body=body, what=f"Event {name}")
                 _log_event(event["regarding"], event["reason"], event["note"])
             except Outage as error:
                 logger.warning("%s", error)
+                self._knows_sent = False  # the Event may have been created, and only the response lost
                 return
             except ApiError as error:
-                if error.status != HTTPStatus.CONFLICT:  # a conflict means that the Event already exists
-                    logger.warning("%s", error)
-            self._sent[name] = None
-            if len(self._sent) > SENT_MAX:
-                del self._sent[next(iter(self._sent))]
+                logger.warning("%s", error)
+            self._remember(digest)
+
+    async def _was_sent(self, digest: str) -> bool:
+        """Return whether this operator or an earlier leader has created an Event. Raises Outage."""
+        if digest not in self._sent and not self._knows_sent:
+            try:
+                for name in await self.versions(OWN_EVENTS):
+                    self._remember(name.rpartition(".")[2])
+            except Outage:
+                raise
+            except ApiError as error:
+                logger.warning("recent Events may be repeated: %s", error)
+            self._knows_sent = True
+        return digest in self._sent
+
+    def _remember(self, digest: str) -> None:
+        self._sent[digest] = None
+        if len(self._sent) > SENT_MAX:
+            del self._sent[next(iter(self._sent))]
 
     async def request(
         self,

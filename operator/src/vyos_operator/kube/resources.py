@@ -63,6 +63,9 @@ REVISIONS = ResourceKind(
 SERVICES = ResourceKind("v1", "Service", "services", namespaced=True)
 NAMESPACES = ResourceKind("v1", "Namespace", "namespaces", namespaced=False)
 EVENTS = ResourceKind("events.k8s.io/v1", "Event", "events", namespaced=True)
+EVENT_NAMESPACE = "default"
+"""Where Kubernetes keeps the Events of objects that have no namespace."""
+EVENT_REPORTER = f"{names.GROUP}/operator"
 POD_REJECTIONS = ResourceKind(
     "v1", "Event", "events", namespaced=True, field_selector="involvedObject.kind=DaemonSet,reason=FailedCreate"
 )

@@ -15,14 +15,10 @@ from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body
 
-REPORTER = f"{names.GROUP}/operator"
-"""The reportingController of all Events."""
 LABELED_GROUPS = f"{names.GROUP}/labeled-groups"
 """Annotation of a ConfigMap: the groups with labelOwner, separated by commas."""
 ON_CORDON = f"{names.GROUP}/on-cordon"
 """Annotation of a ConfigMap: the value of spec.onCordon."""
-EVENT_NAMESPACE = "default"
-"""The only namespace in which `kubectl describe` finds Events about cluster-scoped objects."""
 EVENT_NOTE_BYTES = 1024
 """The API server's limit for the note of an Event."""
 
@@ -155,12 +151,12 @@ def event_about(
     """Build an Event about an object. Its name is derived from `identity`, so that no Event is created twice."""
     digest = hashlib.sha256("\0".join((regarding["uid"], *identity)).encode()).hexdigest()[:16]
     truncated = note.encode()[:EVENT_NOTE_BYTES].decode(errors="ignore")
-    namespace = regarding.get("namespace", EVENT_NAMESPACE)
+    namespace = regarding.get("namespace", resources.EVENT_NAMESPACE)
     return {
         **resources.EVENTS.type_meta,
         "metadata": {"name": f"{regarding['name']}.{digest}", "namespace": namespace},
         "eventTime": now.strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
-        "reportingController": REPORTER,
+        "reportingController": resources.EVENT_REPORTER,
         "reportingInstance": instance,
         "regarding": regarding,
         "type": "Warning" if warning else "Normal",
