@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import dataclasses
+import datetime
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
+from vyos_api.member_liveness import milliseconds
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.spec import node_addresses
 from vyos_operator.controllers.cluster.spec.node_addresses import NodeAddress, PluginUse, UsedAddresses
 from vyos_operator.controllers.cluster.status import agent_pods
 from vyos_operator.kube.resources import Body
 
+REJECTION_AGE_MAX_S = 1_200
+"""An older rejection has ended: the DaemonSet controller retries at least every 1,000 s, and then renews its Event."""
 _POD_NAME = re.compile(r'.*?pods "[^"]*" ')
 """The beginning of the DaemonSet controller's message. It has a random name, and would change the status each time."""
 
@@ -82,6 +86,21 @@ class PodRejection(NamedTuple):
         return cls(body.get("lastTimestamp") or "", _POD_NAME.sub("it ", body.get("message") or "", count=1))
 
 
+class AgentTemplate(NamedTuple):
+    """A revision of the pod template of the agents' DaemonSet."""
+
+    revision: int
+    node_selector: frozenset[str]
+    """The labels that a Node needs, each as key=value."""
+
+    @classmethod
+    def parse(cls, body: Body, daemon_set: str) -> AgentTemplate | None:
+        """Read a ControllerRevision; None if it belongs to another DaemonSet."""
+        if not any(owner["name"] == daemon_set for owner in body["metadata"].get("ownerReferences") or ()):
+            return None
+        return cls(body["revision"], _pairs(body["data"]["spec"]["template"]["spec"].get("nodeSelector") or {}))
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class NodeFacts:
     """The state of all Nodes, as `World` describes it."""
@@ -125,10 +144,19 @@ def used_addresses(nodes: Iterable[Node], api_address: str = "") -> UsedAddresse
     return UsedAddresses(addresses, networks, plugins)
 
 
-def latest_rejection(rejections: Collection[PodRejection], pods: Iterable[AgentPod]) -> str:
-    """Return why the API server rejects the agents' pods; "" if it has rejected none since it last admitted one."""
+def latest_rejection(rejections: Collection[PodRejection], admitted_at: str, now: datetime.datetime) -> str:
+    """Return why the API server rejects the agents' pods; "" if that has ended. It last admitted one `admitted_at`."""
     if not rejections:
         return ""
     latest = max(rejections)
-    admitted_since = any(pod.created > latest.at for pod in pods if pod.half is None)
-    return "" if admitted_since else latest.message
+    age_s = now.timestamp() - milliseconds(latest.at) / 1000
+    return "" if admitted_at > latest.at or age_s > REJECTION_AGE_MAX_S else latest.message
+
+
+def labels_of(node: Body) -> frozenset[str]:
+    """Return the labels of a Node, each as key=value."""
+    return _pairs(node["metadata"].get("labels") or {})
+
+
+def _pairs(labels: Mapping[str, str]) -> frozenset[str]:
+    return frozenset(f"{key}={value}" for key, value in labels.items())

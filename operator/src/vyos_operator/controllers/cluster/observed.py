@@ -73,6 +73,8 @@ class World:
     """For each Node with an agent pod, why that agent does not run or cannot report; None if it can."""
     pod_rejection: str = ""
     """Why the API server rejects the pods of the agents' DaemonSet; empty if it does not."""
+    missing_labels: Mapping[str, Collection[str]] = dataclasses.field(default_factory=dict)
+    """The labels of the agents' nodeSelector that each member's Node lacks, as key=value."""
     leases: Mapping[str, LeaseState] = dataclasses.field(default_factory=dict)
     """The state of each reporting agent's Lease, by Node."""
     node_uids: Mapping[str, str] = dataclasses.field(default_factory=dict)

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from vyos_api import names
 from vyos_operator.controllers.cluster import manifests, nodes
 from vyos_operator.controllers.cluster.history import ClusterHistory
-from vyos_operator.controllers.cluster.nodes import AgentPod, Node, NodeFacts, PodRejection
+from vyos_operator.controllers.cluster.nodes import AgentPod, AgentTemplate, Node, NodeFacts, PodRejection
 from vyos_operator.controllers.cluster.observed import Absence, World
 from vyos_operator.controllers.cluster.spec import address_conflicts, node_addresses
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
@@ -57,6 +57,8 @@ class ClusterWatches:
         """The uplink addresses that the provider has assigned, by cluster."""
         self._agents: dict[str, Absence | None] = {}
         """For each Node with an agent pod, why that agent does not run or cannot report; None if it can."""
+        self._pod_admitted_at = ""
+        """The creationTimestamp of the DaemonSet's newest pod, even if that has been deleted since."""
         self._node_facts: NodeFacts | None = None
         """None after a Node has changed."""
 
@@ -75,9 +77,14 @@ class ClusterWatches:
             ResourceWatch(resources.SECRETS, settings.operator_namespace), _whole, self._secret_changed
         )
         self._pod_rejections: Mapping[ObjectKey, PodRejection] = {}
+        self._templates: Mapping[ObjectKey, AgentTemplate] = {}
+        self._labels: Mapping[ObjectKey, frozenset[str]] = {}
         if settings.agent_daemon_set:
             parse = functools.partial(PodRejection.parse, daemon_set=settings.agent_daemon_set)
-            self._pod_rejections = cache.table(of_agents(resources.POD_REJECTIONS), parse, self._pod_rejected).rows
+            self._pod_rejections = cache.table(of_agents(resources.POD_REJECTIONS), parse, self._enqueue_podless).rows
+            template = functools.partial(AgentTemplate.parse, daemon_set=settings.agent_daemon_set)
+            self._templates = cache.table(of_agents(resources.REVISIONS), template, self._enqueue_podless).rows
+            self._labels = cache.table(ResourceWatch(resources.NODES), nodes.labels_of, self._enqueue_podless).rows
 
     @property
     def node_facts(self) -> NodeFacts:
@@ -118,7 +125,8 @@ class ClusterWatches:
             holders=all_holders,
             holders_config_maps=self._config_maps_of(holders),
             agents=self._agents,
-            pod_rejection=nodes.latest_rejection(self._pod_rejections.values(), self._pods.rows.values()),
+            pod_rejection=nodes.latest_rejection(self._pod_rejections.values(), self._pod_admitted_at, now),
+            missing_labels={node: self._missing_labels(node) for node in history.rendering.members},
             leases={node: state for node in history.reporters if (state := self.agent_leases.state(node))},
             node_uids=facts.node_uids,
             contradicted_s=0.0 if since_s is None else time.monotonic() - since_s,
@@ -155,6 +163,12 @@ class ClusterWatches:
     def enqueue_holders(self, addresses: Iterable[str]) -> None:
         """Enqueue the clusters that hold one of these shared addresses."""
         self.enqueue(name for address in addresses for name in self._claims.holders.get(address, ()))
+
+    def _missing_labels(self, node: str) -> list[str]:
+        if not self._templates:
+            return []
+        newest = max(self._templates.values())
+        return sorted(newest.node_selector.difference(self._labels.get(ObjectKey("", node), ())))
 
     def _config_maps_of(self, clusters: Iterable[str]) -> tuple[Body, ...]:
         return tuple(row.body for name in clusters for row in self._config_maps.of(name))
@@ -228,6 +242,8 @@ class ClusterWatches:
                 self._enqueue_reported_by(node)
 
     def _pod_changed(self, key: ObjectKey, before: AgentPod | None, after: AgentPod | None) -> None:
+        if after is not None and after.half is None:
+            self._pod_admitted_at = max(self._pod_admitted_at, after.created)
         had_any = bool(self._agents)
         previous = self._agents
         self._agents = dict(previous)  # a copy, because a World must not change
@@ -241,9 +257,9 @@ class ClusterWatches:
         if had_any != bool(self._agents):  # the message about a missing pod says whether any Node has one
             self.enqueue(self.histories)
         elif before is None and self._pod_rejections:  # a new pod may show that the rejections have ended
-            self._pod_rejected(key)
+            self._enqueue_podless(key)
 
-    def _pod_rejected(self, key: ObjectKey, *_: PodRejection | None) -> None:
+    def _enqueue_podless(self, key: ObjectKey, *_: object) -> None:
         """Enqueue the clusters that have a member without an agent pod."""
         with_pod = set(self._agents)
         self.enqueue(name for name, history in self.histories.items() if set(history.rendering.members) - with_pod)

@@ -198,7 +198,8 @@ def nodes_without_agent(world: World, spec: Spec, reported: Collection[str]) -> 
     without_agent = [member for member in podless if member not in reported]
     if not without_agent:
         return None
-    rejection = f", and the API server rejects the pods ({world.pod_rejection})" if world.pod_rejection else ""
+    is_rejected = world.pod_rejection and not world.missing_labels.get(without_agent[0])
+    rejection = f", and the API server rejects the pods ({world.pod_rejection})" if is_rejected else ""
     message = (
         f"{spec_fields.members(spec, without_agent)}: there is no agent pod on {wording.names(without_agent)}"
         f"{rejection}: {absent[without_agent[0]].fix}."

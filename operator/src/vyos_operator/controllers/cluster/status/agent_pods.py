@@ -135,6 +135,9 @@ def absences(members: Iterable[str], world: World) -> dict[str, Absence]:
             by_member[member] = NO_NODE
         elif member in world.lost:
             by_member[member] = SILENT_NODE
+        elif member not in world.agents and (labels := " ".join(world.missing_labels.get(member, ()))):
+            fix = f"to match the agents' nodeSelector, run `kubectl label --overwrite node {member} {labels}`"
+            by_member[member] = Absence(NO_POD.why, fix, dead=True)
         elif absence := world.agents.get(member, without_pod):
             by_member[member] = absence
     return by_member
