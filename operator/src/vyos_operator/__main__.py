@@ -154,6 +154,8 @@ async def _wait_for_crd(api: KubeClient) -> None:
     while True:
         try:
             if await api.serves_clusters():
+                if logged:
+                    logger.info("the API server now serves %s", resources.CLUSTERS.plural)
                 return
             problem = f"the API server does not serve {resources.CLUSTERS.plural} yet (is the CRD installed?)"
         except Retry as error:

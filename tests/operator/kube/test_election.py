@@ -49,6 +49,7 @@ class Operator:
 
     def __init__(self, server: Server, name: str) -> None:
         self.server = server
+        self.configuration = client.Configuration(host="https://192.0.2.1")
         self.network = "works"
         self.late_s: float | None = None
         """If set, a cancelled write still reaches the server after this time."""
@@ -185,6 +186,18 @@ def test_failed_release_is_logged(network: str, error: str, caplog: pytest.LogCa
 
     run(main())
     assert f"cannot release the Lease ({error}); a standby takes over within 17 s" in caplog.messages
+
+
+@pytest.mark.parametrize(("network", "lines"), [("hangs", 1), ("refuses", 1), ("works", 0)])
+def test_outage_is_logged_once_with_the_address(network: str, lines: int, caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        only = Operator(Server(), "only")
+        only.network = network
+        await asyncio.sleep(60)
+        await only.stop()
+        assert caplog.text.count(only.configuration.host) == lines
+
+    run(main())
 
 
 def test_leader_continues_after_an_outage() -> None:

@@ -22,7 +22,7 @@ from kubernetes.aio.leaderelection.leaderelectionrecord import LeaderElectionRec
 from kubernetes.aio.leaderelection.resourcelock.leaselock import LeaseLock
 
 from vyos_api.runtime.resource_version import is_older
-from vyos_operator.kube import restore
+from vyos_operator.kube import kube_client, restore
 
 logger = logging.getLogger(__name__)
 
@@ -71,6 +71,7 @@ class Election:
     """Competes for the leader's Lease. `identity` must be unique among running operators."""
 
     def __init__(self, api: client.ApiClient, namespace: str, identity: str) -> None:
+        self._api = api
         self._identity = identity
         self._lock = _Lock(LEASE, namespace, identity, api)
         self._rules = LeaderElection(Config(self._lock, LEASE_S, RENEW_S, RETRY_S, _unused, _unused))
@@ -121,7 +122,8 @@ class Election:
             async with asyncio.timeout(ATTEMPT_S):
                 held = await self._rules.try_acquire_or_renew()
         except (aiohttp.ClientError, OSError) as error:  # includes TimeoutError
-            self._log_once(f"cannot read or write the Lease {LEASE}: {type(error).__name__}", logging.WARNING)
+            cause = kube_client.why_unreachable(error, self._api)
+            self._log_once(f"cannot read or write the Lease {LEASE}: {cause}", logging.WARNING)
             return False
         if held:
             self._until_s = began_s + RENEW_S

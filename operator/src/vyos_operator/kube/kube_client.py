@@ -12,6 +12,7 @@ import json
 import logging
 import os
 import re
+import socket
 import time
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
@@ -90,6 +91,20 @@ async def configuration() -> client.Configuration:
     else:
         await config.load_kube_config(client_configuration=credentials, persist_config=False)  # type: ignore[no-untyped-call]
     return credentials
+
+
+def why_unreachable(error: Exception, api: client.ApiClient) -> str:
+    """Describe a request that got no response, and what to check. The error's own text may quote the headers."""
+    if isinstance(error, aiohttp.ClientSSLError):
+        advice = "check that its certificate is valid for this address (chart value operator.apiServer), and the clock"
+    elif isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, socket.gaierror):
+        advice = "check this name (chart value operator.apiServer), and that a NetworkPolicy does not block DNS"
+    else:
+        advice = (
+            "check that it runs, that no NetworkPolicy or firewall blocks this pod's egress to its endpoints, "
+            "and that kube-proxy works on this node"
+        )
+    return f"{type(error).__name__}: cannot reach the API server at {api.configuration.host}: {advice}"
 
 
 class KubeClient:
@@ -280,7 +295,7 @@ class KubeClient:
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             if isinstance(error, aiohttp.ClientConnectorCertificateError):
                 self._load_authority()
-            raise Unreachable(f"{what}: {type(error).__name__}") from None
+            raise Unreachable(f"{what}: {why_unreachable(error, self._api)}") from None
         if not 200 <= response.status < 300:
             # A message about a VyosCluster may repeat its preSharedSecret.value.
             raise _api_error(what, response.status, data, may_quote=f"/{names.PLURAL}/" not in path)
