@@ -136,3 +136,14 @@ def test_no_helm_command_deletes_the_agents_namespace() -> None:
         release(api, "upgrade")
         helm("uninstall", *target)
         assert {AGENT_NAMESPACE, "other"} <= namespaces(api)
+
+
+@pytest.mark.e2e_long
+def test_uninstall_leaves_nothing_if_its_job_cannot_run() -> None:
+    with run_apiserver() as api:  # no pod starts here
+        release(api, "install", "--create-namespace", "--set=operator.ownerLabels.enabled=true")
+        target = (f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={api.kubeconfig}")
+        with pytest.raises(TestbedError):
+            helm("uninstall", NAME, "--timeout=5s", *target)
+        kinds = "jobs,deployments,secrets,serviceaccounts,clusterroles,clusterrolebindings,validatingadmissionpolicies"
+        assert NAME not in api.kubectl("get", kinds, "--all-namespaces", "--output=name")

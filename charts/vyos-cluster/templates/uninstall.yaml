@@ -2,7 +2,8 @@
 {{- if and (include "vyos-cluster.uninstallHooks" .) (or $ownerLabels .Values.crds.keep (not .Values.crds.enabled)) }}
 {{- /* `helm uninstall` runs this Job last. Without it, the VyosClusters would still say that they are available. */}}
 {{- $name := printf "%s-uninstall" (include "vyos-cluster.fullname" .) }}
-{{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- /* Helm forgets the release even if the Job fails, so nothing would remove the Job and its permissions later. */}}
+{{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
 {{- $meta := dict "name" $name "labels" (include "vyos-cluster.labels" (list . "uninstall") | fromYaml) "annotations" $hook }}
 apiVersion: v1
 kind: ServiceAccount
@@ -45,7 +46,8 @@ metadata:
   namespace: {{ .Release.Namespace }}
   {{- toYaml (merge (dict "annotations" (dict "helm.sh/hook-weight" "1")) $meta) | nindent 2 }}
 spec:
-  activeDeadlineSeconds: 120
+  # The work takes seconds. The rest is for an image pull, whose failure a Job cannot detect.
+  activeDeadlineSeconds: 60
   template:
     metadata:
       {{- include "vyos-cluster.operatorPodMetadata" (list . "uninstall" dict) | nindent 6 }}
@@ -72,7 +74,8 @@ spec:
       containers:
         - name: uninstall
           image: {{ include "vyos-cluster.image" (list . .Values.operator.image) }}
-          imagePullPolicy: {{ .Values.operator.image.pullPolicy }}
+          # An image on the node is enough, so that an unreachable registry does not fail the uninstallation.
+          imagePullPolicy: {{ .Values.operator.image.pullPolicy | replace "Always" "IfNotPresent" }}
           command: [python3, -I, -m, vyos_operator.helm_hooks.uninstall]
           env:
             - {name: OPERATOR_NAMESPACE, value: {{ .Release.Namespace | quote }}}
