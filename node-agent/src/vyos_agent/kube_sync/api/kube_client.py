@@ -153,6 +153,7 @@ class Api:
 
     def __init__(self, config: lightkube.SingleConfig, namespace: str, node: str) -> None:
         self.counts = Counts()
+        self._server = config.cluster.server
         if config.user is None:
             raise lightkube.ConfigError("the client's configuration names no user")
         authority = config.cluster.certificate_auth
@@ -291,7 +292,13 @@ class Api:
         except (httpx2.HTTPError, lightkube.ConfigError, OSError, msgspec.MsgspecError) as error:
             if self._authority is not None and "CERTIFICATE_VERIFY_FAILED" in str(error):
                 self._tls.load_verify_locations(self._authority)  # the certificate authority may have been renewed
-            raise self._problem(f"{type(error).__name__}: {error}", None) from error
+            message = f"{type(error).__name__}: {error}".removesuffix(": ")
+            if isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout) and "CERTIFICATE" not in message:
+                message += (
+                    f": cannot reach the API server at {self._server}: check that it runs, this node's firewall, "
+                    "and kube-proxy or the chart value agents.apiServer"
+                )
+            raise self._problem(message, None) from error
 
     def _problem(self, message: str, status: int | None) -> ApiProblem:
         self.counts.errors["none" if status is None else str(status)] += 1
