@@ -254,3 +254,13 @@ def test_reasons_why_a_link_carries_no_heartbeats(
     assert (problem.state if problem else None) == state
     assert problem is None or text in problem.message
     assert [t and t.state for t in (down, gone)] == ["Down", "Missing"]
+
+
+@pytest.mark.parametrize(("interface", "names_owner"), [("eth0", False), ("wan", True)])
+def test_standby_that_may_only_infer_its_damage_names_the_owner_too(
+    reporter: ClusterReporter, interface: str, names_owner: bool
+) -> None:
+    standby = dataclasses.replace(REPORT.groups[0], state=State.STANDBY, owner="r2", addresses=())
+    report = dataclasses.replace(REPORT, groups=(standby,), damaged_ports={"cluster": (interface,)})
+    (problem,) = reporter.build(values.config(), CORE, report, []).problems
+    assert ("r2" in problem.message) is names_owner

@@ -76,7 +76,7 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
         if not up:
             yield from _for_users(interface_down(core.me, name, exists=exists(name)), core, FailoverEffect.RANKS_LOWER)
     yield from _of_lossy_links(core, report)
-    yield from _of_damaged_ports(core.me, report)
+    yield from _of_damaged_ports(core, report)
     yield from _of_overrides_and_ceded_addresses(core.me, report)
     if all(group.state is not State.LISTENING for group in report.groups):  # a listening member gets no votes
         yield from _of_quorum(core.me, report, witness)
@@ -112,7 +112,7 @@ def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:
 
     for (interface, state), peers in senders.items():
         names = ", ".join(peers)
-        hint = "check the cables, switch ports, VLANs and firewalls at both ends"
+        hint = f"check the cables, switch ports, VLANs and firewalls of {me} and of {names}"
         lossy_link = Problem(
             kind=ProblemKind.LINK,
             name=interface,
@@ -127,11 +127,17 @@ def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:
         yield from _for_users(lossy_link, core, effect)
 
 
-def _of_damaged_ports(me: str, report: NodeReport) -> Iterator[Problem]:
+def _of_damaged_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
+    me = core.me
+    owners = {group.name: group.owner for group in report.groups}
     for group, damaged in report.damaged_ports.items():
         for interface in damaged:
             fault = "rarely or never reaches its neighbors"
             hint = f"check the cable, the switch port and the VLAN of {me}"
+            # A standby without an address cannot ask the neighbors, and only infers that the fault is its own
+            # ([PORT-6]). On a heartbeat interface, it has an address.
+            if interface not in core.interfaces and owners.get(group) not in (None, me):
+                hint += f", and of {owners[group]} if {me} has no address there"
             if interface in report.unstable_ports:
                 fault = "has repeatedly lost its neighbors"
                 hint += "; this ends when the port has worked for 30 s, or for up to 8 minutes after relapses"
