@@ -91,6 +91,16 @@ def test_unreadable_entry_is_an_unknown_member(edge: str, client: Client) -> Non
     assert [member["state"] for member in group["members"]] == ["Owner", None]
 
 
+def test_invalid_edit_does_not_hide_the_running_cluster(edge: str, client: Client) -> None:
+    client.merge(edge, {"spec": {"groups": [spec("r1", "r2"), spec("r1", "r2", name="added")]}})
+    client.merge(
+        edge, {"status": {"conditions": [condition("Accepted", "False", "InvalidSpec", "twice")]}}, status=True
+    )
+    (group,) = json.loads(run("status", "-o", "json").stdout)["groups"]
+    assert group["owner"] == "r1"
+    assert "edge/cluster" in run("explain").stderr  # it looks for the daemons, of which this test has none
+
+
 def test_report_from_the_view_of_a_member(edge: str) -> None:
     assert run("show", "status", "--node", "r2").stdout.startswith("=== Status report on secondary node r2 ===\n")
     no_member = run("show", "status", "--node", "r9")

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from api import objects
-from cli.clusters import MONITOR, cluster, entry, manifest, problem, record, spec, two
+from cli.clusters import MONITOR, cluster, condition, entry, manifest, problem, record, spec, two
 from vyos_api.models.v1alpha1 import VyosCluster, parse
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect.kubectl import Kubectl
@@ -207,6 +207,21 @@ def test_invalid_cluster_does_not_hide_the_others(
     assert shown in result.stdout
     assert result.exit_code == code
     assert ("spec.groups[1].services[0]" in result.output) is (args != ("status", "edge/cluster"))
+
+
+@pytest.mark.parametrize("command", ["status", "show cluster status", "status edge/cluster -o json", "watch --once"])
+def test_cluster_that_runs_is_shown_after_an_invalid_edit(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    edited = manifest(
+        [spec("r1", "r2"), spec("r1", "r3", name="added")],
+        groups=[record("r2", addresses=["192.168.0.123/24/eth0"], services=["ipsec.service"])],
+        nodes=[entry("r1", "Standby", "r2"), entry("r2", "Owner", "r2")],
+        conditions=[condition("Accepted", "False", "InvalidSpec", "spec.groups[1].services[0]")],
+    )
+    monkeypatch.setattr(Kubectl, "get", lambda *_: {"items": [edited]})
+    result = CliRunner().invoke(app, [*command.split(), "--api"])
+    assert result.exit_code == 0
+    assert all(value in result.stdout for value in ("r1", "r2", "spec.groups[1].services[0]"))
+    assert "r3" not in result.stdout
 
 
 def test_reason_why_no_member_claims_a_group() -> None:

@@ -21,6 +21,7 @@ from vyos_api.models.status import read_status
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_api.states_and_reasons import AvailableReason
+from vyos_cluster.connect import running_spec
 from vyos_cluster.output.diagnostics import CommandError, printable
 
 PROGRAM = "kubectl"
@@ -115,7 +116,8 @@ class Kubectl:
     def clusters(self) -> tuple[list[VyosCluster], list[str]]:
         """Return the usable VyosClusters, and an error for each cluster that is invalid or has no chart installed.
 
-        The API server accepts some errors that only the operator finds. Raises KubectlError, also if all are invalid.
+        The API server accepts some errors that only the operator finds. Such a cluster is usable if it still runs an
+        earlier spec. Raises KubectlError, also if no cluster is usable.
         """
         clusters = []
         errors = []
@@ -162,7 +164,13 @@ def _parse(item: dict[str, Any]) -> VyosCluster:
     """Parse a VyosCluster. A member whose status entry cannot be read is unknown. Raises InvalidObject."""
     status, unreadable = read_status(item.get("status") or {})
     unknown = tuple(unreadable.union(status.unknown_members or ()))
-    cluster = v1alpha1.parse({**item, "status": None})
+    try:
+        cluster = v1alpha1.parse({**item, "status": None})
+    except InvalidObject:
+        running = running_spec.from_status(item, status)
+        if running is None:
+            raise
+        cluster = running
     return cluster.model_copy(update={"status": status.model_copy(update={"unknown_members": unknown})})
 
 

@@ -11,7 +11,7 @@ import msgspec
 
 from vyos_api.agent.control_protocol import CandidateReport, ClusterStatus, GroupStatus
 from vyos_api.names import owner_label
-from vyos_api.states_and_reasons import AddressProblem, Arming, RankingCriterion, reason_text
+from vyos_api.states_and_reasons import AddressProblem, Arming, ConditionType, RankingCriterion, reason_text
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import columns
 from vyos_cluster.views import from_daemon, member_votes
@@ -195,6 +195,9 @@ class Explanation:
             yield SPREAD
         if self.resource is not None and self.resource.cluster.spec.paused:
             yield PAUSED
+        for condition in self.resource.cluster.status.conditions if self.resource else ():
+            if (condition.type, condition.status) == (ConditionType.ACCEPTED, "False"):
+                yield f"The latest spec is rejected ({condition.reason}): {condition.message}"
 
     def _stays(self, owner: CandidateReport) -> Iterator[str]:
         """Explain why the best candidate is not the owner."""
