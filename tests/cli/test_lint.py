@@ -145,6 +145,8 @@ ADVICE = [
         for sync in ("", ", connectionSync: {}")
     ),
     (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1")),
+    (AdviceRule.MISSING_UNIT, f"{CLEAN}      failbackDelay: 300\n"),
+    (AdviceRule.MISSING_UNIT, f"{CLEAN}      checks: [{{name: c, tcp: {{port: 53}}, timeout: 10}}]\n"),
     (AdviceRule.PROMISE, CLEAN.replace("6s", "2699ms\n  fence: Lifetime").replace("1s", "700ms")),
     (AdviceRule.PROMISE, CLEAN.replace("6s", "2s\n  fence: Lifetime").replace("1s", "100ms")),
     (AdviceRule.PROMISE, CLEAN.replace("6s", "3s\n  fence: Lifetime")),
@@ -222,6 +224,7 @@ NO_ADVICE = [
     (AdviceRule.FEW_KEEPALIVES, CLEAN.replace("6s", "3s")),
     (AdviceRule.NEEDED_UNIT, CLEAN.replace("ices:\n", "ices:\n        - ssh\n        - openvpn@tun0\n")),
     (AdviceRule.SINGLE_MONITOR, monitored()),
+    *((AdviceRule.MISSING_UNIT, f"{CLEAN}      failbackDelay: {delay}\n") for delay in ("0", "300ms", "30000")),
     (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1", "10.0.0.2")),
     (AdviceRule.ADDRESS_COLLISION, CLEAN + OTHER.replace("primary: node1", "primary: node5")),
     (AdviceRule.ADDRESS_COLLISION, CLEAN + OTHER.replace("name: lab}", "name: edge}")),
@@ -304,7 +307,7 @@ def test_heartbeats_to_a_shared_address_of_another_cluster_are_rejected(tmp_path
 
 def test_every_rule_has_a_test_case_and_is_documented() -> None:
     page_text = (ROOT / "docs/cli.md").read_text()
-    assert {rule for rule, *_ in ADVICE} | {AdviceRule.MEASURED_GAP} == set(AdviceRule)
+    assert {rule for rule, *_ in ADVICE} | {AdviceRule.MEASURED_GAP, AdviceRule.KUBERNETES_ONLY} == set(AdviceRule)
     assert set(re.findall(r"^\| `([a-z-]+)` \|", page_text.partition("## lint")[2], re.MULTILINE)) == set(AdviceRule)
 
 

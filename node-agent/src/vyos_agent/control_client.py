@@ -42,6 +42,10 @@ class ControlError(Exception):
     """The request failed; the message names the socket and the reason."""
 
 
+class NoDaemon(ControlError):
+    """No daemon listens at the socket."""
+
+
 class Session:
     """A connection for several requests. It is opened on first use, and again after an error."""
 
@@ -183,6 +187,8 @@ def _check_complete(source: object, line: bytes) -> None:
 def _failure(source: object, error: OSError) -> ControlError:
     if isinstance(error, TimeoutError):
         return ControlError(f"{source}: the daemon did not reply in time")
+    if isinstance(error, FileNotFoundError | ConnectionRefusedError):
+        return NoDaemon(f"{source}: {error.strerror}")
     return ControlError(f"{source}: {error.strerror or error}")
 
 

@@ -35,6 +35,8 @@ Type=notify
 NotifyAccess=all
 ExecStart={command}
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
+# This fails the reload if the file is invalid. The signal is sent first, so that the status shows the error, too.
+ExecReload={command} --check
 # Only the guardian gets SIGTERM, and passes it on. Hooks must run until the groups are handed over.
 KillMode=mixed
 # A slow machine that is busy booting may need more than the default of 90 s.

@@ -21,7 +21,7 @@ from rich.text import Text
 from vyos_agent import control_client
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
-from vyos_cluster.connect.options import selects_target
+from vyos_cluster.connect.options import advice_if_stopped, selects_target
 from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.views import daemon_table, resource_table
@@ -58,6 +58,7 @@ def command(
     with exit_on_error("watch"), contextlib.ExitStack() as stack:
         query: Callable[[], RenderableType]
         if isinstance(where, Path):
+            stack.enter_context(advice_if_stopped(where))
             session = stack.enter_context(contextlib.closing(control_client.Session(where, REPLY_TIMEOUT_S)))
             query = _Router(session, target).query
         else:

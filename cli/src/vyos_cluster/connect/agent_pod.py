@@ -18,6 +18,7 @@ import msgspec
 from vyos_agent import control_client
 from vyos_api import names
 from vyos_api.agent.control_protocol import Answer, ReportAnswer, ReportRequest, Request
+from vyos_cluster.connect import options
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.target import Selection, select_in_resources, select_on_daemon
 from vyos_cluster.output.diagnostics import CommandError
@@ -103,7 +104,7 @@ def ask(where: Path | AgentPod, request: Request, kind: type[A]) -> A:
     """
     if isinstance(where, AgentPod):
         return where.ask(request, kind)
-    with contextlib.closing(control_client.Session(where)) as session:
+    with options.advice_if_stopped(where), contextlib.closing(control_client.Session(where)) as session:
         return session.ask(request, kind)
 
 

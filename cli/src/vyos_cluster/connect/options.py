@@ -7,14 +7,16 @@ running lab, in which --node selects the router. Without a lab, the commands tha
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
+from vyos_agent.control_client import NoDaemon
 from vyos_api.states_and_reasons import State
 from vyos_cluster.connect.kubectl import AGENTS, Kubectl
 from vyos_cluster.lab import discovery
@@ -27,6 +29,8 @@ DEFAULT_SOCKET = Path("/run/vyos-cluster/control.sock")
 """The control socket of the chart's agents, the static pod and the systemd unit."""
 DEFAULT_CONFIG = Path("/etc/vyos-cluster/cluster.yaml")
 """The configuration of the systemd unit. A machine that has it is a router, even while its daemon is stopped."""
+UNIT_FILES = tuple(Path(root, "systemd/system/vyos-cluster.service") for root in ("/etc", "/lib", "/usr/lib"))
+"""Where an administrator or the Debian package installs the systemd unit."""
 _READ_ONLY = ("status", "explain", "watch", "history", "support-bundle")
 """The commands that may guess the Kubernetes cluster. A wrong guess must not move a group."""
 _ON_STANDBY = ("active", "watch")
@@ -127,6 +131,13 @@ def _current_context(ctx: typer.Context) -> Kubectl:
     """Return kubectl with its current context, and name that on stderr. Raises CommandError."""
     may_guess = ctx.info_name in _READ_ONLY and not _may_exist(DEFAULT_CONFIG)
     context = Kubectl().current_context() if may_guess else None
+    if context is None and _may_exist(DEFAULT_CONFIG):
+        raise CommandError(f"no daemon runs at {DEFAULT_SOCKET}: {_why_no_daemon()}")
+    if context is None and _has_unit():
+        raise CommandError(
+            f"no daemon runs here: write {DEFAULT_CONFIG}, and run systemctl enable --now vyos-cluster; "
+            "or give --api to query Kubernetes"
+        )
     if context is None:
         raise CommandError(
             f"no daemon runs at {DEFAULT_SOCKET}, or in a lab of this user: "
@@ -134,6 +145,31 @@ def _current_context(ctx: typer.Context) -> Kubectl:
         )
     typer.echo(f"(no daemon runs here: querying Kubernetes, context {context})", err=True)
     return Kubectl(context, namespace=ctx.params["namespace"])
+
+
+@contextlib.contextmanager
+def advice_if_stopped(socket: Path) -> Iterator[None]:
+    """Add advice to the error if no daemon listens at the default socket, as while its unit keeps failing."""
+    try:
+        yield
+    except NoDaemon as error:
+        if socket != DEFAULT_SOCKET:
+            raise
+        raise NoDaemon(f"{error}: {_why_no_daemon()}") from None
+
+
+def _why_no_daemon() -> str:
+    """Return the advice for a router on which no daemon listens at the default socket."""
+    if not _has_unit():
+        return "check this node's agent pod, give --socket, or give --api to query Kubernetes"
+    return (
+        f"systemctl status vyos-cluster says why; check the file with vyos-cluster lint {DEFAULT_CONFIG}, "
+        "and run systemctl start vyos-cluster"
+    )
+
+
+def _has_unit() -> bool:
+    return any(map(_may_exist, UNIT_FILES))
 
 
 def _may_exist(path: Path) -> bool:

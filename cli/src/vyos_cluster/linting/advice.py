@@ -29,6 +29,10 @@ POINT_TO_POINT_ADDRESSES = 4
 """A subnet of at most this size has room only for the shared address and its next hop."""
 STABLE_MS = 4_000
 """For how long addresses must stay unchanged before other daemons use them. ntpd waits for 3 s."""
+SHORT_DELAY_MS = 1_000
+"""A shorter delay has almost no effect, so the number was probably meant as seconds."""
+SHORT_PROBE_MS = 100
+"""The same for heartbeats and timeouts, for which some hundred milliseconds are usual."""
 
 _EXAMPLES = {4: "239.251.252.253", 6: "ff05::4:2"}
 """Valid multicast groups by IP version."""
@@ -41,9 +45,11 @@ class AdviceRule(enum.StrEnum):
     ADDRESS_COLLISION = "address-collision"
     FEW_KEEPALIVES = "few-keepalives"
     FREQUENT_RENEWALS = "frequent-renewals"
+    KUBERNETES_ONLY = "kubernetes-only"
     MACVLAN_NAME = "macvlan-name"
     MEASURED_GAP = "measured-gap"
     MCAST_FAMILY = "mcast-family"
+    MISSING_UNIT = "missing-unit"
     MISSING_SECRET = "missing-secret"  # noqa: S105 - a rule's name
     NEEDED_UNIT = "needed-unit"
     NEXT_HOP = "next-hop"
@@ -91,6 +97,7 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
             yield Advice("spec.preSharedSecret.value", AdviceRule.WEAK_SECRET, warning)
     yield from _dead_interval(spec, gap_ms)
     yield from _renewals(spec)
+    yield from _missing_units(spec)
     for i, group in enumerate(spec.groups):
         yield from _group(f"spec.groups[{i}]", group)
         yield from _owner_only(f"spec.groups[{i}]", group)
@@ -98,6 +105,38 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
     yield from _next_hops(spec)
     yield from _sync_networks(spec)
     yield from _split_gateways(spec)
+
+
+def without_kubernetes(spec: Spec) -> Iterator[Advice]:
+    """Yield advice on a cluster that the daemon reads from a file."""
+    if spec.unicast:
+        text = (
+            "needs the Nodes' addresses, so the daemon rejects this file without --peer; use unicastAddresses instead"
+        )
+        yield Advice("spec.unicast", AdviceRule.KUBERNETES_ONLY, text)
+    if spec.quorum == "Witness":
+        text = "Witness needs the Kubernetes API, so the daemon rejects this file; use Majority or None"
+        yield Advice("spec.quorum", AdviceRule.KUBERNETES_ONLY, text)
+
+
+def _missing_units(spec: Spec) -> Iterator[Advice]:
+    """Advise on numbers that look like seconds, as keepalived has them, but are milliseconds."""
+    fields: list[tuple[str, durations.Duration | None, int]] = [
+        ("keepaliveInterval", spec.keepalive_interval, SHORT_PROBE_MS),
+        ("deadInterval", spec.dead_interval, SHORT_PROBE_MS),
+        ("monitorDeadInterval", spec.monitor_dead_interval, SHORT_PROBE_MS),
+        ("initDeadInterval", spec.init_dead_interval, SHORT_DELAY_MS),
+    ]
+    for i, group in enumerate(spec.groups):
+        # Its default is the dead interval, and users set it to wait longer: 1800 means half an hour.
+        fields.append((f"groups[{i}].failbackDelay", group.failback_delay, max(SHORT_DELAY_MS, spec.dead_interval.ms)))
+        for j, check in enumerate(group.checks):
+            fields.append((f"groups[{i}].checks[{j}].interval", check.interval, SHORT_DELAY_MS))
+            fields.append((f"groups[{i}].checks[{j}].timeout", check.timeout, SHORT_PROBE_MS))
+    for field, duration, short_ms in fields:
+        if duration is not None and isinstance(duration.given, int) and 0 < duration.ms < short_ms:
+            text = f"{duration} means {duration} milliseconds; write {duration}s for seconds, or {duration}ms"
+            yield Advice(f"spec.{field}", AdviceRule.MISSING_UNIT, text)
 
 
 def _family(spec: Spec) -> Iterator[Advice]:

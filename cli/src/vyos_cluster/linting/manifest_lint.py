@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
@@ -20,6 +21,7 @@ from vyos_api.manifests import manifest_file
 from vyos_api.models import services, v1alpha1
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
+from vyos_cluster.connect import options
 from vyos_cluster.linting import advice
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output import reading
@@ -104,6 +106,8 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         findings += [_finding(item, a.field, a.text, a.rule) for a in advice.of_spec(cluster.spec, gap_ms)]
         findings += [_finding(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
         findings += _reference(item, cluster.spec, secrets)
+        if os.path.dirname(os.path.abspath(item.file)) == str(options.DEFAULT_CONFIG.parent):
+            findings += [_finding(item, a.field, a.text, a.rule) for a in advice.without_kubernetes(cluster.spec)]
     findings += _together(clusters)
     return sorted(findings, key=lambda f: (files.index(f.at.file), f.at, f.level == ADVICE, f.text))
 

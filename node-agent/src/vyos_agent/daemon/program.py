@@ -65,9 +65,19 @@ def main(argv: Sequence[str] | None = None, plans: ReleasePlans | None = None) -
     options = command_line.parse(argv)
     log = logs.configure(options.log_level, options.log_format)
     try:
-        return _serve(options, plans)
+        return _check(options) if options.check else _serve(options, plans)
     finally:
         log.finish()
+
+
+def _check(options: argparse.Namespace) -> int:
+    """Return the exit code for `systemctl reload`, which SIGHUP cannot give."""
+    try:
+        _load(options)
+    except manifest_reader.FileError as error:
+        print(error, file=sys.stderr)
+        return BAD_USAGE
+    return 0
 
 
 def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
@@ -265,7 +275,9 @@ def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
     if desired is not None and not _is_member(desired):
         config = desired.config
         text = f"{config.node} is not a member of {config.cluster} (members: {', '.join(config.members)})"
-        raise ValueError(f"{options.config}: {text}")
+        raise ValueError(
+            f"{options.config}: {text}; name it in primary or secondaries, or correct the host name or --node"
+        )
     return desired
 
 

@@ -23,6 +23,8 @@ def parse(argv: Sequence[str] | None) -> argparse.Namespace:
         options = parser.parse_args(argv)
     if options.config is None and options.control is None:
         parser.error("nothing to serve: give --config FILE, or --control SOCKET for configuration by kube-sync")
+    if options.check and options.config is None:
+        parser.error("--check needs --config FILE")
     return options
 
 
@@ -44,6 +46,7 @@ def _parser() -> argparse.ArgumentParser:
     add_file("--config", type=Path, metavar="FILE", help="serve the VyosCluster in this manifest, without Kubernetes")
     text = "serve the VyosCluster in this manifest, if the file exists, until kube-sync configures one of that name"
     add_file("--initial-config", type=Path, metavar="FILE", help=text)
+    add("--check", action="store_true", help="only read --config as a reload would; exit with 2 if it is invalid")
     text = "with a manifest and unicast: an address of another member; once for each"
     add("--peer", type=_peer, action="append", default=[], metavar="NAME=ADDRESS", help=text)
     add(
@@ -64,14 +67,14 @@ def _parser() -> argparse.ArgumentParser:
 def _node(text: str) -> str:
     if not NODE.fullmatch(text):
         raise argparse.ArgumentTypeError(f"{text!r} is not a node name: use letters, digits, '-' and '.', at most 253")
-    return text
+    return text.lower()  # a manifest has only lower-case names, and the kubelet does the same with a host name
 
 
 def _peer(text: str) -> tuple[str, str]:
     name, _, address = text.partition("=")
     if not NODE.fullmatch(name) or not address:
         raise argparse.ArgumentTypeError(f"{text!r} is not of the form NAME=ADDRESS")
-    return name, address
+    return name.lower(), address
 
 
 def _globs(text: str) -> tuple[str, ...]:

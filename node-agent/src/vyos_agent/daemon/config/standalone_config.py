@@ -68,7 +68,10 @@ def _check_peer_addresses(path: Path, config: node_config.NodeConfig, peers: Map
     if given_ips := peers.get(peer):  # `render` has dropped them
         text = f"--peer {peer}={given_ips[0]} is a shared address; give that member's own address"
     else:
-        text = f"where {', '.join(unknown)} can be reached is not known; give --peer {peer}=ADDRESS"
+        text = (
+            f"the address of {', '.join(unknown)} is unknown: without Kubernetes, use spec.unicastAddresses instead, "
+            f"or give --peer {peer}=ADDRESS"
+        )
     raise FileError(_lines(path, [f"spec.unicast: {text}"]))
 
 

@@ -25,7 +25,9 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
 
     async def configure(request: protocol.ConfigureRequest) -> protocol.ConfigureAnswer:
         if file is not None:
-            raise RequestError(f"this daemon is configured by {file}; edit that and send SIGHUP")
+            raise RequestError(
+                f"this daemon is configured by {file}; edit that, and run systemctl reload vyos-cluster or send SIGHUP"
+            )
         try:
             async with in_order:  # in a thread, because reading hundreds of clusters would delay heartbeats
                 desired = await asyncio.to_thread(

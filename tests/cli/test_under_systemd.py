@@ -1,0 +1,68 @@
+"""The commands and the unit on a router without Kubernetes."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.linting import CLEAN
+from vyos_agent.daemon.config import command_line
+from vyos_cluster.__main__ import app
+from vyos_cluster.connect import options
+from vyos_cluster.linting.advice import AdviceRule
+
+UNICAST = f"{CLEAN}  unicast: true\n"
+
+
+@pytest.fixture
+def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Move the router's paths into a directory, and return that of its manifest."""
+    monkeypatch.setattr("vyos_cluster.lab.namespaces.RUN", tmp_path)
+    monkeypatch.setattr(options, "DEFAULT_SOCKET", tmp_path / "run/control.sock")
+    monkeypatch.setattr(options, "DEFAULT_CONFIG", tmp_path / "cluster.yaml")
+    monkeypatch.setattr(options, "UNIT_FILES", (tmp_path / "unit",))
+    return options.DEFAULT_CONFIG
+
+
+@pytest.mark.parametrize("has_unit", [True, False])
+@pytest.mark.parametrize("is_restarting", [True, False])
+@pytest.mark.parametrize(
+    "command", ["status", "explain", "history", "watch --once", "force standby edge", "drill edge"]
+)
+def test_missing_daemon_points_to_the_file(file: Path, command: str, has_unit: bool, is_restarting: bool) -> None:
+    file.touch()
+    if has_unit:
+        options.UNIT_FILES[0].touch()
+    if is_restarting:
+        options.DEFAULT_SOCKET.parent.mkdir()
+    result = CliRunner().invoke(app, command.split())
+    assert result.exit_code == 1
+    assert (str(file) in result.stderr) is has_unit
+
+
+@pytest.mark.parametrize(
+    "text", [UNICAST, f"{CLEAN}  quorum: Witness\n".replace(", node3", "")], ids=["unicast", "witness"]
+)
+def test_lint_knows_what_only_kubernetes_can_do(file: Path, text: str) -> None:
+    file.write_text(text)
+    for name in (str(file), "-"):
+        rows = json.loads(CliRunner().invoke(app, ["lint", "-o", "json", name], input=text).stdout)
+        assert any(row["rule"] == AdviceRule.KUBERNETES_ONLY for row in rows) is (name != "-")
+
+
+@pytest.mark.parametrize(("text", "code"), [(CLEAN, 0), (UNICAST, 2)], ids=["valid", "invalid"])
+def test_reload_fails_for_a_file_that_the_daemon_rejects(file: Path, text: str, code: int) -> None:
+    file.write_text(text)
+    unit = CliRunner().invoke(app, ["manifest", "systemd-unit", "--", f"--config={file}"]).stdout
+    command = unit.rpartition("ExecReload=")[2].splitlines()[0].replace("%l", "node1")
+    assert subprocess.run(shlex.split(command), check=False, timeout=60).returncode == code
+
+
+def test_host_names_may_have_capitals() -> None:
+    parsed = command_line.parse(["--node=Node1", "--peer=Node2=192.0.2.2", "--config=cluster.yaml"])
+    assert (parsed.node, parsed.peer) == ("node1", [("node2", "192.0.2.2")])
