@@ -97,6 +97,7 @@ def test_report_matches_vyos_from_start_to_failure(routers: Lan) -> None:
     comes(routers, "r1", SHOWN_PRIMARY.format(**well, resources="Active on primary r1 (this node)"))
 
     routers["r1"].end(signal.SIGKILL)
+    routers.cable("r1", plugged=False)  # otherwise, r2 reports that its kernel still replies
     alone = {"r1": "Down", "r2": "Active", "monitor": "Reachable"}
     comes(routers, "r2", SHOWN_SECONDARY.format(**alone, resources="Active on secondary r2 (this node)"))
     data = json.loads(run(routers, "r2", "show", "status", "-o", "json").stdout)

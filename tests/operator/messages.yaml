@@ -108,6 +108,9 @@ test_available_and_degraded_conditions[split brain]:
 test_available_and_degraded_conditions[taken over from a dead one]:
 - Every group has one owner, and all live members agree on it.
 - 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'
+test_available_and_degraded_conditions[the kernel of a member that is down still replies]:
+- Every group has one owner, and all live members agree on it.
+- "node3 has not reported yet: if this lasts, see the Programmed condition. node1 reports Blocked for Link eth0 (\u2026)."
 test_available_and_degraded_conditions[the owner is dead and no member has taken over]:
 - node1, the last owner of group cluster, is down, and no member has reported a takeover. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
 - 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'

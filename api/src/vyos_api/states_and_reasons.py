@@ -450,6 +450,8 @@ class LinkProblem(enum.StrEnum):
     """The other member is heard, and says that it receives nothing."""
     UNREACHABLE = "Unreachable"
     """On an interface without heartbeats, the owner rarely or never replies for a shared address."""
+    BLOCKED = "Blocked"
+    """The other member replies to ARP or NDP, but is not heard on any link."""
 
 
 class ProblemKind(enum.StrEnum):

@@ -264,3 +264,9 @@ def test_standby_that_may_only_infer_its_damage_names_the_owner_too(
     report = dataclasses.replace(REPORT, groups=(standby,), damaged_ports={"cluster": (interface,)})
     (problem,) = reporter.build(values.config(), CORE, report, []).problems
     assert ("r2" in problem.message) is names_owner
+
+
+def test_heartbeats_that_fail_authentication_are_not_called_blocked(reporter: ClusterReporter) -> None:
+    problems = [Problem("Link", "eth0", "Blocked"), Problem("Authentication", "", "Failed")]
+    (problem,) = reporter.build(values.config(), CORE, REPORT, problems).problems
+    assert problem.kind == "Authentication"

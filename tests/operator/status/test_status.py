@@ -216,6 +216,18 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="a living member is not heard by another",
         ),
         pytest.param(
+            [
+                node_entry(
+                    "node1", problems=(("Link", "eth0", "Blocked", "", "…", "node3"),), cluster=("Owner", "node1")
+                ),
+                STANDBYS[0],
+            ],
+            [owned("node1")],
+            "True Available, True MemberDown",
+            "2/3",
+            id="the kernel of a member that is down still replies",
+        ),
+        pytest.param(
             [node_entry("node1", problems=(("Multicast", "node2", "Lost"),), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True MulticastLost",

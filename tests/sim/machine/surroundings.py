@@ -292,6 +292,10 @@ class Lan:
     def within_budget(self, address: Address, announce: Callable[[], object]) -> None:
         asyncio.get_running_loop().call_soon(announce)
 
+    async def macs_of_peer(self, target: object) -> frozenset[bytes]:
+        """Return no reply. The replies only change a message, so they are not simulated."""
+        return frozenset()
+
     async def find_duplicates(
         self, probes: object, addresses: Collection[Address], living: Collection[str], counts: ReplyFilter
     ) -> dict[Address, bytes]:

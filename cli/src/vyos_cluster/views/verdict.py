@@ -14,7 +14,15 @@ from vyos_api.agent.control_protocol import Problem
 from vyos_api.models.status import Condition
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import causes_first, stops_service
-from vyos_api.states_and_reasons import OWNING, AcceptedReason, ConditionType, ProgrammedReason, State, VerifiedReason
+from vyos_api.states_and_reasons import (
+    OWNING,
+    AcceptedReason,
+    ConditionType,
+    LinkProblem,
+    ProgrammedReason,
+    State,
+    VerifiedReason,
+)
 from vyos_cluster.views.from_resource import abnormal_conditions
 from vyos_cluster.views.group_summary import GroupSummary, MemberSummary, Presence
 
@@ -90,7 +98,7 @@ def _why_no_failover(group: GroupSummary) -> str:
     standbys = [member for member in group.members if member.name != group.owner]
     present = [member for member in standbys if not _why_away(member)]
     if not present:
-        absences = ", ".join(f"{member.name} {_why_away(member)}" for member in standbys)
+        absences = ", ".join(f"{member.name} {_why_absent(group, member)}" for member in standbys)
         return f"no standby could take over: {absences}"
     in_service = (member for member in group.members if member.name == group.owner or member in present)
     dangers = [problem for problem in _problems(in_service) if problem.endangers_failover]
@@ -107,6 +115,15 @@ def _why_no_failover(group: GroupSummary) -> str:
 def _takeover(group: GroupSummary) -> str:
     standbys = (member.name for member in group.members if member.name != group.owner and not _why_away(member))
     return f"{' or '.join(standbys)} could take over"
+
+
+def _why_absent(group: GroupSummary, member: MemberSummary) -> str:
+    """Like `_why_away`, but do not call a member down if it replies on the LAN, or nothing is known of it."""
+    if any(
+        problem.state == LinkProblem.BLOCKED and problem.cause == member.name for problem in _problems(group.members)
+    ):
+        return "replies on the LAN, but its heartbeats do not arrive"
+    return "has not been heard" if member.presence is Presence.UNHEARD else _why_away(member)
 
 
 def _why_away(member: MemberSummary) -> str:

@@ -5,6 +5,7 @@ This component connects one cluster to the daemon's `Announcer` and `Prober`:
 * It sends the announcements that the core asks for: `Announce` at once, `AnnounceAgain` within the packet budget.
 * For `AskLan`, it probes addresses before they are added. The `AddressRecord` decides whose replies count.
 * `AddressChecks` regularly checks who replies for each address. Its failures become problems in the status.
+* `UnheardPeers` finds the peers that reply on the LAN although their heartbeats do not arrive.
 * As an owner, it *teaches* the switches on which port each virtual MAC address is.
 """
 
@@ -29,6 +30,7 @@ from vyos_agent.daemon.components.component import (
     Notice,
     Verified,
 )
+from vyos_agent.daemon.components.unheard_peers import UnheardPeers
 from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.announcer import Announcer
@@ -36,6 +38,7 @@ from vyos_agent.daemon.lan.neighborhood import WAITS_S, Members, Neighborhood
 from vyos_agent.daemon.lan.prober import ProbeFailure, Prober
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.daemon.telemetry import heartbeat_advice
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, macvlans
 from vyos_api.states_and_reasons import (
@@ -87,13 +90,16 @@ class LanComponent(Component):
         """The next run of `_teach`, while this member holds a virtual MAC address."""
         self._recent: dict[tuple[Address, bool], int] = {}
         """When each address was last seen in an announcement (True) or in another request (False)."""
+        self._rivals: dict[Address, bytes] = {}
+        """The MAC address of the other host in the latest conflict about each address that this member holds."""
+        self._unheard_peers = UnheardPeers(member, prober, lambda: self._record)
         self._address_checks = AddressChecks(
             prober,
             self._announce_again,
             member.desired.config.cluster,
             peer_ip=lambda name, interface: self._sources.get(name, {}).get(interface),
             on_change=member.problems_changed,
-            on_conflict=lambda address, mac: member.notify(DuplicateAddress(address, mac)),
+            on_conflict=self._on_conflict,
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
             on_mac_conflict=self._teach_now,
             on_conflict_ended=lambda address: member.turn(ConflictEnded(address)),
@@ -103,6 +109,8 @@ class LanComponent(Component):
 
     def configure(self) -> tuple[()]:
         self._recent.clear()
+        configured = self._member.desired.core.addresses
+        self._rivals = {address: mac for address, mac in self._rivals.items() if address in configured}
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
@@ -126,6 +134,7 @@ class LanComponent(Component):
             self._sources = self._member.node.members.sources()
             self._address_checks.update(core, self._member.node)
             self._state.save_addresses(core.cluster_id, self._record.updated(core, self._member.node.report()))
+            self._unheard_peers.update()
         elif isinstance(notice, Held):
             self._without_macvlan = notice.without_macvlan
             if self._timer is None and any(address.mac for address in notice.addresses):
@@ -135,10 +144,11 @@ class LanComponent(Component):
 
     def problems(self) -> Iterator[Problem]:
         core = self._member.desired.core
+        for peer, interface in self._unheard_peers.replying.items():
+            yield heartbeat_advice.peer_replies(self._member.desired.config, peer, interface)
+
         for address, mac in self._in_use.items():
-            hint = "remove it there, or take it out of the cluster"
-            if unheard := self._unheard():
-                hint = f"if that is {' or '.join(unheard)}, repair the heartbeats; otherwise {hint}"
+            hint = self._hint_if_peer(address, mac) or "remove it there, or take it out of the cluster"
             yield Problem(
                 kind=ProblemKind.ADDRESS,
                 name=address.text,
@@ -153,6 +163,10 @@ class LanComponent(Component):
         failures = self._address_checks.failures
         for address in core.addresses:
             if address.scoped in failures:
+                message = _explain(failures[address.scoped], address, core)
+                rival = self._rivals.get(address) if self._member.owns(core.group_of(address)) else None
+                if rival and (hint := self._hint_if_peer(address, rival)):
+                    message = f"both {core.me} and {rival.hex(':')} reply for {address.scoped}: {hint}"
                 yield Problem(
                     kind=ProblemKind.ANSWER,
                     name=address.scoped,
@@ -160,12 +174,13 @@ class LanComponent(Component):
                     group=core.group_of(address),
                     reason=FailoverReason.NOT_VERIFIED,
                     effect=FailoverEffect.RISKS_OUTAGE,
-                    message=_explain(failures[address.scoped], address, core),
+                    message=message,
                     cause=address.mac or "",
                 )
 
     async def close(self, *, keep: bool) -> None:
         self._address_checks.close()
+        self._unheard_peers.close()
         for task in self._repeats:
             task.cancel()
         if self._timer is not None:
@@ -177,6 +192,21 @@ class LanComponent(Component):
 
     def _unheard(self) -> list[str]:
         return [peer.name for peer in self._member.node.peers() if peer.state in AWAY]
+
+    def _hint_if_peer(self, address: Address, mac: bytes) -> str:
+        """Return the advice if the host that replies for a shared address is or may be an unheard peer, or else ""."""
+        checklist = heartbeat_advice.checklist(self._member.desired.config)
+        if peer := self._unheard_peers.with_mac(mac):
+            return f"that is {peer}, whose heartbeats do not arrive: {checklist}"
+        is_virtual = mac.hex(":") == address.mac
+        if peers := [peer for peer in self._unheard() if is_virtual or self._record.may_have(peer, mac)]:
+            return f"if that is {' or '.join(peers)}, which is not heard, {checklist}; if not, remove it there"
+        return ""
+
+    def _on_conflict(self, address: Address, mac: bytes) -> None:
+        self._rivals[address] = mac
+        self._member.problems_changed()
+        self._member.notify(DuplicateAddress(address, mac))
 
     def _yields_to(self, address: Address, mac: bytes, by_proxy: bool) -> bool:
         """Return whether a reply keeps this member from adding an address ([ELECT-22]). This is a `ReplyFilter`."""

@@ -43,9 +43,10 @@ class AddressRecord(msgspec.Struct, frozen=True):
         """
         if address.scoped not in self.held:
             return True
-        for member in unheard:
-            known = self.macs.get(member, ())
-            is_complete = 0 < len(known) < MACS_MAX  # a frame has no room for more, so a full list may be cut off
-            if not is_complete or mac in known or mac.hex(":") == address.mac:
-                return True
-        return False
+        return any(self.may_have(member, mac) or mac.hex(":") == address.mac for member in unheard)
+
+    def may_have(self, member: str, mac: bytes) -> bool:
+        """Return whether a member has stated this MAC address, or not all of its own are known."""
+        known = self.macs.get(member, ())
+        is_complete = 0 < len(known) < MACS_MAX  # a frame has no room for more, so a full list may be cut off
+        return mac in known or not is_complete

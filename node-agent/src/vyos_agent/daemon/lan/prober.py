@@ -440,6 +440,21 @@ class Prober:
         cluster.holders |= duplicates
         return duplicates
 
+    async def macs_of_peer(self, target: Target) -> Set[bytes]:
+        """Ask for another member's own address, and return the MAC addresses that reply."""
+        name, ip = target
+        link = self._link_named(name)
+        if link is None or not link.up:
+            return frozenset()
+        with self._recording([target]) as macs:
+            for _ in range(PROBES):
+                self._ask_peer(ip, link)
+                await asyncio.sleep(PROBE_GAP_MS / 1000)
+                self.receive(name)
+                if macs[target]:
+                    break
+            return frozenset(macs[target])
+
     def _links_up(self, addresses: Iterable[Address]) -> dict[str, Link]:
         """Return the interfaces of these addresses that are up, by name."""
         links = {}

@@ -25,6 +25,7 @@ from vyos_api.states_and_reasons import (
     AddressProblem,
     DegradedReason,
     FailoverEffect,
+    LinkProblem,
     Liveness,
     ProblemKind,
     Serving,
@@ -192,7 +193,10 @@ def _relevant(me: str, report: NodeReport, of_daemon: Sequence[Problem]) -> Iter
             )
     else:  # the core reports these two states, for all interfaces
         yield from (problem for problem in of_links if problem.state not in ("Missing", "Down"))
+    has_wrong_secret = any(problem.kind == ProblemKind.AUTHENTICATION for problem in of_daemon)
     for problem in of_daemon:
+        if has_wrong_secret and problem.state == LinkProblem.BLOCKED:
+            continue  # heartbeats do arrive
         is_outdated = problem.state == AddressProblem.IN_USE and problem.name not in withheld  # only an owner probes
         if problem.kind != ProblemKind.INTERFACE and not is_outdated:
             yield problem

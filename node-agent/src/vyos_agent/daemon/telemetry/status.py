@@ -17,14 +17,25 @@ from vyos_agent.core.health import Health
 from vyos_agent.core.model import LinkName
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.report import CoreGroupReport, NodeReport
-from vyos_agent.daemon.telemetry import core_problems
+from vyos_agent.daemon.telemetry import core_problems, heartbeat_advice
 from vyos_agent.daemon.telemetry.problem_log import NOT_CLAIMED, NOT_MOVED
 from vyos_agent.sync_protocol import GroupState
 from vyos_api import standby_rules
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
+from vyos_api.names import FILE_UID
 from vyos_api.problems import complete, stops_service
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, RankingCriterion, State
+from vyos_api.states_and_reasons import (
+    AWAY,
+    FailoverEffect,
+    FailoverReason,
+    Force,
+    LinkProblem,
+    Liveness,
+    ProblemKind,
+    RankingCriterion,
+    State,
+)
 
 _FAULTS: Mapping[str, str] = {
     criterion: criterion.text
@@ -53,7 +64,7 @@ def cluster(
         groups=tuple(
             _group(
                 group,
-                me=config.node,
+                config=config,
                 configured=configured[group.name],
                 group=known[group.name],
                 report=report,
@@ -75,7 +86,7 @@ def cluster(
 def _group(
     reported: protocol.GroupReport,
     *,
-    me: str,
+    config: NodeConfig,
     configured: Group,
     group: CoreGroupReport,
     report: NodeReport,
@@ -90,6 +101,7 @@ def _group(
     owner_checks = (check for check in configured.checks if check.periodic and check.when == "Owner")
     forwarding_checks = (check for check in configured.forwarding_checks if check.runs_on(group.owner or ""))
     peer_problems = {name: text for name, text in connections.peer_problems.items() if text} if connections else {}
+    if_alone = _why_no_standby(config, configured, report, problems)
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
         members=configured.members,
@@ -103,7 +115,7 @@ def _group(
         },
         service_state=group.services,
         waits=tuple(_waits(group, report, problems)),
-        kept_because=_why_kept(me, group, problems),
+        kept_because=_why_kept(config.node, group, problems),
         handover=group.handover,
         candidates=group.candidates,
         objects=object_texts(configured.addresses, configured.objects),
@@ -113,7 +125,7 @@ def _group(
         forwarding_ms=max(map(_time_to_fail_ms, forwarding_checks), default=0),
         peer_problems=peer_problems,
         overridden=group.overridden,
-        standby_problems=tuple(_of_standbys(me, configured, group, peer_problems)),
+        standby_problems=tuple(_of_standbys(config.node, configured, group, peer_problems, if_alone)),
     )
 
 
@@ -122,10 +134,34 @@ def _time_to_fail_ms(check: Check) -> int:
     return check.fall * max(check.interval_ms, check.timeout_ms) + check.timeout_ms
 
 
+def _why_no_standby(
+    config: NodeConfig, configured: Group, report: NodeReport, problems: Sequence[protocol.Problem]
+) -> str:
+    """Return the message for a group that has no standby, with the advice that fits what is known of the peers."""
+    states = {
+        peer.name: peer.state
+        for peer in report.peers
+        if peer.name in configured.members and peer.name not in configured.maintenance
+    }
+    for problem in problems:
+        is_blocked = problem.state == LinkProblem.BLOCKED and problem.cause in states
+        if is_blocked or (problem.kind == ProblemKind.AUTHENTICATION and not AWAY.isdisjoint(states.values())):
+            return problem.message
+
+    hint = "wait until another member has started, or end its maintenance"
+    for name, state in states.items():
+        if state is Liveness.LEFT:
+            start = "run systemctl start vyos-cluster there" if config.uid == FILE_UID else "check its agent pod"
+            hint = f"{name} has left the cluster: {start}; if it runs, check the firewalls (UDP port {config.port})"
+        elif state in (Liveness.DEAD, Liveness.UNHEARD):
+            hint = f"{name} is not heard: if it is switched on and connected, {heartbeat_advice.checklist(config)}"
+    return f"no standby could take over: {hint}"
+
+
 def _of_standbys(
-    me: str, configured: Group, group: CoreGroupReport, sync_problems: Mapping[str, str]
+    me: str, configured: Group, group: CoreGroupReport, sync_problems: Mapping[str, str], if_alone: str
 ) -> Iterator[protocol.Problem]:
-    """Yield the problems of the other members, or that there is no standby at all."""
+    """Yield the problems of the other members, or the message `if_alone` if there is no standby at all."""
 
     def problem(member: str, reason: FailoverReason, effect: FailoverEffect, message: str) -> protocol.Problem:
         return protocol.Problem(
@@ -142,8 +178,7 @@ def _of_standbys(
     owners = [group.owner] if group.owner else []
     standbys = standby_rules.standbys(living, owners, configured.maintenance)
     if danger := standby_rules.no_standby(standbys):
-        message = "no standby could take over: start another member, or end its maintenance"
-        yield problem("", danger.reason, danger.effect, message)
+        yield problem("", danger.reason, danger.effect, if_alone)
 
     unhealthy = FailoverReason.STANDBY_UNHEALTHY
     for name in standbys:

@@ -21,7 +21,15 @@ from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.member_liveness import deaths, is_away, living, misses
 from vyos_api.models.status import GroupRecord, NodeStatus, Status
-from vyos_api.states_and_reasons import OWNING, AddressProblem, DegradedReason, Liveness, ProblemKind, State
+from vyos_api.states_and_reasons import (
+    OWNING,
+    AddressProblem,
+    DegradedReason,
+    LinkProblem,
+    Liveness,
+    ProblemKind,
+    State,
+)
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status import agent_pods, wording
 
@@ -196,7 +204,9 @@ def _disagreements(record: GroupRecord, entries: Collection[NodeStatus]) -> Iter
 def _reported(entry: NodeStatus, alive: Collection[str]) -> Iterator[Problem]:
     """Yield a member's problems. Only the operator can tell that a peer that it misses is alive."""
     for problem in problems.of_entry(entry):
-        if problem.kind != ProblemKind.PEER:
+        if problem.state == LinkProblem.BLOCKED and problem.cause not in alive:  # a detail, and not a second fault
+            yield msgspec.structs.replace(problem, reason=DegradedReason.MEMBER_DOWN)
+        elif problem.kind != ProblemKind.PEER:
             yield problem
         elif problem.name in alive:
             hint = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"

@@ -1,0 +1,32 @@
+"""What to check when a peer's heartbeats do not arrive. Pure."""
+
+from __future__ import annotations
+
+import ipaddress
+
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import NodeConfig
+from vyos_api.names import FILE_UID
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, LinkProblem, ProblemKind
+
+
+def checklist(config: NodeConfig) -> str:
+    """Return the advice. It is short, because the status in Kubernetes cuts a message at `limits.PROBLEM_TEXT`."""
+    daemon = "its daemon (systemctl status vyos-cluster)" if config.uid == FILE_UID else "its agent pod"
+    suspects = [daemon, f"both firewalls (UDP port {config.port})"]
+    if any(interface not in config.unicast_addresses for interface in config.interfaces):
+        suspects.append("IGMP snooping" if ipaddress.ip_address(config.mcast_group).version == 4 else "MLD snooping")
+    return f"check {', '.join(suspects)} and the secret"
+
+
+def peer_replies(config: NodeConfig, peer: str, interface: str) -> Problem:
+    """Return the problem of a peer that replies to ARP or NDP, but is not heard."""
+    return Problem(
+        kind=ProblemKind.LINK,
+        name=interface,
+        state=LinkProblem.BLOCKED,
+        reason=DegradedReason.PEER_UNHEARD,
+        effect=FailoverEffect.NONE,  # it only explains why a peer is missing, and there may be other standbys
+        message=f"{peer} replies on {interface}, but its heartbeats do not reach {config.node}: {checklist(config)}",
+        cause=peer,
+    )
