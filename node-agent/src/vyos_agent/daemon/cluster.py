@@ -83,7 +83,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.system import System
-from vyos_agent.daemon.telemetry import counters, status
+from vyos_agent.daemon.telemetry import counters, heartbeat_advice, status
 from vyos_agent.daemon.telemetry.problem_log import ProblemLog
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport.endpoints import Endpoints
@@ -321,7 +321,8 @@ class Cluster:
         report = self.node.report()
         waits = status.waits_as_problems(self.desired.core.me, report, problems)
         owned = [group.name for group in report.groups if self.owns(group.name)]
-        self._problem_log.update([*problems, *waits], owned)
+        explained = (heartbeat_advice.with_message(self.desired.config, problem) for problem in problems)
+        self._problem_log.update([*explained, *waits], owned)
 
     def _build_report(self) -> control_protocol.ClusterReport:
         problems = list(self._link_states.problems())

@@ -204,8 +204,10 @@ class LanComponent(Component):
         return ""
 
     def _on_conflict(self, address: Address, mac: bytes) -> None:
+        is_first = address not in self._rivals
         self._rivals[address] = mac
-        self._member.problems_changed()
+        if is_first:  # a stranger who forges MAC addresses must not cause a new report for each
+            self._member.problems_changed()
         self._member.notify(DuplicateAddress(address, mac))
 
     def _yields_to(self, address: Address, mac: bytes, by_proxy: bool) -> bool:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import ipaddress
 
+import msgspec
+
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.names import FILE_UID
-from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, LinkProblem, ProblemKind
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, LinkProblem, Liveness, ProblemKind
 
 
 def checklist(config: NodeConfig) -> str:
@@ -17,6 +19,19 @@ def checklist(config: NodeConfig) -> str:
     if any(interface not in config.unicast_addresses for interface in config.interfaces):
         suspects.append("IGMP snooping" if ipaddress.ip_address(config.mcast_group).version == 4 else "MLD snooping")
     return f"check {', '.join(suspects)} and the secret"
+
+
+def with_message(config: NodeConfig, problem: Problem) -> Problem:
+    """Add the message to the problem of a missing peer. Reports omit it, because 63 would not fit into the status."""
+    if problem.kind != ProblemKind.PEER:
+        return problem
+    if problem.state == Liveness.LEFT:
+        message = f"{problem.name} has left the cluster: its daemon was stopped, has crashed, or hangs"
+    else:
+        silence = f"for {config.dead_ms / 1000:g} s" if problem.state == Liveness.DEAD else "since its start"
+        advice = f"if {problem.name} is switched on and connected, {checklist(config)}"
+        message = f"{config.node} has received no heartbeat from {problem.name} {silence}: {advice}"
+    return msgspec.structs.replace(problem, message=message, reason=f"Peer{problem.state}")
 
 
 def peer_replies(config: NodeConfig, peer: str, interface: str) -> Problem:

@@ -16,13 +16,11 @@ import logging
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-import msgspec
-
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.problems import causes_first, complete, stops_service
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import FailoverReason, Liveness, ProblemKind
+from vyos_api.states_and_reasons import FailoverReason
 
 logger = logging.getLogger(__name__)
 
@@ -42,12 +40,6 @@ GRACE_MS = {
     NOT_MOVED: 1_000,
 }
 """How long a problem with one of these states must last to be logged. Each healthy start or move causes them."""
-_OF_PEERS: dict[str, str] = {
-    Liveness.DEAD: "{me} has received no heartbeat from {peer} for a dead interval: check {peer}, and the links to it",
-    Liveness.LEFT: "{peer} has left the cluster: its daemon was stopped, or has crashed",
-    Liveness.UNHEARD: "{me} has received no heartbeat from {peer} since its start: check {peer}, and the links to it",
-}
-"""The messages that reports omit, because those of 63 peers would not fit into the status."""
 
 
 class _Family(NamedTuple):
@@ -91,7 +83,7 @@ class ProblemLog:
 
     def update(self, problems: Iterable[Problem], owned: Collection[str] = ()) -> None:
         """Log the changes since the last call. A problem that cuts off clients of an `owned` group is an error."""
-        reported = causes_first(map(self._complete, problems))
+        reported = causes_first(complete(problem, self._me) for problem in problems)
         # One interface is reported for each group that uses it, and a forwarding check also as a health check.
         distinct: dict[tuple[str, str], Problem] = {}
         for problem in reported:
@@ -121,12 +113,6 @@ class ProblemLog:
         for family, budget in self._budgets.items():
             if budget.omitted:
                 self._summarize(family, budget)
-
-    def _complete(self, problem: Problem) -> Problem:
-        if problem.kind == ProblemKind.PEER and not problem.message and problem.state in _OF_PEERS:
-            message = _OF_PEERS[problem.state].format(me=self._me, peer=problem.name)
-            problem = msgspec.structs.replace(problem, message=message, reason=f"Peer{problem.state}")
-        return complete(problem, self._me)
 
     def _log_due(self) -> None:
         """Log the new problems and the summaries whose time has come, and set the timer for the others."""
