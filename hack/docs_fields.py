@@ -1,14 +1,14 @@
 """Generator of docs/fields.md, with one table for each object of the API server's schema.
 
 All texts about fields come from the models. This module has only the introduction, and the rules that the schema cannot
-express. `generate` writes the file.
+express. `generate` writes the file. The manual page has the same `fields`.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from vyos_api import limits, names
 from vyos_api.schema import durations
@@ -36,6 +36,29 @@ _COMMON = ("a node name must", "an interface name must have", "a network must be
 """How the rules begin that many fields have. The page states them once."""
 
 Node = Mapping[str, Any]
+
+
+class FieldText(NamedTuple):
+    """What the reference says about a field. `summary` has its type and its default."""
+
+    path: str
+    summary: str
+    description: str
+    rules: list[str]
+
+
+def fields(path: str, node: Node, *, required: bool = True) -> Iterator[FieldText]:
+    """Yield a field and all fields in it, without links."""
+    summary = re.sub(r"\[(\w+)\]\(#.*\)", r"\1", _kind(path, node))
+    if required:
+        summary += "; required"
+    elif "default" in node:
+        summary += f"; default: {_default(node)}"
+    yield FieldText(path, summary, node["description"], [*_rules(node), *_rules(node.get("items", {}))])
+    at, body = _object(path, node)
+    if body is not None:
+        for name, inner in body["properties"].items():
+            yield from fields(f"{at}.{name}", inner, required=name in body.get("required", ()))
 
 
 def page(schema: Node) -> str:

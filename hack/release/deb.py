@@ -7,14 +7,16 @@ their names, so those of all versions fit into it.
 
 import email.utils
 import os
+import re
 import shutil
 import sys
 import zipfile
-from importlib.metadata import PathDistribution
+from importlib.metadata import EntryPoint, PathDistribution
 from pathlib import Path
 
 from typer.completion import get_completion_script  # type: ignore[attr-defined]  # typer does not re-export it
 
+from hack.release import imports, manuals
 from hack.release.images import MACHINES
 from testbed.containers import environment
 from testbed.containers.images import VERSION
@@ -43,6 +45,9 @@ def build(work: Path, architecture: str, dist: Path, epoch: int) -> Path:
         _add_environment(source, architecture)
         _add_programs(source)
         _add_metadata(source / "debian", epoch)
+        programs = [*_entry_points(source), *_unit_programs(source / "debian")]
+        _add_module_list(source, programs)
+        _add_manuals(source, programs, epoch)
         variables = {"DEB_HOST_ARCH": architecture, "DEB_RULES_REQUIRES_ROOT": "no", "SOURCE_DATE_EPOCH": str(epoch)}
         run("make", f"--directory={source}", "--file=debian/rules", "binary", env=os.environ | variables)
         (package,) = source.parent.glob("*.deb")
@@ -70,10 +75,14 @@ def _add_environment(source: Path, architecture: str) -> None:
     _write(home / "pyvenv.cfg", "home = /usr/bin\ninclude-system-site-packages = false\n")
 
 
-def _add_programs(source: Path) -> None:
+def _entry_points(source: Path) -> list[EntryPoint]:
     project = PathDistribution(next((source / HOME).glob("packages/vyos_cluster-*.dist-info")))
-    for name in PROGRAMS:
-        entry_point = project.entry_points[name]
+    return [project.entry_points[name] for name in PROGRAMS]
+
+
+def _add_programs(source: Path) -> None:
+    for entry_point in _entry_points(source):
+        name = entry_point.name
         launcher = source / HOME / "bin" / name
         _write(launcher, _LAUNCHER.format(home=HOME, module=entry_point.module, function=entry_point.attr))
         launcher.chmod(0o755)
@@ -83,9 +92,28 @@ def _add_programs(source: Path) -> None:
         _write(source / path, f"{script}\n")
 
 
+def _unit_programs(debian: Path) -> list[EntryPoint]:
+    """Return the modules that units run with `python3 -m`, under the names of these units."""
+    return [
+        EntryPoint(unit.stem.removeprefix("vyos-cluster."), module, "units")
+        for unit in sorted(debian.glob("*.service"))
+        for module in re.findall(r"^ExecStart=.* -m (\S+)", unit.read_text(), re.MULTILINE)
+    ]
+
+
+def _add_module_list(source: Path, programs: list[EntryPoint]) -> None:
+    """List the files that postinst compiles."""
+    files = imports.reachable(source / HOME / "packages", (program.module for program in programs))
+    _write(source / HOME / "modules", "".join(f"/{file.relative_to(source)}\n" for file in files))
+
+
+def _add_manuals(source: Path, programs: list[EntryPoint], epoch: int) -> None:
+    for file, text in manuals.pages(programs, epoch).items():
+        _write(source / f"usr/share/man/man{file.rpartition('.')[2]}" / file, text)
+
+
 def _add_metadata(debian: Path, epoch: int) -> None:
     shutil.copytree(Path(__file__).with_name("debian"), debian)
-    shutil.copy(REPO / "LICENSE", debian / "copyright")
     unit = run(
         sys.executable, "-m", "vyos_cluster", "manifest", "systemd-unit", "--program=/usr/bin/vyos-cluster-heartbeat"
     )
