@@ -7,7 +7,8 @@ from typing import Any
 from cli.conftest import Golden
 from cli.members import explained, group, row, seen
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_cluster.views import from_daemon, status_report
+from vyos_api.views import from_daemon
+from vyos_cluster.views import status_report
 
 OWNER, STANDBY = row("r1", "Owner", monitors=1), row("r2", "Standby", monitors=1)
 SILENT = row("r2", None, candidate=False)

@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 from cli.members import MONITOR, group, row, seen
+from vyos_api.views import from_daemon
+from vyos_api.views.group_summary import GroupSummary, Presence
 from vyos_cluster.output.diagnostics import CommandError
-from vyos_cluster.views import from_daemon, status_report
-from vyos_cluster.views.group_summary import GroupSummary, Presence
+from vyos_cluster.views import status_report
 
 GOLDEN = Path(__file__).parent / "status"
 SECOND = "192.0.2.253"

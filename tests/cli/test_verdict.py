@@ -8,7 +8,8 @@ from typing import Any
 from cli import clusters
 from cli.conftest import Golden
 from cli.members import group, row, seen
-from vyos_cluster.views import from_daemon, from_resource, status_report, verdict
+from vyos_api.views import from_daemon
+from vyos_cluster.views import from_resource, status_report, verdict
 
 
 def problem(kind: str, state: str, effect: str, reason: str = "") -> dict[str, str]:

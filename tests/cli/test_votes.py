@@ -7,7 +7,8 @@ from rich.console import Console, RenderableType
 from cli.clusters import cluster, entry, record, spec
 from cli.members import explained, group, row, status
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_cluster.views import daemon_table, from_daemon, from_resource, resource_table, status_report
+from vyos_api.views import from_daemon
+from vyos_cluster.views import daemon_table, from_resource, resource_table, status_report
 
 
 def printed(picture: RenderableType) -> str:

@@ -44,12 +44,12 @@ from vyos_api.states_and_reasons import (
     Serving,
     State,
 )
+from vyos_api.views import from_daemon
+from vyos_api.views.from_daemon import candidate_of
+from vyos_api.views.group_summary import of_member, problem_line
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.move_result import HOLD_S, MoveJudge, Stage, has_all_addresses, lacking
 from vyos_cluster.output.diagnostics import CommandError
-from vyos_cluster.views import from_daemon
-from vyos_cluster.views.from_daemon import candidate_of
-from vyos_cluster.views.group_summary import of_member, problem_line
 
 POLL_S = 0.1
 REPEAT_S = 1.0

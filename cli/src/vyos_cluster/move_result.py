@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import GroupStatus
 from vyos_api.states_and_reasons import RankingCriterion, Reason, Serving, State, reason_text
-from vyos_cluster.views.from_daemon import candidate_of
+from vyos_api.views.from_daemon import candidate_of
 
 REFRESH_MS = 100
 """The timeout of a long poll during a move. Only a change of the daemon's report ends a poll early, and the report

@@ -12,6 +12,7 @@ import msgspec
 import typer
 
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.views.group_summary import check_title
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_owner
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target
@@ -20,7 +21,6 @@ from vyos_cluster.group_drill import DrillOutcome, GroupDrill, Trial
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
-from vyos_cluster.views.group_summary import check_title
 
 FAILED = 3
 """Exit code: a standby has not passed, a group has none to test, or a group has not moved back."""

@@ -23,6 +23,8 @@ from vyos_api.agent.control_protocol import (
     StatusRequest,
 )
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, State
+from vyos_api.views import from_daemon
+from vyos_api.views.group_summary import IN_TRANSITION, of_member, problem_line
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
 from vyos_cluster.connect.kubectl import Kubectl
@@ -32,8 +34,6 @@ from vyos_cluster.move_result import REFRESH_MS, MoveJudge, Stage, has_services
 from vyos_cluster.output.diagnostics import CommandError, printable
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED
-from vyos_cluster.views import from_daemon
-from vyos_cluster.views.group_summary import IN_TRANSITION, of_member, problem_line
 
 NOT_MOVED = 3
 """Exit code: a group has not moved, has returned, or is not served by its target before the timeout."""

@@ -17,6 +17,8 @@ from vyos_api.agent.control_protocol import ClusterStatus, Problem, StatusAnswer
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import complete, of_entry
 from vyos_api.states_and_reasons import ConditionType, ProblemKind
+from vyos_api.views import from_daemon
+from vyos_api.views.group_summary import GroupSummary
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
@@ -24,8 +26,7 @@ from vyos_cluster.connect.target import Selection, Target, select_in_resources, 
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_if_unhealthy, exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
-from vyos_cluster.views import from_daemon, from_resource, status_report, verdict
-from vyos_cluster.views.group_summary import GroupSummary
+from vyos_cluster.views import from_resource, status_report, verdict
 
 SHOWN_IN_REPORT = frozenset({ProblemKind.PEER, ProblemKind.MONITOR, ProblemKind.CHECK})
 """Kinds of problems that the report already shows."""

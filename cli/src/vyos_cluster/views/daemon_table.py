@@ -9,10 +9,11 @@ from vyos_api import limits
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness
+from vyos_api.views import from_daemon
+from vyos_api.views.group_summary import check_title
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import abridged, table
-from vyos_cluster.views import connection_sync, from_daemon, member_votes
-from vyos_cluster.views.group_summary import check_title
+from vyos_cluster.views import connection_sync, member_votes
 
 PASSED = {True: ("Passes", "green"), False: ("Fails", "red"), None: ("Undecided", "")}
 REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("Undecided", "")}
@@ -62,7 +63,7 @@ def render(status: StatusAnswer) -> RenderableType:
     votes = [
         Text(f"{c.cluster}: {line}")
         for c in status.clusters
-        for line in member_votes.lines(member_votes.of_daemon(status.node, c))
+        for line in member_votes.lines(from_daemon.votes(status.node, c))
     ]
     lines = ((group, connection_sync.line(group)) for group in from_daemon.groups(status))
     copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]

@@ -12,11 +12,12 @@ import msgspec
 from vyos_api.agent.control_protocol import CandidateReport, ClusterStatus, GroupStatus
 from vyos_api.names import owner_label
 from vyos_api.states_and_reasons import AddressProblem, Arming, ConditionType, RankingCriterion, reason_text
+from vyos_api.views import from_daemon
+from vyos_api.views.group_summary import of_member, problem_line
 from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import columns
-from vyos_cluster.views import from_daemon, member_votes
+from vyos_cluster.views import member_votes
 from vyos_cluster.views.from_resource import ReportedGroup
-from vyos_cluster.views.group_summary import of_member, problem_line
 
 PAUSED = "The cluster is paused (spec.paused): its members keep their previous configuration, and still fail over."
 SPREAD = "spec.placement is Spread: the preference is calculated, and does not follow primary and secondaries."
@@ -187,7 +188,7 @@ class Explanation:
         elif group.owner is not None:
             yield from self._stays(from_daemon.candidate_of(group, group.owner))
 
-        yield from (f"{line}." for line in member_votes.lines(member_votes.of_daemon(node, self.cluster)))
+        yield from (f"{line}." for line in member_votes.lines(from_daemon.votes(node, self.cluster)))
         if self.cluster.fast_takeover is not None:
             arming = Arming.named(self.cluster.fast_takeover.state)
             yield f"Fast takeover of {node}: {arming}. {arming.text}"

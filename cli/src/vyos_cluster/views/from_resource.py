@@ -20,8 +20,8 @@ from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import of_entry
 from vyos_api.states_and_reasons import OWNING, ConditionType, FailoverEffect, Liveness, ProblemKind, VerifiedReason
-from vyos_cluster.views.from_daemon import UNIT
-from vyos_cluster.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, of_member
+from vyos_api.views.from_daemon import UNIT
+from vyos_api.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, of_member
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,

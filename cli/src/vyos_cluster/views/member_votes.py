@@ -4,14 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from vyos_api.agent.control_protocol import ClusterStatus, Votes
+from vyos_api.agent.control_protocol import Votes
 from vyos_api.states_and_reasons import WitnessState
 from vyos_cluster.output.diagnostics import printable
-
-
-def of_daemon(node: str, cluster: ClusterStatus) -> dict[str, Votes]:
-    """Return the votes by member. A daemon knows only its own votes."""
-    return {} if cluster.votes is None else {node: cluster.votes}
 
 
 def lines(votes: Mapping[str, Votes]) -> list[str]:

@@ -12,8 +12,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from vyos_api.states_and_reasons import OWNING, Arming, State
+from vyos_api.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, check_title
+from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import connection_sync, member_votes
-from vyos_cluster.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, check_title
 
 WAITING = "Initializing"
 MOVING = "Node status in transition"
@@ -104,8 +105,20 @@ def _row(group: GroupSummary) -> dict[str, Any]:
     }
 
 
+def _me(group: GroupSummary) -> MemberSummary | None:
+    """Return the member whose view this is. Raises CommandError."""
+    if group.node is None:
+        return None
+    member = next((m for m in group.members if m.name == group.node), None)
+    if member is None:
+        primary, *secondaries = (m.name for m in group.members)  # the message is VyOS's
+        roles = f"neither primary ({primary}) nor secondary ({', '.join(secondaries)})"
+        raise CommandError(f"Error: this node ({group.node}) is {roles}")
+    return member
+
+
 def _phase(group: GroupSummary) -> Phase:
-    me = group.me
+    me = _me(group)
     if group.owner_is_unknown:
         return Phase.UNKNOWN
     if me is not None and me.presence is Presence.HEARD:

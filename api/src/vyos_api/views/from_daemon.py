@@ -15,11 +15,11 @@ from vyos_api.agent.control_protocol import (
     GroupStatus,
     Problem,
     StatusAnswer,
+    Votes,
 )
 from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness, ProblemKind, State
-from vyos_cluster.views import member_votes
-from vyos_cluster.views.group_summary import GroupSummary, MemberSummary, Presence, of_member, problem_line
+from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence, of_member, problem_line
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,
@@ -78,7 +78,7 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         monitors=group.monitors,
         checks={name: _check(group, name) for name in group.checks},
         waits=group.waits,
-        votes=member_votes.of_daemon(node, cluster),
+        votes=votes(node, cluster),
         fast_takeover={node: cluster.fast_takeover.state} if cluster.fast_takeover else {},
         tested_by_standbys=tuple(group.owner_forwarding) if group.owner == node else (),
         fails_through_owner=tuple(name for name, passes in group.owner_forwarding.items() if passes is False),
@@ -91,6 +91,11 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         ),
         connections=group.connections,
     )
+
+
+def votes(node: str, cluster: ClusterStatus) -> dict[str, Votes]:
+    """Return the votes by member. A daemon knows only its own votes."""
+    return {} if cluster.votes is None else {node: cluster.votes}
 
 
 def candidate_of(group: GroupStatus, member: str) -> CandidateReport:

@@ -10,7 +10,6 @@ from typing import Any
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.states_and_reasons import ProblemKind, State
-from vyos_cluster.output.diagnostics import CommandError
 
 IN_TRANSITION = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
 """States in which a group is changing its owner (docs/protocol.md)."""
@@ -83,18 +82,6 @@ class GroupSummary:
     """The counters of connection sync, which only a daemon fills in; None if sync is off."""
     uplinks: tuple[str, ...] | None = None
     """The owner's addresses from the provider. None without uplinks, and in the view of a standby's daemon."""
-
-    @property
-    def me(self) -> MemberSummary | None:
-        """The member whose view this is. Raises CommandError."""
-        if self.node is None:
-            return None
-        member = next((m for m in self.members if m.name == self.node), None)
-        if member is None:
-            primary, *secondaries = (m.name for m in self.members)  # the message is VyOS's
-            roles = f"neither primary ({primary}) nor secondary ({', '.join(secondaries)})"
-            raise CommandError(f"Error: this node ({self.node}) is {roles}")
-        return member
 
     @property
     def owner_is_unknown(self) -> bool:
