@@ -63,6 +63,7 @@ nav:
       - operations.md
       - troubleshooting.md
       - metrics.md
+      - monitoring-systemd.md
       - security.md
   - Reference:
       - concepts.md

@@ -1,4 +1,5 @@
 # Alert rules for the metrics of docs/metrics.md. The chart puts them into a PrometheusRule (metrics.rules.enabled).
+# The Debian package has those that use no metric of the operator.
 groups:
   - name: vyos-cluster
     rules:
@@ -28,6 +29,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} receives no heartbeats from peer {{ $labels.peer }} of {{ $labels.cluster }}.'
+      - alert: VyosClusterPeerLeft
+        # A peer that was shut down never becomes Dead. The delay allows for a reboot.
+        expr: vyos_cluster_peer_state{state="Left"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Peer {{ $labels.peer }} of {{ $labels.cluster }} has stopped its daemon, and has not returned.
+      - alert: VyosClusterConfigurationRejected
+        expr: vyos_cluster_agent_refused_configurations > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The heartbeat daemon on {{ $labels.instance }} has rejected a configuration; `vyos-cluster status` shows why.
       - alert: VyosClusterNoQuorum
         expr: vyos_cluster_quorum == 0
         for: 1m
@@ -39,14 +53,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} cannot add a route or a rule of group {{ $labels.group }} of {{ $labels.cluster }}; the Degraded condition shows why.'
+          summary: '{{ $labels.instance }} cannot add a route or a rule of group {{ $labels.group }} of {{ $labels.cluster }}; `vyos-cluster status` shows why.'
       - alert: VyosClusterNotFailoverReady
         # The reason may change while the problem lasts.
         expr: max by (cluster, instance) (vyos_cluster_failover_problem) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} reports that clients of {{ $labels.cluster }} are cut off, or would be by a failover; the FailoverReady condition shows why.'
+          summary: '{{ $labels.instance }} reports that clients of {{ $labels.cluster }} are cut off, or would be by a failover; `vyos-cluster status` shows why.'
       - alert: VyosClusterBadTag
         expr: sum by (cluster, instance) (increase(vyos_cluster_frames_dropped_total{reason="BadTag"}[10m])) > 10
         labels: {severity: warning}
@@ -80,7 +94,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The heartbeat daemon on {{ $labels.instance }} has a problem ({{ $labels.reason }}); the Degraded condition shows the fix.
+          summary: The heartbeat daemon on {{ $labels.instance }} has a problem ({{ $labels.reason }}); `vyos-cluster status` shows the fix.
       - alert: VyosClusterNotAccepted
         expr: max(vyos_cluster_operator_clusters{condition="Accepted",status="False"}) > 0
         for: 5m

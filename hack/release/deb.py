@@ -16,7 +16,7 @@ from pathlib import Path
 
 from typer.completion import get_completion_script  # type: ignore[attr-defined]  # typer does not re-export it
 
-from hack.release import imports, manuals
+from hack.release import imports, manuals, monitoring
 from hack.release.images import MACHINES
 from testbed.containers import environment
 from testbed.containers.images import VERSION
@@ -43,6 +43,7 @@ def build(work: Path, architecture: str, dist: Path, epoch: int) -> Path:
     with step(f"Debian package for {architecture}"):
         source = work / f"deb-{architecture}/source"
         _add_environment(source, architecture)
+        _write(source / monitoring.ALERTS, monitoring.alerts())
         _add_programs(source)
         _add_metadata(source / "debian", epoch)
         programs = [*_entry_points(source), *_unit_programs(source / "debian")]
@@ -114,9 +115,8 @@ def _add_manuals(source: Path, programs: list[EntryPoint], epoch: int) -> None:
 
 def _add_metadata(debian: Path, epoch: int) -> None:
     shutil.copytree(Path(__file__).with_name("debian"), debian)
-    unit = run(
-        sys.executable, "-m", "vyos_cluster", "manifest", "systemd-unit", "--program=/usr/bin/vyos-cluster-heartbeat"
-    )
+    options = ("--program=/usr/bin/vyos-cluster-heartbeat", "--", *monitoring.DAEMON_OPTIONS)
+    unit = run(sys.executable, "-m", "vyos_cluster", "manifest", "systemd-unit", *options)
     _write(debian / "vyos-cluster.service", unit)
     python = f"python3 (>= 3.{MINOR_VERSIONS.start}), python3 (<< 3.{MINOR_VERSIONS.stop})"
     control = (debian / "control").read_text()

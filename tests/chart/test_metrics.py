@@ -86,6 +86,14 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
         {'vyos_cluster_peer_state{cluster="c",peer="p",state="Dead",instance="a"}': "1x40"},
         {'vyos_cluster_peer_state{cluster="c",peer="p",state="Left",instance="a"}': "1x40"},
     ),
+    "VyosClusterPeerLeft": (
+        {'vyos_cluster_peer_state{cluster="c",peer="p",state="Left",instance="a"}': "1x40"},
+        {'vyos_cluster_peer_state{cluster="c",peer="p",state="Left",instance="a"}': "_x27 1x3"},
+    ),
+    "VyosClusterConfigurationRejected": (
+        {'vyos_cluster_agent_refused_configurations{instance="a"}': "1x40"},
+        {'vyos_cluster_agent_refused_configurations{instance="a"}': "0x40"},
+    ),
     "VyosClusterNoQuorum": (
         {'vyos_cluster_quorum{cluster="c",instance="a"}': "0x40"},
         {'vyos_cluster_quorum{cluster="c",instance="a"}': "1x40"},

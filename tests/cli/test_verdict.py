@@ -8,7 +8,7 @@ from typing import Any
 from cli import clusters
 from cli.conftest import Golden
 from cli.members import group, row, seen
-from vyos_api.views import from_daemon
+from vyos_api.views import from_daemon, group_verdict
 from vyos_cluster.views import from_resource, status_report, verdict
 
 
@@ -86,3 +86,17 @@ def test_healthy_owner_shows_no_internal_state() -> None:
     text = status_report.text([dataclasses.replace(summary, fast_takeover={"r1": "NotStandby"})])
     assert "Unknown" not in text
     assert "NotStandby" not in text
+
+
+def test_verdict_is_healthy_only_with_an_owner_a_standby_and_no_rejection() -> None:
+    def is_healthy(mine: str, theirs: str | None, *problems: dict[str, str], has_rejection: bool = False) -> bool:
+        shown = group("r1" if mine == "Owner" else None, row("r1", mine), row("r2", theirs))
+        (summary,) = from_daemon.groups(seen("r1", shown, problems=problems, r2="Alive" if theirs else "Dead"))
+        return group_verdict.of_daemon(summary, has_rejection=has_rejection).is_healthy
+
+    assert is_healthy("Owner", "Standby")
+    assert not is_healthy("Owner", "Standby", has_rejection=True)
+    assert not is_healthy("Owner", "Standby", FAILED_UNIT)
+    assert not is_healthy("Owner", None)
+    assert not is_healthy("Owner", "Owner")
+    assert not is_healthy("Standby", "Standby")

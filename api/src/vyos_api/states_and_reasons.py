@@ -591,6 +591,7 @@ class HookEvent(enum.StrEnum):
     RELEASE = "release"
     STANDBY = "standby"
     CONFLICT = "conflict"
+    VERDICT_CHANGED = "verdict-changed"
 
 
 class EventAction(enum.StrEnum):

@@ -28,6 +28,7 @@ from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, RejectedCluster
+from vyos_agent.daemon.host import verdict_hook
 from vyos_agent.daemon.host.hooks import Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.host.unit_ledger import SavedUnits
@@ -176,6 +177,7 @@ class Daemon:
         self._shared.ruleset.start()
         self._worker.start()
         self._shared.hooks.start()
+        self._spawn(verdict_hook.watch(self._shared.hooks, lambda: self.status(None, 0)))
 
     def start_self_check(self) -> None:
         """Start the periodic check of this process's disk, CPU limit and scheduling."""

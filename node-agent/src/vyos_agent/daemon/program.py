@@ -28,7 +28,7 @@ from collections.abc import Iterator, Sequence
 from vyos_agent import syscalls
 from vyos_agent.daemon.config import command_line, configure_request, manifest_reader
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters
-from vyos_agent.daemon.control import handlers
+from vyos_agent.daemon.control import handlers, metrics_socket
 from vyos_agent.daemon.control.server import ControlServer, InUse, RequestError
 from vyos_agent.daemon.daemon import Daemon
 from vyos_agent.daemon.host.services import HostServices
@@ -137,12 +137,15 @@ async def _run(
     with _startup_errors():
         daemon.start()
 
+    metrics: ControlServer | None = None
     reloading: asyncio.Task[None] | None = None
     try:
         daemon.tuning.begin()
         if control is not None:
             with _startup_errors():
                 await control.start()
+        if options.metrics_socket is not None:
+            metrics = await metrics_socket.start(options.metrics_socket, options.metrics_group, routes)
         if desired is None:
             await daemon.resume(options.pod)
             if options.initial_config is not None:
@@ -167,6 +170,8 @@ async def _run(
         daemon.tuning.end()
         if control is not None:
             await control.stop()
+        if metrics is not None:
+            await metrics.stop()
         if reloading is not None:  # a reload must not start a cluster again
             reloading.cancel()
             await asyncio.gather(reloading, return_exceptions=True)

@@ -11,13 +11,13 @@ import dataclasses
 import itertools
 import logging
 from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING
 
 from prometheus_client import exposition
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from vyos_agent import control_client
-from vyos_agent.kube_sync.api.kube_client import Counts
 from vyos_agent.kube_sync.state import SharedState
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api import states_and_reasons
@@ -25,6 +25,9 @@ from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.problems import complete
 from vyos_api.states_and_reasons import ProblemKind
+
+if TYPE_CHECKING:  # the exporter would load the Kubernetes client only for it
+    from vyos_agent.kube_sync.api.kube_client import Counts
 
 logger = logging.getLogger(__name__)
 
@@ -164,13 +167,11 @@ SUCCESS = Series(
 )
 
 
-class MetricsPage:
-    """The /metrics page of one node."""
+class DaemonPage:
+    """The /metrics page with the daemon's metrics, as the exporter serves it."""
 
-    def __init__(self, socket: str, shared: SharedState, counts: Counts) -> None:
+    def __init__(self, socket: str) -> None:
         self._socket = socket
-        self._shared = shared
-        self._counts = counts
         self._asking = asyncio.Lock()
 
     async def page(self) -> bytes:
@@ -187,6 +188,18 @@ class MetricsPage:
             logger.debug("no metrics from the daemon: %s", error)
             return [UP.of([((), 0)])]
         return [UP.of([((), 1)]), *_families(reply.metrics)]
+
+    def _own(self) -> Iterable[Metric]:
+        return ()
+
+
+class MetricsPage(DaemonPage):
+    """The /metrics page of kube-sync, which adds its own counters."""
+
+    def __init__(self, socket: str, shared: SharedState, counts: Counts) -> None:
+        super().__init__(socket)
+        self._shared = shared
+        self._counts = counts
 
     def _own(self) -> Iterator[Metric]:
         counts = self._counts

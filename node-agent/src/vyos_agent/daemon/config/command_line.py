@@ -40,6 +40,8 @@ def _parser() -> argparse.ArgumentParser:
     add("--node", required=True, type=_node, metavar="NAME", help="this router's name in the clusters' groups")
     add("--control", type=Path, metavar="SOCKET", help="serve requests on this socket (docs/control-socket.md)")
     add("--control-gid", type=int, metavar="GID", help="let this group use the control socket; default: only root")
+    add("--metrics-socket", type=Path, metavar="SOCKET", help="serve only metrics on this socket, for the exporter")
+    add("--metrics-group", metavar="NAME", help="let this group use the metrics socket; default: only root")
     add("--state", type=Path, metavar="DIR", help="save configurations and epochs in this directory")
     add("--pod", metavar="UID", help="if another pod has saved the state, wait up to 30 s for kube-sync to confirm it")
     add_file = parser.add_mutually_exclusive_group().add_argument

@@ -44,7 +44,18 @@ class InUse(Exception):
 class ControlServer:
     """Listens on a unix socket and passes each request to its handler."""
 
-    def __init__(self, path: Path, handlers: Handlers, gid: int | None = None) -> None:
+    def __init__(
+        self,
+        path: Path,
+        handlers: Handlers,
+        gid: int | None = None,
+        *,
+        request_bytes_max: int = REQUEST_MAX,
+        pause_s: float = 0,
+    ) -> None:
+        """`pause_s` is the wait before each reply."""
+        self._request_bytes_max = request_bytes_max
+        self._pause_s = pause_s
         self._path = path
         self._handlers = handlers
         self._gid = gid
@@ -66,7 +77,7 @@ class ControlServer:
             if self._gid is not None:
                 os.chown(self._path, -1, self._gid)
                 self._path.chmod(GROUP)
-            self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=REQUEST_MAX)
+            self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=self._request_bytes_max)
         except OSError:
             sock.close()
             raise
@@ -90,13 +101,17 @@ class ControlServer:
                 await _write(writer, protocol.Failure(f"at most {CONNECTIONS_MAX} connections are served at once"))
                 return
             while (line := await _line(reader)) is not None:
+                if self._pause_s:
+                    await asyncio.sleep(self._pause_s)
                 reply = await answer(self._handlers, line)
                 await _write(writer, reply)
         except (ConnectionError, asyncio.CancelledError):
             pass  # the client has disconnected, or the daemon is stopping
         except asyncio.LimitOverrunError:
             with contextlib.suppress(ConnectionError):
-                await _write(writer, protocol.Failure(f"a request has at most {REQUEST_MAX} bytes; closing"))
+                await _write(
+                    writer, protocol.Failure(f"a request has at most {self._request_bytes_max} bytes; closing")
+                )
         finally:
             self._clients.discard(task)
             writer.close()

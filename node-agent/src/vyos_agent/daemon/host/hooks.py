@@ -8,6 +8,7 @@ They are in one directory and have the following names. All are optional.
     release          runs when the group has been released, or a planned move is cancelled after before-acquire
     standby          runs when this member starts as a standby of the group
     conflict         runs when another host on the LAN replies for one of the group's addresses
+    verdict-changed  runs beside the others when the group's verdict has changed (`verdict_hook`)
 
 Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal environment and the details in VYOS_CLUSTER_*
 variables. The hooks of one group run one at a time, in the order of the events, and are killed at their timeout.
@@ -47,7 +48,7 @@ CONTENDED_S = 10.0
 POLL_S = 0.1
 """How often to look whether anything waits for a hook that is older than CONTENDED_S."""
 SCAN_S = 5.0
-"""How often the directory is checked for a new or removed before-acquire hook."""
+"""How often the directory is checked for a new or removed before-acquire or verdict-changed hook."""
 QUEUE_MAX = 16
 """The maximum number of queued events per group. If more events arrive, the oldest is dropped."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -124,15 +125,25 @@ class Hooks:
         """Whether the latest scan found a before-acquire hook."""
         self.listeners: list[Callable[[], None]] = []
         """Called when `delays_addresses` has changed."""
+        self.has_verdict_hook = asyncio.Event()
+        """Set if the latest scan found a verdict-changed hook."""
 
     def start(self) -> None:
-        """Check every SCAN_S whether there is a before-acquire hook."""
+        """Check every SCAN_S whether the hooks before-acquire and verdict-changed exist."""
         if self._directory is not None:
             self._scanning = asyncio.get_running_loop().create_task(self._scan_forever(), name="hooks")
 
     async def scan(self) -> None:
-        """Update `delays_addresses`."""
-        exists = await self._find(HookEvent.BEFORE_ACQUIRE) is not None
+        """Update `delays_addresses` and `has_verdict_hook`."""
+        events = (HookEvent.BEFORE_ACQUIRE, HookEvent.VERDICT_CHANGED)
+        installed = await asyncio.get_running_loop().run_in_executor(
+            self._reader, lambda: [event for event in events if self._path(event)]
+        )
+        if HookEvent.VERDICT_CHANGED in installed:
+            self.has_verdict_hook.set()
+        else:
+            self.has_verdict_hook.clear()
+        exists = HookEvent.BEFORE_ACQUIRE in installed
         if exists != self.delays_addresses:
             state = "found: new addresses wait for it" if exists else "removed: new addresses wait for no hook"
             logger.info("hook %s %s", HookEvent.BEFORE_ACQUIRE, state)

@@ -1,0 +1,144 @@
+"""Run the hook verdict-changed when the sentence that `vyos-cluster status` prints for a group has changed.
+
+The status is polled, and only while the hook is installed, so a takeover triggers no work here. The hook runs outside
+the queues of the other hooks, and for one group at a time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Awaitable, Callable, Mapping
+
+from vyos_agent.daemon.host.hooks import HookCall, Hooks
+from vyos_api.agent.control_protocol import StatusAnswer
+from vyos_api.states_and_reasons import HookEvent
+from vyos_api.views import from_daemon, group_verdict
+from vyos_api.views.group_verdict import Verdict
+
+logger = logging.getLogger(__name__)
+
+POLL_S = 2.0
+SETTLE_S = 10.0
+"""How long a verdict must last. A handover or a restart of the peer's daemon is shorter."""
+TRANSIT_S = 60.0
+"""How long a start or a recovery may pass through unhealthy verdicts. A switch can block a port for 50 s."""
+BURST = 4
+"""How many runs for a group may follow each other closely: two faults and their repairs."""
+INTERVAL_S = 60.0
+"""The time between further runs, and before the first retry."""
+RETRIES = 5
+"""How often a failed run is repeated. The delays double, and so cover half an hour without a mail server."""
+
+
+class VerdictDamper:
+    """Decides when the verdict of one group is reported.
+
+    A standby that boots is first down, then starting, then not in sync, and then ready. Only the last step is news. So
+    a change from or to a healthy verdict is due when it has lasted SETTLE_S. Any other difference from the reported
+    verdict is due after TRANSIT_S, even if it never settles.
+    """
+
+    def __init__(self, verdict: Verdict, now_s: float) -> None:
+        self.verdict = verdict
+        self._since_s = now_s
+        """When `verdict` began."""
+        self._reported: Verdict | None = None
+        self._agreed_s = now_s
+        """When `_reported` was last reported, or was last the settled verdict."""
+        self._was_healthy = False
+        """Whether `_reported` is healthy or, without one, whether any verdict was."""
+        self._refilled_s = now_s
+        """When a whole BURST is allowed again."""
+        self._runs = 0
+        """How often the hook has run for `_reported`."""
+        self._retry_s = math.inf
+
+    def observe(self, verdict: Verdict, now_s: float) -> None:
+        """Record the current verdict."""
+        if verdict != self.verdict:
+            self.verdict = verdict
+            self._since_s = now_s
+        if self._reported is None and verdict.is_healthy:
+            self._was_healthy = True
+            if self._is_settled(now_s):
+                self._reported = verdict
+        if verdict == self._reported and self._is_settled(now_s):
+            self._agreed_s = now_s
+
+    def is_due(self, now_s: float) -> bool:
+        """Return whether the hook must run for `verdict`."""
+        if self._refilled_s - now_s > (BURST - 1) * INTERVAL_S:
+            return False
+        if self.verdict == self._reported:
+            return now_s >= self._retry_s
+        if self.verdict.is_healthy:
+            return self._reported is not None and self._is_settled(now_s)
+        return (self._was_healthy and self._is_settled(now_s)) or now_s - self._agreed_s >= TRANSIT_S
+
+    def begin_run(self, now_s: float) -> None:
+        """Record that the hook starts for `verdict`."""
+        self._runs = self._runs + 1 if self.verdict == self._reported else 1
+        self._reported = self.verdict
+        self._was_healthy = self.verdict.is_healthy
+        self._agreed_s = now_s
+        self._refilled_s = max(self._refilled_s, now_s) + INTERVAL_S
+        self._retry_s = math.inf
+
+    def run_failed(self, now_s: float) -> None:
+        """Record that the latest run has failed."""
+        if self._runs <= RETRIES:
+            self._retry_s = now_s + INTERVAL_S * 2 ** (self._runs - 1)
+
+    def _is_settled(self, now_s: float) -> bool:
+        return now_s - self._since_s >= SETTLE_S
+
+
+_Dampers = Mapping[tuple[str, str], VerdictDamper]
+"""The dampers by cluster and group."""
+
+
+async def watch(hooks: Hooks, read_status: Callable[[], Awaitable[StatusAnswer]]) -> None:
+    """Report the verdicts whenever the hook is installed, until cancelled."""
+    while await hooks.has_verdict_hook.wait():
+        try:
+            await _watch_while_installed(hooks, read_status)
+        except Exception:  # a notification must not end the daemon
+            logger.exception("hook %s: internal error", HookEvent.VERDICT_CHANGED)
+            await asyncio.sleep(INTERVAL_S)
+
+
+async def _watch_while_installed(hooks: Hooks, read_status: Callable[[], Awaitable[StatusAnswer]]) -> None:
+    dampers: _Dampers = {}
+    running: asyncio.Task[None] | None = None
+    async with asyncio.TaskGroup() as tasks:
+        while hooks.has_verdict_hook.is_set():
+            status = await read_status()
+            dampers = _observe(dampers, status, asyncio.get_running_loop().time())
+            if running is None or running.done():
+                running = tasks.create_task(_run_due(hooks, status.node, dampers))
+            await asyncio.sleep(POLL_S)
+
+
+def _observe(previous: _Dampers, status: StatusAnswer, now_s: float) -> _Dampers:
+    """Pass each group's verdict to its damper. Returns the dampers of the groups that exist."""
+    dampers = {}
+    for group in from_daemon.groups(status):
+        has_rejection = any(rejection.cluster == group.cluster for rejection in status.refused)
+        verdict = group_verdict.of_daemon(group, has_rejection=has_rejection)
+        key = (group.cluster, group.name)
+        dampers[key] = previous.get(key) or VerdictDamper(verdict, now_s)
+        dampers[key].observe(verdict, now_s)
+    return dampers
+
+
+async def _run_due(hooks: Hooks, node: str, dampers: _Dampers) -> None:
+    loop = asyncio.get_running_loop()
+    for (cluster, group), damper in dampers.items():
+        if damper.is_due(loop.time()):
+            verdict = damper.verdict
+            facts = {"NODE": node, "VERDICT": verdict.sentence, "HEALTHY": "1" if verdict.is_healthy else "0"}
+            damper.begin_run(loop.time())
+            if await hooks.run(HookCall(HookEvent.VERDICT_CHANGED, cluster, group, facts)) != "":
+                damper.run_failed(loop.time())

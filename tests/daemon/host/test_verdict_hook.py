@@ -1,0 +1,114 @@
+"""The hook verdict-changed: its damping, and its independence of the other hooks."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from daemon.support.in_process_daemon import at_work, first
+from testbed.lan.waiting import until
+from testbed.shell import run
+from vyos_agent.daemon.host import hooks, verdict_hook
+from vyos_agent.daemon.host.child_process import ChildProcesses
+from vyos_agent.daemon.host.verdict_hook import BURST, INTERVAL_S, RETRIES, VerdictDamper
+from vyos_api.agent.control_protocol import StatusAnswer
+from vyos_api.views import from_daemon
+from vyos_api.views.group_verdict import Verdict
+from vyos_cluster.views import verdict
+
+
+def runs(timeline: str, failures: int = 0) -> list[str]:
+    """Return the reported sentences for a timeline of words SENTENCE:SECONDS. The first `failures` runs fail."""
+    verdicts = []
+    for word in timeline.split():
+        sentence, _, duration_s = word.partition(":")
+        verdicts += [Verdict(sentence, is_healthy=sentence in ("ok", "moved"))] * int(duration_s)
+    damper = VerdictDamper(verdicts[0], 0)
+    reported = []
+    for now_s, current in enumerate(verdicts):
+        damper.observe(current, now_s)
+        if damper.is_due(now_s):
+            damper.begin_run(now_s)
+            reported.append(damper.verdict.sentence)
+            if len(reported) <= failures:
+                damper.run_failed(now_s)
+    return reported
+
+
+@pytest.mark.parametrize(
+    ("timeline", "reported"),
+    [
+        ("starting:30 syncing:20 ok:600", ""),
+        ("starting:3 ok:5 moved:600", ""),
+        ("starting:30 down:600", "down"),
+        ("ok:2 down:20", "down"),
+        ("ok:600 down:5 ok:600 down:5 ok:600", ""),
+        ("ok:600 down:15 ok:15", "down ok"),
+        ("ok:600 down:600 starting:30 syncing:20 ok:600", "down ok"),
+        ("ok:600 down:600 worse:600", "down worse"),
+        ("ok:600 moved:15", "moved"),
+    ],
+)
+def test_only_lasting_changes_are_reported(timeline: str, reported: str) -> None:
+    assert runs(timeline) == reported.split()
+
+
+def test_fast_flapping_is_one_fault() -> None:
+    assert runs(f"ok:60 {'down:3 ok:3 ' * 100} ok:60") == ["down", "ok"]
+
+
+@pytest.mark.parametrize("last", ["ok", "down", "worse"])
+def test_slow_flapping_is_limited_and_ends_with_the_last_verdict(last: str) -> None:
+    reported = runs(f"ok:60 {'down:15 ok:15 ' * 20} {last}:120")
+    assert len(reported) <= BURST + 720 / INTERVAL_S
+    assert reported[-1] == last
+
+
+def test_failed_run_is_retried_a_few_times_unless_it_is_outdated() -> None:
+    assert runs("ok:60 down:9000", failures=1) == ["down"] * 2
+    assert runs("ok:60 down:9000", failures=99) == ["down"] * (1 + RETRIES)
+    assert runs("ok:60 down:20 ok:9000", failures=1) == ["down", "ok"]
+
+
+async def test_status_is_not_read_without_the_hook(tmp_path: Path) -> None:
+    was_read = asyncio.Event()
+
+    async def read_status() -> StatusAnswer:
+        was_read.set()
+        raise AssertionError
+
+    programs = hooks.Hooks(tmp_path, ChildProcesses())
+    watching = asyncio.create_task(verdict_hook.watch(programs, read_status))
+    await programs.scan()
+    await programs.scan()
+    watching.cancel()
+    await programs.close()
+    assert not was_read.is_set()
+
+
+@pytest.mark.usefixtures("own_netns")
+async def test_hook_gets_the_sentence_of_status_and_runs_beside_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It starts while acquire runs, which survives. It then hangs, and release runs anyway."""
+
+    def install(name: str, script: str) -> None:
+        (tmp_path / name).write_text(f"#!/bin/sh\ncd {tmp_path}\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+
+    run("ip", "address", "add", "192.168.0.1/24", "dev", "eth0")
+    monkeypatch.setattr(hooks, "SCAN_S", 0.05)
+    monkeypatch.setattr(verdict_hook, "POLL_S", 0.05)
+    monkeypatch.setattr(verdict_hook, "TRANSIT_S", 0.1)
+    install("acquire", "until [ -e message ]; do sleep 0.05; done; touch acquired")
+    install("release", "kill -0 $(cat pid) && touch released")
+    async with at_work(tmp_path / "state", tmp_path) as desk:
+        await desk.configure(first())
+        await desk.owns("edge")
+        record = 'echo "$VYOS_CLUSTER_HEALTHY $VYOS_CLUSTER_VERDICT" >new; mv new message'
+        install("verdict-changed", f"echo $$ >pid; {record}; sleep 600")
+        await until((tmp_path / "acquired").exists)
+        printed = verdict.of_daemon(from_daemon.groups(await desk.daemon.status(None, 0)), [], [])
+        assert (tmp_path / "message").read_text() == f"0 {printed.splitlines()[0]}\n"
+        await desk.configure()
+        await until((tmp_path / "released").exists)

@@ -1,0 +1,53 @@
+"""The daemon's metrics socket, and the page that the exporter builds from it."""
+
+import asyncio
+import stat
+from pathlib import Path
+
+import pytest
+
+from daemon.support.in_process_daemon import at_work, first
+from vyos_agent import control_client
+from vyos_agent.daemon.control import metrics_socket
+from vyos_agent.kube_sync.metrics import DaemonPage
+
+pytestmark = pytest.mark.usefixtures("own_netns")
+
+
+async def test_metrics_socket_rejects_every_other_request(tmp_path: Path) -> None:
+    path = tmp_path / "metrics.sock"
+    async with at_work(tmp_path / "state") as desk:
+        server = await metrics_socket.start(path, "root", desk.handlers)
+        assert server is not None
+        assert stat.S_IMODE(path.stat().st_mode) == 0o660
+        ops = {str(kind.__struct_config__.tag) for kind in desk.handlers} - {"metrics"}
+        metrics, unknown, *others = await asyncio.gather(
+            *(asyncio.to_thread(control_client.request, path, op) for op in ("metrics", "unknown", *ops))
+        )
+        await server.stop()
+    assert metrics["ok"]
+    assert not unknown["ok"]
+    assert others == [unknown] * len(ops)
+
+
+async def test_page_follows_a_daemon_that_stops_and_returns(tmp_path: Path) -> None:
+    path = tmp_path / "metrics.sock"
+    page = DaemonPage(str(path))
+
+    async def samples() -> set[str]:
+        return {line for line in (await page.page()).decode().splitlines() if not line.startswith("#")}
+
+    for _ in range(2):
+        assert await samples() == {"vyos_cluster_agent_up 0.0"}
+        async with at_work(tmp_path / "state") as desk:
+            await desk.configure(first())
+            server = await metrics_socket.start(path, None, desk.handlers)
+            assert server is not None
+            assert await samples() > {"vyos_cluster_agent_up 1.0"}
+            await server.stop()
+
+
+async def test_missing_group_or_unusable_path_does_not_prevent_the_start(tmp_path: Path) -> None:
+    async with at_work(tmp_path / "state") as desk:
+        assert await metrics_socket.start(tmp_path / "metrics.sock", "no-such-group", desk.handlers) is None
+        assert await metrics_socket.start(tmp_path, None, desk.handlers) is None
