@@ -41,7 +41,10 @@ def _name(path: Path) -> str:
 
 def _imports(node: ast.AST, package: str) -> Iterator[str]:
     """Yield the names that code in `package` imports, and some that are no modules. `a.**` is all modules below `a`."""
+    children: Iterable[ast.AST] = ast.iter_child_nodes(node)
     match node:
+        case ast.If(test=ast.Name(id="TYPE_CHECKING")):
+            children = node.orelse
         case ast.Import(names=aliases):
             yield from (alias.name for alias in aliases)
         case ast.ImportFrom(module=module, names=aliases, level=level):
@@ -53,5 +56,5 @@ def _imports(node: ast.AST, package: str) -> Iterator[str]:
                 yield ast.literal_eval(name) if is_absolute else f"{package}.**"
         case ast.List(elts=[ast.Attribute(attr="executable"), *words]):  # [sys.executable, "-m", "a.b"]
             yield from (f"{word.value!s}.__main__" for word in words if isinstance(word, ast.Constant))
-    for child in ast.iter_child_nodes(node):
+    for child in children:
         yield from _imports(child, package)

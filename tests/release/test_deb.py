@@ -32,6 +32,7 @@ def test_sample_passes_lint_but_serves_only_with_a_secret_of_the_user(tmp_path: 
     [
         ("import os", ""),
         ("def later():\n    import lib.a", "lib/__init__ lib/a"),
+        ("if TYPE_CHECKING:\n    import lib.b\nelse:\n    import lib.a", "lib/__init__ lib/a"),
         ("from lib import b", "lib/__init__ lib/a lib/b"),
         ("import_module('lib.a')", "lib/__init__ lib/a"),
         ("run([sys.executable, '-m', 'lib'])", "lib/__init__ lib/__main__"),
