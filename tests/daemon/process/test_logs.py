@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import logging
@@ -13,6 +14,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from vyos_agent.daemon.host.child_process import LINES_MAX, ChildProcesses
 from vyos_agent.daemon.process import logs
 from vyos_api.runtime import log_format
 
@@ -134,3 +136,15 @@ def test_lines_beyond_the_limit_are_counted_and_hide_no_other() -> None:
     log.finish()
     *copies, other, later = (json.loads(line)["message"] for line in stream.getvalue().splitlines())
     assert (len(copies), other, "77" in later) == (logs.SIMILAR_MAX, "other", True)
+
+
+def test_talkative_script_does_not_hide_the_output_of_another() -> None:
+    stream = io.StringIO()
+    log = logs.configure("INFO", "text", stream)
+    children = ChildProcesses()
+    for _ in range(logs.SIMILAR_MAX // LINES_MAX + 1):
+        asyncio.run(children.run_hook(["/usr/bin/seq", str(LINES_MAX)], {}, 10))
+    asyncio.run(children.run_hook(["/bin/echo", "disk 100% full"], {}, 10))
+    log.finish()
+    assert stream.getvalue().count("/usr/bin/seq") == logs.SIMILAR_MAX
+    assert "disk 100% full" in stream.getvalue()

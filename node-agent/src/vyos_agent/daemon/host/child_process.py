@@ -209,8 +209,9 @@ def _discard(path: str, output: IO[bytes]) -> None:
 
 
 def _log(path: str, tail: bytearray) -> None:
+    template = f"output of {path.replace('%', '%%')}: %s"  # each template has its own rate limit
     for line in tail.decode(errors="replace").splitlines()[-LINES_MAX:]:
-        logger.info("output of %s: %s", path, line)
+        logger.info(template, line)
 
 
 async def _ends(process: subprocess.Popen[bytes], limit_s: float) -> bool:
