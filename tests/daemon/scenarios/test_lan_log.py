@@ -24,6 +24,8 @@ def test_log_has_a_lost_carrier_and_no_key(tmp_path: Path) -> None:
         network.cable("r2", plugged=False)
         network["r1"].logged("PeerDead")
         network["r2"].logged("InterfaceDown")
+        network["r2"].logged("NoHeartbeatLink")
+        assert "InterfaceDown cleared" not in network["r2"].log
         assert not network["r1"].reported("Authentication")
         log = network["r1"].log + network["r2"].log
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 from collections.abc import Callable
 
@@ -77,7 +78,7 @@ def test_flapping_is_summarized_up_to_its_end_and_hides_no_other_problem(caplog:
     for count in range(101):
         world.hosts["b"].kernel.set_carrier("eth2", up=bool(count % 2))
         world.run(200)
-    assert len(lines(world, caplog, 0)) == problem_log.BURST_LINES
+    assert len(lines(world, caplog, 0)) == 2 + problem_log.BURST_LINES  # the first failure and its end are extra
     world.hosts["b"].check("g", "web", passes=False)
     assert lines(world, caplog, 1_000) == [("WARNING", "CheckFailed")]
     world.run(2 * problem_log.LINE_MS)
@@ -117,3 +118,22 @@ def test_standby_says_why_it_does_not_claim(caplog: Log) -> None:
     world.hosts["a"].power_off()
     assert ("WARNING", "NotClaimed") in lines(world, caplog, 6_000)
     assert status(world, "b").waits == (NoClaim.CANNOT_HOLD,)
+
+
+def test_flapping_check_does_not_hide_another_check(caplog: Log) -> None:
+    world = cluster(checks=[check("web"), check("dns")], check=False)
+    for count in range(4 * problem_log.BURST_LINES):
+        world.hosts["b"].check("g", "web", passes=bool(count % 2))
+        lines(world, caplog, 200)
+    world.hosts["b"].check("g", "dns", passes=False)
+    assert lines(world, caplog, 1_000) == [("WARNING", "CheckFailed")]
+    world.hosts["b"].check("g", "dns", passes=True)
+    assert lines(world, caplog, 1_000) == [("INFO", "CheckFailed")]
+
+
+def test_fault_of_two_groups_is_an_error_on_the_owner_of_either(caplog: Log) -> None:
+    groups = [group("g", "ab"), group("h", "ba", address=dataclasses.replace(SHARED, ip="192.168.0.124"))]
+    world = cluster(groups=groups, check=False)
+    for host in world.hosts.values():
+        host.kernel.set_carrier("eth0", up=False)
+    assert lines(world, caplog, 100).count(("ERROR", "InterfaceDown")) == 2

@@ -5,7 +5,8 @@
 
 A flapping trunk changes a hundred problems each second. So problems of the same kind and state, a *family*, share a
 budget of lines. When that is used up, one line a minute counts the changes and names the problems that remain. The
-last state is therefore always logged, and no family can silence another one.
+last state is therefore always logged, and no family can silence another one. Problems that recur have a budget of
+their own, so that one flapping check does not hide the first failure of another.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ logger = logging.getLogger(__name__)
 BURST_LINES = 10
 LINE_MS = 60_000
 """A family may log BURST_LINES lines at once, and regains one in each LINE_MS."""
+RECURS_MS = BURST_LINES * LINE_MS
+"""A problem recurs if it begins this soon after its end. A budget takes as long to refill."""
 NAMES_MAX = 8
 """How many of the remaining problems a summary names."""
 
@@ -47,10 +50,11 @@ class _Family(NamedTuple):
     state: str
     endangers_failover: bool
     """This keeps the checks of tenants' Services from using up the lines of the administrator's checks."""
+    recurs: bool
 
     @classmethod
-    def of(cls, problem: Problem) -> _Family:
-        return cls(problem.kind, problem.state, problem.endangers_failover)
+    def of(cls, problem: Problem, *, recurs: bool) -> _Family:
+        return cls(problem.kind, problem.state, problem.endangers_failover, recurs)
 
 
 @dataclasses.dataclass(slots=True)
@@ -66,9 +70,15 @@ class _Budget:
 class _Present:
     problem: Problem
     since_ms: int
+    recurs: bool
     level: int = logging.WARNING
     logged_cause: str | None = None
     """The `cause` in the problem's last line; None before its first."""
+
+
+def _fault(problem: Problem) -> tuple[str, str]:
+    """Return what all reports of one fault have in common, whatever their group or kind."""
+    return problem.name or problem.group, problem.message
 
 
 class ProblemLog:
@@ -78,6 +88,8 @@ class ProblemLog:
         self._name = name
         self._me = me
         self._present: dict[tuple[str, ...], _Present] = {}
+        self._ended_ms: dict[tuple[str, ...], int] = {}
+        """When each logged problem has ended, for RECURS_MS."""
         self._budgets: dict[_Family, _Budget] = {}
         self._timer: asyncio.TimerHandle | None = None
 
@@ -86,23 +98,32 @@ class ProblemLog:
         reported = causes_first(complete(problem, self._me) for problem in problems)
         # One interface is reported for each group that uses it, and a forwarding check also as a health check.
         distinct: dict[tuple[str, str], Problem] = {}
+        outages = set()
         for problem in reported:
-            distinct.setdefault((problem.name or problem.group, problem.message), problem)
+            distinct.setdefault(_fault(problem), problem)
+            if any(map(problem.concerns, owned)) and stops_service(problem, self._me, reported):
+                outages.add(_fault(problem))
 
+        recent_ms = now() - RECURS_MS
+        self._ended_ms = {identity: at_ms for identity, at_ms in self._ended_ms.items() if at_ms > recent_ms}
+        began_ms = {_fault(present.problem): present.since_ms for present in self._present.values()}
         ended = self._present
         self._present = {}
-        for problem in distinct.values():
+        for fault, problem in distinct.items():
             identity: tuple[str, ...] = (problem.kind, problem.state, problem.group, problem.name)
             if identity in self._present:
                 identity += (problem.message,)
-            present = ended.pop(identity, None) or _Present(problem, now())
+            recurs = identity in self._ended_ms
+            present = ended.pop(identity, None) or _Present(problem, began_ms.get(fault, now()), recurs)
             present.problem = problem
-            is_outage = any(map(problem.concerns, owned)) and stops_service(problem, self._me, reported)
-            present.level = logging.ERROR if is_outage else logging.WARNING
+            present.level = logging.ERROR if fault in outages else logging.WARNING
             self._present[identity] = present
 
-        for present in ended.values():
-            if present.logged_cause is not None:
+        for identity, present in ended.items():
+            if present.logged_cause is None:
+                continue
+            self._ended_ms[identity] = now()
+            if _fault(present.problem) not in distinct:  # InterfaceDown may only have become NoHeartbeatLink
                 self._log_end(present)
         self._log_due()
 
@@ -124,7 +145,7 @@ class ProblemLog:
                 later_ms.append(due_ms)
             elif present.logged_cause != problem.cause:
                 present.logged_cause = problem.cause
-                self._log(problem, present.level, f"{problem.reason}: {problem.message}")
+                self._log(present, present.level, f"{problem.reason}: {problem.message}")
 
         for family, budget in self._budgets.items():
             if budget.omitted and now() < budget.next_ms:
@@ -141,12 +162,13 @@ class ProblemLog:
         problem = present.problem
         lasted_s = (now() - present.since_ms) / 1000
         without_advice = problem.message.rpartition(": ")[0] or problem.message
-        self._log(problem, logging.INFO, f"{problem.reason} cleared after {lasted_s:.0f} s (was: {without_advice})")
+        self._log(present, logging.INFO, f"{problem.reason} cleared after {lasted_s:.0f} s (was: {without_advice})")
 
-    def _log(self, problem: Problem, level: int, text: str) -> None:
+    def _log(self, present: _Present, level: int, text: str) -> None:
         """Write a line if the family's budget allows that, and otherwise count it."""
+        problem = present.problem
         saved_up_ms = now() - (BURST_LINES - 1) * LINE_MS
-        budget = self._budgets.setdefault(_Family.of(problem), _Budget(saved_up_ms))
+        budget = self._budgets.setdefault(_Family.of(problem, recurs=present.recurs), _Budget(saved_up_ms))
         log = ClusterLogger(logger, f"{self._name}/{problem.group}".removesuffix("/"), reason=problem.reason)
         if budget.omitted or now() < budget.next_ms:
             budget.omitted += 1
@@ -158,7 +180,9 @@ class ProblemLog:
         log.log(level, "%s", text)
 
     def _summarize(self, family: _Family, budget: _Budget) -> None:
-        remaining = [present for present in self._present.values() if _Family.of(present.problem) == family]
+        remaining = [
+            present for present in self._present.values() if _Family.of(present.problem, recurs=family.recurs) == family
+        ]
         remaining.sort(key=lambda present: present.since_ms, reverse=True)
         names = [present.problem.name or present.problem.group or self._me for present in remaining[:NAMES_MAX]]
         if len(remaining) > NAMES_MAX:
