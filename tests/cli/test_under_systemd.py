@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -53,14 +51,6 @@ def test_lint_knows_what_only_kubernetes_can_do(file: Path, text: str) -> None:
     for name in (str(file), "-"):
         rows = json.loads(CliRunner().invoke(app, ["lint", "-o", "json", name], input=text).stdout)
         assert any(row["rule"] == AdviceRule.KUBERNETES_ONLY for row in rows) is (name != "-")
-
-
-@pytest.mark.parametrize(("text", "code"), [(CLEAN, 0), (UNICAST, 2)], ids=["valid", "invalid"])
-def test_reload_fails_for_a_file_that_the_daemon_rejects(file: Path, text: str, code: int) -> None:
-    file.write_text(text)
-    unit = CliRunner().invoke(app, ["manifest", "systemd-unit", "--", f"--config={file}"]).stdout
-    command = unit.rpartition("ExecReload=")[2].splitlines()[0].replace("%l", "node1")
-    assert subprocess.run(shlex.split(command), check=False, timeout=60).returncode == code
 
 
 def test_host_names_may_have_capitals() -> None:

@@ -36,7 +36,8 @@ NotifyAccess=all
 ExecStart={command}
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 # This fails the reload if the file is invalid. The signal is sent first, so that the status shows the error, too.
-ExecReload={command} --check
+# The options are those of the running daemon, because a drop-in may have replaced ExecStart.
+ExecReload=/bin/sh -c '(cat /proc/$MAINPID/cmdline && printf -- --check) | xargs -0r env'
 # Only the guardian gets SIGTERM, and passes it on. Hooks must run until the groups are handed over.
 KillMode=mixed
 # A slow machine that is busy booting may need more than the default of 90 s.
