@@ -1,6 +1,7 @@
 """The daemon's metrics socket, and the page that the exporter builds from it."""
 
 import asyncio
+import socket
 import stat
 from pathlib import Path
 
@@ -51,3 +52,17 @@ async def test_missing_group_or_unusable_path_does_not_prevent_the_start(tmp_pat
     async with at_work(tmp_path / "state") as desk:
         assert await metrics_socket.start(tmp_path / "metrics.sock", "no-such-group", desk.handlers) is None
         assert await metrics_socket.start(tmp_path, None, desk.handlers) is None
+
+
+async def test_stream_of_connections_waits_in_the_kernel(tmp_path: Path) -> None:
+    path = tmp_path / "metrics.sock"
+    async with at_work(tmp_path / "state") as desk:
+        server = await metrics_socket.start(path, None, desk.handlers)
+        assert server is not None
+        connected = 0
+        for _ in range(1_000):
+            with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as client:
+                connected += client.connect_ex(str(path)) == 0
+            await asyncio.sleep(0)
+        await server.stop()
+    assert 0 < connected < 500

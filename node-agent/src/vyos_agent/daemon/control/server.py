@@ -53,13 +53,14 @@ class ControlServer:
         request_bytes_max: int = REQUEST_MAX,
         pause_s: float = 0,
     ) -> None:
-        """`pause_s` is the wait before each reply."""
+        """`pause_s` is the wait before each reply. In that time, at most CONNECTIONS_MAX clients are accepted."""
         self._request_bytes_max = request_bytes_max
         self._pause_s = pause_s
         self._path = path
         self._handlers = handlers
         self._gid = gid
-        self._server: asyncio.Server | None = None
+        self._server: asyncio.Server | socket.socket | None = None
+        self._accepting: asyncio.Task[None] | None = None
         self._clients: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
@@ -77,7 +78,13 @@ class ControlServer:
             if self._gid is not None:
                 os.chown(self._path, -1, self._gid)
                 self._path.chmod(GROUP)
-            self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=self._request_bytes_max)
+            if self._pause_s:
+                sock.listen(CONNECTIONS_MAX)
+                self._server = sock
+                self._accepting = asyncio.create_task(self._accept_slowly(sock), name="accept")
+            else:
+                limit = self._request_bytes_max
+                self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=limit)
         except OSError:
             sock.close()
             raise
@@ -86,11 +93,27 @@ class ControlServer:
         """Close every connection and remove the socket."""
         if self._server is None:
             return
+        if self._accepting is not None:
+            self._accepting.cancel()
+            await asyncio.wait([self._accepting])
         self._server.close()
         for client in self._clients:
             client.cancel()
         await asyncio.gather(*self._clients, return_exceptions=True)
         self._path.unlink(missing_ok=True)
+
+    async def _accept_slowly(self, sock: socket.socket) -> None:
+        """Accept clients with pauses. With asyncio's server, a loop of connections keeps this real-time thread busy."""
+        loop = asyncio.get_running_loop()
+
+        def stream() -> asyncio.StreamReaderProtocol:
+            return asyncio.StreamReaderProtocol(asyncio.StreamReader(self._request_bytes_max), self._connected)
+
+        while True:
+            with contextlib.suppress(OSError):  # no file descriptor is free
+                connection, _ = await loop.sock_accept(sock)
+                await loop.connect_accepted_socket(stream, connection)
+            await asyncio.sleep(self._pause_s / CONNECTIONS_MAX)
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
