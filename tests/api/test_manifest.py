@@ -172,3 +172,13 @@ def test_seed_manifest_has_the_documented_values() -> None:
     assert config.groups[0].addresses[0].text == "192.168.0.123/24/eth0"
     assert (config.interfaces, config.groups[0].auto_failback) == (("eth0",), False)
     assert manifest.secret == b"S3cr#t"
+
+
+@pytest.mark.parametrize(
+    "typo", ["{value:S3cr7531}", "{S3cr7531}", "{value: ab,S3cr7531}", "{7531}", "{secretKeyRef: {S3cr7531}}"]
+)
+def test_secret_that_a_typo_turns_into_a_field_name_is_not_quoted(typo: str) -> None:
+    text = f"kind: VyosCluster\nspec:\n  preSharedSecret: {typo}\n"
+    with pytest.raises(manifest_file.ManifestError, match=r"spec\.preSharedSecret") as caught:
+        manifest_file.read(text)
+    assert "7531" not in str(caught.value)

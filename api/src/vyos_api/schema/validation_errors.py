@@ -67,6 +67,13 @@ def path(loc: Iterable[int | str]) -> str:
 
 def _line(error: Any, known: Callable[[str], Iterable[str]]) -> str:
     loc = error["loc"]
+    parent = loc[:-1]
+    if _NEVER_SHOWN in parent and error["type"] in ("extra_forbidden", "invalid_key"):
+        # In {value:abc} and {value: a,bc}, YAML takes the secret or a part of it for the name of a field.
+        return (
+            f"{path(parent)}: has a field other than {' and '.join(known(path(parent)))}; "
+            "check the spelling, put a space after the colon, and quote the value"
+        )
     return f"{path(loc)}: {_message(error, loc, known)}"
 
 
