@@ -10,6 +10,7 @@ import pytest
 from daemon.support.in_process_daemon import at_work, first
 from vyos_agent import control_client
 from vyos_agent.daemon.control import metrics_socket
+from vyos_agent.kube_sync.http_server import CONNECTIONS_MAX, REQUEST_S
 from vyos_agent.kube_sync.metrics import DaemonPage
 
 pytestmark = pytest.mark.usefixtures("own_netns")
@@ -46,6 +47,21 @@ async def test_page_follows_a_daemon_that_stops_and_returns(tmp_path: Path) -> N
             assert server is not None
             assert await samples() > {"vyos_cluster_agent_up 1.0"}
             await server.stop()
+
+
+async def test_concurrent_scrapes_all_report_a_hung_daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """They end before the HTTP timeout, even if the first one is cancelled."""
+    monkeypatch.setattr("vyos_agent.kube_sync.metrics.ASK_S", 0.3)
+    path = str(tmp_path / "metrics.sock")
+    page = DaemonPage(path)
+    with socket.socket(socket.AF_UNIX) as hung_daemon:
+        hung_daemon.bind(path)
+        hung_daemon.listen()
+        cancelled, *scrapes = [asyncio.create_task(page.page()) for _ in range(CONNECTIONS_MAX)]
+        await asyncio.sleep(0)
+        cancelled.cancel()
+        bodies = await asyncio.wait_for(asyncio.gather(*scrapes), REQUEST_S)
+    assert all(b"vyos_cluster_agent_up 0.0" in body for body in bodies)
 
 
 async def test_missing_group_or_unusable_path_does_not_prevent_the_start(tmp_path: Path) -> None:

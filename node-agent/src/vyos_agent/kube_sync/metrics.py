@@ -172,12 +172,17 @@ class DaemonPage:
 
     def __init__(self, socket: str) -> None:
         self._socket = socket
-        self._asking = asyncio.Lock()
+        self._asking: asyncio.Task[list[Metric]] | None = None
 
     async def page(self) -> bytes:
-        """Ask the daemon and render the page, one request at a time, because the daemon limits its connections."""
-        async with self._asking:
-            families = [*await self._daemon(), *self._own()]
+        """Ask the daemon and render the page.
+
+        Concurrent scrapes share one request. The daemon limits its connections, and a queue of requests to a hung
+        daemon would outlast the HTTP timeout.
+        """
+        if self._asking is None or self._asking.done():
+            self._asking = asyncio.create_task(self._daemon())
+        families = [*await asyncio.shield(self._asking), *self._own()]
         return exposition.generate_latest(_Snapshot(families))
 
     async def _daemon(self) -> list[Metric]:
