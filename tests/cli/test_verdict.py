@@ -100,3 +100,12 @@ def test_verdict_is_healthy_only_with_an_owner_a_standby_and_no_rejection() -> N
     assert not is_healthy("Owner", None)
     assert not is_healthy("Owner", "Owner")
     assert not is_healthy("Standby", "Standby")
+
+
+def test_peer_with_another_secret_is_not_reported_like_one_that_is_down() -> None:
+    def sentence(theirs: str | None, *problems: dict[str, str]) -> str:
+        return on_r1("r1", "Owner", theirs, *problems).splitlines()[0]
+
+    wrong_secret = problem("Authentication", "Failed", "None", "PeerUnheard")
+    assert sentence(None, wrong_secret) != sentence(None)
+    assert sentence("Standby", wrong_secret) == sentence("Standby")

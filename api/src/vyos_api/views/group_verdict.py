@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.problems import causes_first, stops_service
-from vyos_api.states_and_reasons import OWNING, LinkProblem, State, VerifiedReason
+from vyos_api.states_and_reasons import OWNING, LinkProblem, ProblemKind, State, VerifiedReason
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
 
 
@@ -99,11 +99,14 @@ def takeover(group: GroupSummary) -> str:
 
 
 def _why_absent(group: GroupSummary, member: MemberSummary) -> str:
-    """Like `_why_away`, but do not call a member down if it replies on the LAN, or nothing is known of it."""
+    """Like `_why_away`, but do not call a member down if it may be running, or nothing is known of it."""
     if any(
         problem.state == LinkProblem.BLOCKED and problem.cause == member.name for problem in problems(group.members)
     ):
         return "replies on the LAN, but its heartbeats do not arrive"
+    has_wrong_secret = any(problem.kind == ProblemKind.AUTHENTICATION for problem in problems(group.members))
+    if has_wrong_secret and member.presence not in (Presence.HEARD, Presence.UNKNOWN):
+        return "is not heard and may have another secret"
     return "has not been heard" if member.presence is Presence.UNHEARD else _why_away(member)
 
 
