@@ -20,6 +20,7 @@ USAGE = """usage: vyos-cluster-exporter [--help | --version]
 
 Serves the metrics of the heartbeat daemon at /metrics. It is configured by the environment variables
 METRICS_ADDRESS, METRICS_PORT, METRICS_SOCKET and LOG_LEVEL (INFO or DEBUG).
+In the Debian package, it is no command: start it with systemctl enable --now vyos-cluster-exporter.
 """
 
 

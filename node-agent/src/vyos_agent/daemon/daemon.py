@@ -320,11 +320,19 @@ class Daemon:
             # Clean up what is no longer used, and report.
             await self._track()
             await self._sweep()
+            was_rejected = {rejection.cluster for rejection in self._rejected}
             self._rejected = tuple(rejected)
-            for rejection in self._rejections():
-                ClusterLogger(logger, rejection.cluster or "?").error("configuration rejected: %s", rejection.message)
+            self._log_rejections(was_rejected)
             self._report_revision.compare_soon()
             return self._rejections()
+
+    def _log_rejections(self, was_rejected: set[str]) -> None:
+        """Log the present rejections, and the end of those of the clusters in `was_rejected`."""
+        rejections = self._rejections()
+        for rejection in rejections:
+            ClusterLogger(logger, rejection.cluster or "?").error("configuration rejected: %s", rejection.message)
+        for cluster in sorted(was_rejected - {rejection.cluster for rejection in rejections}):
+            ClusterLogger(logger, cluster or "?").info("the configuration is no longer rejected")
 
     def _update_ledger(self, request: DesiredClusters, staying: Collection[DesiredCluster]) -> None:
         """Record which systemd units each cluster lists. One that none lists is restored to its earlier state.

@@ -267,7 +267,7 @@ def _why_kept(me: str, group: CoreGroupReport, problems: Sequence[protocol.Probl
         return group.wait.value
     reported = [complete(problem, me) for problem in problems if problem.concerns(group.name)]
     if group.state is State.OWNER and any(stops_service(problem, me, reported) for problem in reported):
-        return "such a fault does not lower its rank, so only force would move the group"
+        return "this kind of fault does not lower its rank"
     return ""
 
 
