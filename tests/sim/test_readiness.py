@@ -15,7 +15,7 @@ RUNS = 12
 
 @pytest.mark.slow
 @pytest.mark.rule("MOVE-17")
-@pytest.mark.parametrize("seed", ["1/88"])
+@pytest.mark.parametrize("seed", ["1/88", "2199812670/46", "2199812670/88"])
 def test_past_that_has_broken_the_invariant(seed: str) -> None:
     assert readiness.run(seed)
 

@@ -561,7 +561,7 @@ class Reason(_Explained):
         "PortFailed",
         "A port of the owner has no carrier, or reaches its neighbors worse than that of another member.",
     )
-    MONITORS_LOST = "MonitorsLost", "Another member reaches more of the monitors."
+    MONITORS_LOST = "MonitorsLost", "The owner reaches fewer monitors than another member."
     CHECK_FAILED = "CheckFailed", "A health check of the group fails on its owner."
     MAINTENANCE = "Maintenance", "The owner is in maintenance for the group."
     CORDONED = "Cordoned", "The owner's node is cordoned, and onCordon is Standby."

@@ -15,6 +15,7 @@ from sim.cluster import UNITS, cluster, reconfigure
 from sim.readiness import MONITOR
 from sim.world import World
 from vyos_agent.core.events import Forced
+from vyos_agent.core.model import Keyring
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.daemon.telemetry import problem_log
 from vyos_api.agent.control_protocol import GroupStatus
@@ -84,6 +85,16 @@ def test_flapping_is_summarized_up_to_its_end_and_hides_no_other_problem(caplog:
     world.run(2 * problem_log.LINE_MS)
     (summary,) = caplog.messages
     assert "eth2" in summary
+
+
+def test_secret_that_only_one_member_has_changed_is_logged_after_a_while(caplog: Log) -> None:
+    world = cluster(check=False)
+    keyring = Keyring(1, {1: bytes(32)})
+    reconfigure(world, "b", keyring=keyring, generation=1)
+    assert lines(world, caplog, 10_000) == []
+    assert lines(world, caplog, 10_000) == [("WARNING", "EditPending")]
+    reconfigure(world, "a", keyring=keyring, generation=1)
+    assert lines(world, caplog, 20_000) == [("INFO", "EditPending")]
 
 
 CIRCUMSTANCES: dict[NoMove, Callable[[World], object]] = {

@@ -319,7 +319,10 @@ class Cluster:
 
     def _log_problems(self, problems: tuple[control_protocol.Problem, ...]) -> None:
         report = self.node.report()
-        waits = status.waits_as_problems(self.desired.core.me, report, problems)
+        me = self.desired.core.me
+        waits = list(status.waits_as_problems(me, report, problems))
+        if self._heartbeats.changing:
+            waits.append(heartbeat_advice.edit_pending(me, of_secret=self._heartbeats.uses_old_key))
         owned = [group.name for group in report.groups if self.owns(group.name)]
         explained = (heartbeat_advice.with_message(self.desired.config, problem) for problem in problems)
         self._problem_log.update([*explained, *waits], owned)

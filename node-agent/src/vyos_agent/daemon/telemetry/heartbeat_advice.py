@@ -6,6 +6,7 @@ import ipaddress
 
 import msgspec
 
+from vyos_agent.daemon.telemetry.problem_log import EDIT_PENDING
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.names import FILE_UID
@@ -32,6 +33,16 @@ def with_message(config: NodeConfig, problem: Problem) -> Problem:
         advice = f"if {problem.name} is switched on and connected, {checklist(config)}"
         message = f"{config.node} has received no heartbeat from {problem.name} {silence}: {advice}"
     return msgspec.structs.replace(problem, message=message, reason=f"Peer{problem.state}")
+
+
+def edit_pending(me: str, *, of_secret: bool) -> Problem:
+    """Return, for the log, that the heartbeats still depend on the settings from before an edit."""
+    setting = "pre-shared secret" if of_secret else "heartbeat interface, port or address"
+    message = (
+        f"{me} has a new {setting} that another member lacks, and so still uses the previous one, too: "
+        "make the same edit on all members, or undo it"
+    )
+    return Problem(ProblemKind.CONFIGURATION, "", EDIT_PENDING, message=message, effect=FailoverEffect.NONE)
 
 
 def peer_replies(config: NodeConfig, peer: str, interface: str) -> Problem:

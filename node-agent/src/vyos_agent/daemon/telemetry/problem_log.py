@@ -21,7 +21,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.problems import causes_first, complete, stops_service
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.states_and_reasons import FailoverReason, LinkProblem
 
 logger = logging.getLogger(__name__)
 
@@ -36,13 +36,17 @@ NAMES_MAX = 8
 NOT_CLAIMED = "NotClaimed"
 NOT_MOVED = "NotMoved"
 """The states of a group that stays without an owner, or on an owner with a fault."""
+EDIT_PENDING = "EditPending"
+"""The state of a change of the secret or the heartbeat links that a member lacks."""
 GRACE_MS = {
+    EDIT_PENDING: 15_000,  # an administrator's time to change all routers
+    LinkProblem.ONE_WAY: 1_000,  # a peer still says that it is cut off for a moment after a repair
     FailoverReason.NOT_IN_SYNC: 5_000,
     FailoverReason.PORT_UNVERIFIED: 5_000,
     NOT_CLAIMED: 1_000,
-    NOT_MOVED: 1_000,
+    NOT_MOVED: 3_000,  # a new owner clears an earlier failure of a host service after 2 s
 }
-"""How long a problem with one of these states must last to be logged. Each healthy start or move causes them."""
+"""How long a problem with one of these states must last to be logged. Healthy starts, moves and edits cause them."""
 
 
 class _Family(NamedTuple):

@@ -266,8 +266,9 @@ def _why_kept(me: str, group: CoreGroupReport, problems: Sequence[protocol.Probl
     if isinstance(group.wait, NoMove):
         return group.wait.value
     reported = [complete(problem, me) for problem in problems if problem.concerns(group.name)]
-    if group.state is State.OWNER and any(stops_service(problem, me, reported) for problem in reported):
-        return "this kind of fault does not lower its rank"
+    faults = [problem.reason for problem in reported if stops_service(problem, me, reported)]
+    if group.state is State.OWNER and faults:
+        return f"this fault ({faults[0]}) does not move a group"
     return ""
 
 

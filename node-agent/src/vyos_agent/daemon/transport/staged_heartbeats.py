@@ -242,6 +242,11 @@ class StagedHeartbeats:
         return bool(self._old) and not self._opening
 
     @property
+    def uses_old_key(self) -> bool:
+        """Whether old endpoints are in use with a key that the configuration no longer has."""
+        return any(stage.endpoints.key not in self.core.keyring.keys.values() for stage in self._old)
+
+    @property
     def old_links(self) -> tuple[LinkName, ...]:
         """The old links, as the core names them.
 
