@@ -19,6 +19,7 @@ CONTAINER = """
 ip link add eth0 up type veth peer name switch
 ip link set switch up
 ip address add 192.168.0.1/24 dev eth0
+echo 1 >/proc/sys/net/ipv4/ip_forward
 exec "$@"
 """
 
