@@ -281,7 +281,7 @@ class Groups:
             down=self._health.down(machine.group),
             damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
             uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
-            unverified=self._health.unverified_interfaces(machine.group),
+            unverified=self._health.unverified_interfaces(machine.group) if reported.claims else frozenset(),
             may_lack_uplink=self._health.may_lack_uplink(machine.group),
             failed_checks=self._health.failed_checks(machine.group),
             recovering_checks=self._health.checks.recovering(machine.group),

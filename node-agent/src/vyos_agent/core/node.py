@@ -342,7 +342,7 @@ class Node:
         if self._stall_guard.awake:
             self._review_ports(turn)
         if not self._verification.is_idle:
-            turn.must_decide |= self._verification.update(self.config, self._ports.isolated, now)
+            turn.must_decide |= self._verification.update(self.config, self._ports.is_isolated, now)
 
         turn.must_decide |= self._fast_takeover.review(self.config, now)
         if self._graceful_leave.is_over_time(now):

@@ -143,10 +143,6 @@ class LocalHealth:
         unknown = PortHealth()
         return {address.interface: self.ports.get(address.interface, unknown) for address in group.addresses}
 
-    def reaches_next_hop(self, interface: str) -> bool:
-        """Whether the next hop of any gateway has replied on an interface."""
-        return any(interface in gateway.reached_interfaces for gateway in self.gateways.values())
-
     def unverified_interfaces(self, group: Group) -> frozenset[str]:
         """Return the group's ports, and its other interfaces with a next hop, that a switch may still block."""
         ports = {address.interface for address in group.addresses}

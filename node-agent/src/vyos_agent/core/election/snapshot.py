@@ -126,7 +126,7 @@ class GroupSnapshot:
     uplinks: frozenset[str | None]
     """Those that have the next hop of a default route."""
     unverified: frozenset[str]
-    """The group's interfaces that have not passed traffic yet. Only reports may depend on this ([PORT-14])."""
+    """The group's interfaces that have not passed traffic yet, while a peer owns it. Only for reports ([PORT-14])."""
     may_lack_uplink: bool
     """This member may be unable to forward, so it must not displace an owner that is only unheard ([LINK-9])."""
     failed_checks: frozenset[str]

@@ -105,10 +105,9 @@ class Ports:
         """The survey of each heartbeat interface that has shared addresses."""
         return {name: port.survey for name, port in self._ports.items() if port.has_heartbeats}
 
-    @property
-    def isolated(self) -> set[str]:
-        """The ports on which the members have never reached each other."""
-        return {name for name, port in self._ports.items() if port.never_reached}
+    def is_isolated(self, interface: str) -> bool:
+        """Whether the members have never reached each other on a port."""
+        return self._ports[interface].never_reached
 
     def configure(self, config: Config, now: int) -> None:
         """Apply a configuration. What is known about a port stays."""

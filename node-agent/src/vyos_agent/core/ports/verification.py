@@ -10,7 +10,7 @@ the next hop. Only reports use this. In the election it would do harm, because a
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.effects import VerifyPort
 from vyos_agent.core.election.local_health import LocalHealth
@@ -63,16 +63,18 @@ class PortVerification:
         if any(replies) or (isinstance(result, PortProbed) and (has_no_arp or has_no_sender)):
             del self._since_ms[result.interface]
 
-    def update(self, config: Config, isolated: Collection[str], now: int) -> bool:
+    def update(self, config: Config, is_isolated: Callable[[str], bool], now: int) -> bool:
         """End the waits that are over. Returns whether the result has changed.
 
-        On `isolated` ports the members have never reached each other. Only there does the next hop's reply count,
+        On an isolated port the members have never reached each other. Only there does the next hop's reply count,
         because that result may be older than the carrier.
         """
-        for name, since_ms in list(self._since_ms.items()):
-            has_next_hop = name in isolated and self._health.reaches_next_hop(name)
-            if now >= since_ms + LIMIT_MS or has_next_hop or self._hears_peer(name, since_ms, config):
-                del self._since_ms[name]
+        over = {name for name, since_ms in self._since_ms.items() if now >= since_ms + LIMIT_MS}
+        over.update(name for name in self._since_ms.keys() & config.interfaces if self._hears_peer(name, config))
+        for gateway in self._health.gateways.values():
+            over.update(filter(is_isolated, self._since_ms.keys() & gateway.reached_interfaces))
+        for name in over:
+            del self._since_ms[name]
         before = self._health.unverified
         self._health.unverified = frozenset(self._since_ms)
         return self._health.unverified != before
@@ -87,7 +89,7 @@ class PortVerification:
 
         This needs no timer, because there is a turn for each heartbeat.
         """
-        if not self._since_ms or now < self._probe_ms:
+        if not (self._since_ms and held_by_peers) or now < self._probe_ms:
             return
         addresses = {interface: address for (interface, _), address in held_by_peers.items()}
         name = next((name for name in self._since_ms if name in addresses and self._health.up(name)), None)
@@ -100,8 +102,7 @@ class PortVerification:
         """When to call `update` if no event comes before."""
         return [min(self._since_ms.values()) + LIMIT_MS] if self._since_ms else []
 
-    def _hears_peer(self, name: str, since_ms: int, config: Config) -> bool:
-        if name not in config.interfaces:
-            return False
+    def _hears_peer(self, name: str, config: Config) -> bool:
+        since_ms = self._since_ms[name]
         link = config.interfaces.index(name)
         return any(link in peer.links and peer.links[link].at_ms >= since_ms for peer in self._peers.living())
