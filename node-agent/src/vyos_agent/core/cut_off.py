@@ -224,7 +224,7 @@ class CutOff:
         """Yield the answers to a cut-off member, and the beacons that show it that a group has an owner."""
         if (answer := self._answers.take(served, now)) is not None:
             yield answer
-        if beacons := self._take_beacons(machines, served, config, now):
+        if beacons := self._take_beacons(machines, frozenset(served), config, now):
             yield AnnounceAgain(beacons)
 
     # -- 1. whether this member is cut off ([PORT-7])
@@ -359,17 +359,17 @@ class CutOff:
         return is_unheard and now >= self._same_lan_until_ms
 
     def _take_beacons(
-        self, machines: Iterable[GroupMachine], served: Collection[Address], config: Config, now: int
+        self, machines: Iterable[GroupMachine], served: frozenset[Address], config: Config, now: int
     ) -> tuple[Address, ...]:
         """Return the addresses to announce as beacons now, and schedule the next ones."""
         beacons: list[Address] = []
-        imminent: list[Address] = []  # about to be announced anyway
+        imminent: set[Address] = set()  # about to be announced anyway
         for machine in filter(self._may_send_beacons, machines):
             usable = [address for address in machine.announced if address in served]
             elsewhere = [a for a in usable if _is_on_beacon_port(a, config) and self._health.up(a.interface)]
             beacons += first_on_each_port(elsewhere)[:HOLD_BACK_PORTS]
             if machine.announcements.is_imminent(now):
-                imminent += usable
+                imminent.update(usable)
         if not beacons or now < self._beacon_timer.due_ms:
             return ()
         self._beacon_timer.schedule_next(now)

@@ -25,7 +25,7 @@ from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing import neighbors
-from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link, ip_address
+from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link, ip_address, is_in_subnet
 from vyos_agent.daemon.lan.listener import NeighborQuery, Sender, own_sender, shared_sender
 from vyos_agent.daemon.process import realtime
 from vyos_agent.firewall_summary import DIGEST_METHOD, Firewall
@@ -208,10 +208,7 @@ class ProfileReader:
 
 def _is_in_subnet(address: IpAddress, shared: Address) -> bool:
     ip = ip_address(shared.ip)
-    if ip.version != address.version or ip.is_link_local:
-        return False
-    host_bits = address.max_prefixlen - shared.prefix
-    return (int(ip) >> host_bits) == (int(address) >> host_bits)
+    return not ip.is_link_local and is_in_subnet(address, ip, shared.prefix)
 
 
 def _read_link(name: str) -> Link | None:

@@ -389,6 +389,14 @@ def ip_address(text: str) -> IpAddress:
     return ipaddress.ip_address(text)
 
 
+def is_in_subnet(ip: IpAddress, member: IpAddress, prefix: int) -> bool:
+    """Return whether `ip` is in the subnet `member`/`prefix`. Building an `ip_network` takes several times as long."""
+    if ip.version != member.version:
+        return False
+    host_bits = member.max_prefixlen - prefix
+    return (int(ip) >> host_bits) == (int(member) >> host_bits)
+
+
 @functools.lru_cache(CACHED_MAX)  # a takeover reads the addresses of each LAN
 def _addresses_query(index: int) -> bytes:
     return encode(ifaddrmsg(), rtnl.RTM_GETADDR, NLM_F_DUMP, {"index": index})
@@ -412,6 +420,16 @@ def _address_options(preferred_s: int, valid_s: int, broadcast: str | None, flag
         ("IFA_FLAGS", flags),
     ]
     return encode(ifaddrmsg(), rtnl.RTM_NEWADDR, 0, {}, attributes)[HEADER.size + ifaddrmsg.get_size() :]
+
+
+def encode_ahead(entry: KernelAddress) -> None:
+    """Put the requests that `Kernel.put` needs for a new address into the caches. Nothing is sent.
+
+    Most takeovers are a daemon's first. With empty caches, one of 100 LANs spends a quarter of its time on encoding.
+    """
+    _address_body(entry)
+    if entry.ip.version == 6:
+        routes.path_request(entry.address, None, entry.index)
 
 
 def removal(entry: KernelAddress) -> bytes:

@@ -14,7 +14,7 @@ import socket
 import struct
 from collections.abc import Callable
 
-from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Link, packed
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Link, ip_address, packed
 from vyos_agent.daemon.lan.port_budget import PortBudget, Waiting
 from vyos_agent.guardian.process import CONTROL_PRIORITY
 from vyos_agent.netlink import socket_buffers
@@ -117,7 +117,7 @@ class Announcer:
 
 def frames(address: str, link: Link, *, with_reply: bool = True) -> tuple[bytes, ...]:
     """Return the Ethernet frames that announce an address."""
-    ip = ipaddress.ip_address(address)
+    ip = ip_address(address)
     if isinstance(ip, ipaddress.IPv4Address):
         # Some neighbors accept only requests, others only replies (RFC 5227 section 3).
         request = gratuitous(ip, link.mac, ARP_REQUEST)
@@ -174,7 +174,7 @@ def forwards_ipv6(interface: str) -> bool:
     # This does not block the event loop. The value is in memory, and the kernel takes the RTNL lock only to write it
     # (addrconf_sysctl_forward in net/ipv6/addrconf.c).
     try:
-        with open(FORWARDING.format(interface)) as file:
-            return file.read().strip() != "0"
+        with open(FORWARDING.format(interface), "rb", buffering=0) as setting:
+            return setting.read(2) != b"0\n"
     except OSError:
         return False

@@ -220,13 +220,14 @@ def blocks(old: KernelAddress, new: KernelAddress) -> bool:
 
 
 def _ours(entry: KernelAddress, own: Collection[KernelAddress]) -> bool:
-    return entry.marked or dataclasses.replace(entry, marked=True) in own
+    return entry.marked or KernelAddress(entry.index, entry.address, entry.prefix, marked=True) in own
 
 
 def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
     """Return a host prefix if the address is in the subnet of one of `others`, and otherwise the configured prefix."""
     ip = rtnetlink.ip_address(address.ip)
-    return ip.max_prefixlen if any(ip in entry.network for entry in others) else address.prefix
+    has_subnet = any(rtnetlink.is_in_subnet(ip, entry.ip, entry.prefix) for entry in others)
+    return ip.max_prefixlen if has_subnet else address.prefix
 
 
 def _deprecates(address: Address, others: Collection[KernelAddress]) -> bool:

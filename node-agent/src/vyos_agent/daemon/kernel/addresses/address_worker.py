@@ -57,7 +57,7 @@ from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
 from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, ObjectErrors
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put, encode_ahead
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.process import GONE
@@ -163,6 +163,8 @@ class AddressScope:
         """The latest revision for which the kernel had exactly the wanted addresses, or None after a failure."""
         self.baseline: _Baseline | None = None
         """None if the last RECONCILE has failed, or has added addresses after it read the kernel."""
+        self.encoded_for: tuple[frozenset[Address], frozenset[int]] | None = None
+        """The configured addresses and the interface indexes for which a takeover's requests were last encoded."""
         self.conflicts: Mapping[KernelObject, str] = {}
         """The conflicts with other programs' routes in the last result."""
 
@@ -435,7 +437,16 @@ class AddressWorker(threading.Thread):
                 object_errors = self._add_objects(kernel, scope, wanted, objects, protected)
                 held = dataclasses.replace(held, refused=object_errors or {}, added=frozenset())
                 self._call_in_loop(self._deliver, scope, revision, held)
+            self._prepare_takeover(scope, named, snapshot)
         scope.macvlans.remove_unwanted(kernel)
+
+    def _prepare_takeover(self, scope: AddressScope, named: frozenset[Address], snapshot: KernelSnapshot) -> None:
+        """Encode the requests for the configured addresses that the kernel lacks, once for each configuration."""
+        configuration = (named, frozenset(snapshot.entries))
+        if configuration != scope.encoded_for:
+            scope.encoded_for = configuration
+            for entry in address_diff.place(named, named, scope.own, snapshot).absent.values():
+                encode_ahead(entry)
 
     def _matches_baseline(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]

@@ -229,6 +229,7 @@ def lookup_request(address: str) -> bytes:
     return encode(rtmsg(), rtnl.RTM_GETROUTE, 0, fields, [("RTA_DST", address)])
 
 
+@functools.lru_cache(CACHED_MAX)  # a takeover waits for the local route of each IPv6 address
 def path_request(address: str, source: str | None, index: int | None = None) -> bytes:
     """Encode a lookup of the path to an address, like `ip route get`."""
     fields = {"family": _family(address), "dst_len": _bits(address), "src_len": _bits(source)}
