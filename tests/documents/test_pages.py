@@ -43,7 +43,7 @@ def test_every_manifest_is_valid(page: str) -> None:
 
 @pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
 def test_first_manifest_means_the_same_as_the_vyos_block_beside_it(page: str) -> None:
-    block, manifest = reading.fences(page)[:2]
+    block, manifest = [fence for fence in reading.fences(page) if fence.language in ("text", "yaml")][:2]
     result = CliRunner().invoke(app, ["convert", "--name=edge", "-"], input=block.text)
     _secret, converted = yaml.safe_load_all(result.stdout)
     shown = yaml.safe_load(manifest.text)

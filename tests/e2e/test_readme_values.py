@@ -23,7 +23,7 @@ NEED_SYSTEMD = (
 @pytest.mark.timeout(400, func_only=True)
 def test_first_manifest_is_healthy_and_others_name_the_value(product: Product) -> None:
     enabled = yaml.safe_load(reading.text("examples/values.yaml"))["agents"]["hostServices"]["enabled"]
-    first = yaml.safe_load(reading.fences("README.md")[1].text)
+    first = yaml.safe_load(next(fence.text for fence in reading.fences("README.md") if fence.language == "yaml"))
     secret = secret_for(first)
     product.apply(secret)
     try:
