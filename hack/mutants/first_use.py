@@ -51,7 +51,7 @@ FIRST_USE = (
         "probes-after-a-restart",
         "an address that an earlier incarnation held is not probed",
         "AddressPlan.record_held",
-        "machine.first_use.held(addresses)",
+        "machine.first_use.record_held(addresses)",
         "pass",
         _PROTOCOL + "test_address_that_was_too_old_to_be_adopted_is_not_probed",
     ),

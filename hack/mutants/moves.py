@@ -99,7 +99,7 @@ MOVES = (
         "services-not-stopped-before-go",
         "the owner stops its host services before it sends GO",
         "_before_go",
-        "stuck or machine.services.stopped(machine.group.units)",
+        "stuck or machine.services.are_stopped(machine.group.units)",
         "True",
         _H + "test_services_start_after_the_claim_without_a_second_holder",
     ),
@@ -170,7 +170,7 @@ MOVES = (
     Mutant(
         "leaving-waits-for-one",
         "a leaving owner asks the next target if the first one does not answer",
-        "MovePolicy.ended",
+        "MovePolicy.record_abandoned_move",
         "self._tried.add(move.target)",
         "pass",
         _H + "test_leaving_owner_asks_the_next_member_if_the_first_does_not_answer",

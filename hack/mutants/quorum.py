@@ -107,7 +107,7 @@ QUORUM = (
     Mutant(
         "granted-from-the-answer",
         "a grant counts from when the request was sent",
-        "WitnessVote.answered",
+        "WitnessVote.record_reply",
         "question.asked_ms + question.grant_ms - question.grant_ms // VOTE_DRIFT",
         "now + question.grant_ms",
         _SIM + "test_late_grant_counts_from_the_time_of_its_request",
@@ -115,7 +115,7 @@ QUORUM = (
     Mutant(
         "believes-an-old-answer",
         "the answer to an earlier request is ignored",
-        "WitnessVote.answered",
+        "WitnessVote.record_reply",
         "event.request != question.request",
         "False",
         _PROTOCOL + "test_only_the_answer_to_the_newest_witness_request_counts",
@@ -195,7 +195,7 @@ QUORUM = (
     Mutant(
         "grant-ignores-drift",
         "a holder counts the grant for 99 % of its duration",
-        "WitnessVote.answered",
+        "WitnessVote.record_reply",
         "question.grant_ms // VOTE_DRIFT",
         "0",
         _PROTOCOL + "test_grant_counts_for_less_than_its_duration",

@@ -45,7 +45,7 @@ SKEW = (
         "reordered-interfaces-prove-the-new-endpoints",
         "a member that is heard only through the former endpoints has proved nothing, even if it acknowledges",
         "PathChange.update",
-        "self._heard(peer)",
+        "self._is_heard(peer)",
         "True",
         "sim/schedules/test_transport.py::test_late_change_of_endpoints_on_one_member_moves_no_group",
     ),
@@ -60,7 +60,7 @@ SKEW = (
     Mutant(
         "proof-renews-addresses",
         "a frame that not every member can receive renews no address",
-        "Node._sent",
+        "Node._handle_send_result",
         "if self._sender.path_change.proving:\n    self._sender.path_change.proving = False\n    return ()",
         "self._sender.path_change.proving = False",
         _STAGING + "test_some_frames_are_sent_only_to_the_new_port",

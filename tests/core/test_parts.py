@@ -23,10 +23,10 @@ class TestBackoff:
     def test_command_resets_the_backoff(self) -> None:
         backoff = FailureBackoff()
         backoff.fail(0)
-        assert backoff.active(29_999)
-        assert not backoff.active(30_000)
+        assert backoff.is_active(29_999)
+        assert not backoff.is_active(30_000)
         backoff.reset()
-        assert not backoff.active(1)
+        assert not backoff.is_active(1)
         backoff.fail(10)
         assert backoff.until_ms == 30_010
 
@@ -52,8 +52,8 @@ class TestServices:
         services = Services()
         services.want(wanted)
         services.report(result, "")
-        assert (services.stopped(UNITS), services.failed(), services.cannot_stop()) == (stopped, failed, stuck)
-        assert services.stopped(())
+        assert (services.are_stopped(UNITS), services.have_failed(), services.cannot_stop()) == (stopped, failed, stuck)
+        assert services.are_stopped(())
 
     def test_result_of_another_request_is_ignored(self) -> None:
         services = Services()
@@ -61,14 +61,14 @@ class TestServices:
         services.report(Serving.STOPPED, "")
         services.want(True)
         services.want(False)
-        assert not services.stopped(UNITS)
+        assert not services.are_stopped(UNITS)
 
     def test_missing_unit_is_absent_for_every_request(self) -> None:
         services = Services()
         services.want(False)
         services.report(Serving.ABSENT, "no ssh.service")
         services.want(True)
-        assert services.failed()
+        assert services.have_failed()
         assert services.message == "no ssh.service"
 
 
@@ -90,14 +90,14 @@ class TestAdoption:
 class TestSentLog:
     def test_send_time_of_a_sequence_number(self) -> None:
         log = SentLog()
-        log.sent(2, 100)
-        log.sent(4, 200)
+        log.record(2, 100)
+        log.record(4, 200)
         assert [log.at_ms(s) for s in (0, 1, 2, 3, 4, 5)] == [None, 100, 100, 200, 200, None]
 
     def test_old_sequence_numbers_are_forgotten(self) -> None:
         log = SentLog()
         for i in range(3 * SPARE):
-            log.sent(i + 1, i * 1_000)
+            log.record(i + 1, i * 1_000)
         last_ms = (3 * SPARE - 1) * 1_000
         assert log.at_ms(1) is None
         assert log.at_ms(3 * SPARE) == last_ms

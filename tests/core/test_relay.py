@@ -412,7 +412,7 @@ def test_owner_outside_the_configuration_is_respected() -> None:
 def test_peer_table_size_is_limited() -> None:
     peers = Peers(member("a"), 1)
     peers.configure(frozenset({member("a"), member("b")}), 0)
-    peers.sent.sent(1, 0)
+    peers.sent.record(1, 0)
     frame = Lab().scripted_peer("b").frame(peers=(wire.PeerEntry(member("a"), 1, 1, 1, wire.PeerState.ALIVE),))
     for i in range(100):
         stranger = structs.replace(frame, sender=MemberId(1000 + i))
@@ -428,7 +428,7 @@ def test_peer_table_size_is_limited() -> None:
 def test_number_of_incarnations_per_peer_is_limited() -> None:
     peers = Peers(member("a"), 1)
     peers.configure(frozenset({member("a"), member("b")}), 0)
-    peers.sent.sent(1, 0)
+    peers.sent.record(1, 0)
     frame = Lab().scripted_peer("b").frame()
     for i in range(50):
         peers.take(structs.replace(frame, incarnation=i), 10 + i, 0, dead_ms=D)

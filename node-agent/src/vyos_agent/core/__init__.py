@@ -12,5 +12,34 @@ Begin with `node`, which explains one turn. The packages answer these questions:
     ownership   What does this member do about one group?
     addresses   How long may an address live, and when is it announced?
 
+The other modules connect these packages, or are used by all of them:
+
+    events, effects, report, members   what the daemon passes in, carries out, and may read
+    model, health, backoff             basic types
+    wire, frame_builder, sender        the format of a frame, its content, and when it is due
+    groups, address_plan               all groups of this node, and the addresses that the kernel must hold for them
+    quorum_rule                        the votes for this node's claims, and its votes for others
+    cut_off, fast_takeover             a member that hears nobody; a takeover before the dead interval has passed
+    lifecycle, guardian_plan           leaving, recovery from a stall, and what happens if this process dies
+
+These terms sound alike, but differ. The last column says where each is decided.
+
+    A member without contact is
+    alone      if all other members are missing                                              ports.ports
+    deaf       on a port where neither replies nor other hosts' requests arrive              ports.survey
+    cut off    if it hears neither a peer nor a neighbor                                     cut_off
+    mute       if no heartbeat link can carry a frame, and no peer is alive                  election.reachability
+    isolated   if no heartbeat link has had a carrier for the dead interval                  lifecycle
+
+    An address that a member must not hold is
+    withheld   until a conflict probe shows that no other host has it                        addresses.first_use
+    withdrawn  if a suspended owner removes it, instead of letting it expire                 groups
+    ceded      if the member is cut off, and a peer announces on that port                   cut_off
+    held back  if, for the same reason, the member must neither claim nor keep the group     cut_off
+
+    A port has
+    doubt      if frames are missing there; either end may be at fault                       ports.link_losses
+    damage     if the fault is known to be this member's, which lowers its rank              ports.judge
+
 A rule id such as [LEASE-7] refers to a rule in docs/protocol.md.
 """

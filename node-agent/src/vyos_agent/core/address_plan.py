@@ -107,7 +107,7 @@ class AddressPlan:
         addresses = {address.scoped for address in held.addresses}
         added = held.added | (held.addresses - before)
         for machine in self._groups.all:
-            machine.first_use.held(addresses)
+            machine.first_use.record_held(addresses)
             machine.record_kernel_result(held.addresses | held.failed.keys())
             if is_first_report:
                 machine.record_leftovers(held.left_ms, now, quiet=self._config.quiet)
@@ -134,7 +134,7 @@ class AddressPlan:
         """Whether the lease is valid, so that addresses may be added, renewed and announced ([LEASE-5])."""
         return now < min(self.lease.end_ms, self.lease.write_by_ms)
 
-    def lapsed(self, now: int) -> bool:
+    def has_lapsed(self, now: int) -> bool:
         """Whether the lease expired while this node should hold addresses, because the process stalled."""
         return 0 < self.lease.end_ms <= now and any(machine.renewed for machine in self._groups.all)
 
@@ -235,7 +235,7 @@ class AddressPlan:
     # -- announcing
 
     def _announce_added(self, machine: GroupMachine, now: int) -> None:
-        machine.addresses_added(now, self._config.announce_count)
+        machine.record_addresses_added(now, self._config.announce_count)
         # What caused a takeover, or broke a port, may also have disturbed the switches.
         is_handover = machine.accepted is not None
         if not is_handover or machine.reason is Reason.PORT_FAILED:

@@ -26,24 +26,24 @@ class FailureBackoff:
         self._allows_trial = False
         self._failures = 0
 
-    def active(self, now: int) -> bool:
+    def is_active(self, now: int) -> bool:
         """Whether the backoff is running."""
         return now < self.until_ms
 
-    def bars(self, now: int) -> bool:
+    def is_blocking(self, now: int) -> bool:
         """Whether the backoff is running, and allows no trial."""
-        return self.active(now) and not self._allows_trial
+        return self.is_active(now) and not self._allows_trial
 
     def awaits_trial(self, now: int) -> bool:
         """Whether the backoff is running, but a fault of the owner justifies one more attempt ([MOVE-16])."""
-        return self.active(now) and self._allows_trial
+        return self.is_active(now) and self._allows_trial
 
     def fail(self, now: int, *, addresses: bool = False, allows_trial: bool = False) -> None:
         """Record a failure, and start a longer backoff. `addresses` is true if holding the addresses failed.
 
         `allows_trial` has no effect while the backoff of an earlier failure allows none.
         """
-        self._allows_trial = allows_trial and not self.bars(now)
+        self._allows_trial = allows_trial and not self.is_blocking(now)
         if now - self.until_ms >= BACKOFF_MAX_MS:
             self._failures = 0
         self.until_ms = now + min(BACKOFF_MAX_MS, BACKOFF_MS * 2**self._failures)

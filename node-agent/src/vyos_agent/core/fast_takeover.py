@@ -104,18 +104,20 @@ class FastTakeover:
         return frozenset({presumption.peer.id})
 
     @property
-    def barred(self) -> frozenset[str]:
+    def blocked_groups(self) -> frozenset[str]:
         """The groups that this member must neither claim nor keep, because its own link may explain the silence."""
         if self._presumption is None:
             return frozenset()
-        return frozenset(machine.group.name for machine in self._groups.all if not self._health.linked(machine.group))
+        return frozenset(
+            machine.group.name for machine in self._groups.all if not self._health.has_all_links(machine.group)
+        )
 
     def due_ms(self) -> list[int]:
         """When `review` and `update` must be called if no event comes before."""
         due = [self._backoff.until_ms] if self.consent is Consent.BACKING_OFF else []
         return due if self._presumption is None else [*due, self._presumption.until_ms]
 
-    def doubt(self, now: int, *, first: bool) -> bool:
+    def record_missing_replies(self, now: int, *, first: bool) -> bool:
         """Record that echo replies are missing. Returns whether a frame must ask the owner for a reply."""
         if first and self.state is Arming.ARMED:
             self._asked_ms = now
@@ -155,7 +157,7 @@ class FastTakeover:
         mistaken = [machine for machine in self._groups.all if self._must_return(machine, presumption, over=over)]
         for machine in mistaken:
             machine.release(Reason.FALSE_TAKEOVER if presumption.wrong else Reason.LINK_LOST, now)
-        if mistaken and not self._backoff.active(now):
+        if mistaken and not self._backoff.is_active(now):
             self._backoff.fail(now)
         if over:
             self._presumption = None
@@ -167,7 +169,7 @@ class FastTakeover:
             return False
         entry = presumption.peer.groups.get(machine.id)
         owner_is_deaf = over and presumption.missed and entry is not None and entry.state in OWNING
-        return owner_is_deaf or machine.group.name in self.barred
+        return owner_is_deaf or machine.group.name in self.blocked_groups
 
     def update(self, config: Config, now: int) -> None:
         """Set `consent`, `pinged` and `state` after the groups' decisions ([FAST-4], [FAST-5])."""
@@ -190,7 +192,7 @@ class FastTakeover:
     def _consent(self, config: Config, now: int) -> Consent:
         if not config.fast_takeover_ms or config.quorum is not Quorum.NONE or len(self._peers.members) != 1:
             return Consent.NONE
-        if self._backoff.active(now):
+        if self._backoff.is_active(now):
             return Consent.BACKING_OFF
         return Consent.LISTING if self.listing else Consent.GIVEN
 

@@ -152,15 +152,15 @@ class Groups:
         for machine in self.all:
             machine.stop(now, Reason.LEAVING, at_once=at_once)
 
-    def sleep(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
+    def handle_stall(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
         """Handle a stall in all groups.
 
         `spare_linked` means that only the heartbeat links were down. Owners whose address links have a carrier are not
         affected.
         """
         for machine in self.all:
-            if not (spare_linked and machine.state in OWNING and self._health.linked(machine.group)):
-                machine.sleep(now, reason)
+            if not (spare_linked and machine.state in OWNING and self._health.has_all_links(machine.group)):
+                machine.handle_stall(now, reason)
 
     def suspend_isolated(self, now: int, *, withdraw: bool) -> bool:
         """Suspend the owned groups whose address links have no carrier, after all heartbeat links were lost.
@@ -168,15 +168,15 @@ class Groups:
         With `withdraw`, also remove their addresses ([LINK-6]). Returns whether a group has changed.
         """
         cut_off = [
-            machine for machine in self.all if machine.state in OWNING and not self._health.linked(machine.group)
+            machine for machine in self.all if machine.state in OWNING and not self._health.has_all_links(machine.group)
         ]
         changing = [
             machine
             for machine in cut_off
-            if machine.state is not State.SUSPENDED or (withdraw and not machine.withdrawn)
+            if machine.state is not State.SUSPENDED or (withdraw and not machine.is_withdrawn)
         ]
         for machine in changing:
-            machine.sleep(now, Reason.SLEPT, withdraw=withdraw)
+            machine.handle_stall(now, Reason.SLEPT, withdraw=withdraw)
         return bool(changing)
 
     def force(self, forced: Forced, now: int, keepalive_ms: int) -> None:
@@ -234,14 +234,14 @@ class Groups:
         self._await_old_owners(machine, node, peers)
 
         # Decide.
-        was_preparing = machine.preparing
+        was_preparing = machine.is_preparing
         state_before = machine.state
         guards.decide(machine, snap)
         depends_on_role = machine.group.is_gateway or snap.mine.health.awaits_trial
         if machine.state is not state_before and depends_on_role:
             snap = dataclasses.replace(snap, mine=self._own_candidate(machine, reported, node))
         self._snapshots[name] = snap
-        if was_preparing and not machine.preparing:
+        if was_preparing and not machine.is_preparing:
             outcome.send_now = True  # addresses are added only after a frame
 
         # Tell the peers.
@@ -262,7 +262,7 @@ class Groups:
             outcome.acquired.append(Acquired(name))
 
         # Drop a removed group once it is released, and its entry has nothing new for the peers.
-        is_gone = machine.rank < 0 and not machine.busy and machine.group not in node.config.groups
+        is_gone = machine.rank < 0 and not machine.is_busy and machine.group not in node.config.groups
         if is_gone and entry == old_entry and not self._is_awaited(name):
             del self._machines[name], self._snapshots[name], self.entries[name]
 
@@ -273,7 +273,7 @@ class Groups:
             node=node,
             view=reported,
             mine=self._own_candidate(machine, reported, node),
-            judged=self._health.judged(machine.group),
+            judged=self._health.has_all_results(machine.group),
             healthy=self._health.checks.healthy(machine.group),
             prepared=name not in self._health.unprepared,
             check_lag_ms=self._health.checks.lag_ms(machine.group),

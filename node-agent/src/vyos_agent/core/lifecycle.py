@@ -69,7 +69,7 @@ SHORT_DEAD_MS = 2_000
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Sleep:
+class StallRecovery:
     """The period after a stall, in which this node declares no peer dead and waits to be acknowledged."""
 
     since_ms: int
@@ -87,7 +87,7 @@ class StallGuard:
     """
 
     def __init__(self) -> None:
-        self.sleep: Sleep | None = None
+        self.recovery: StallRecovery | None = None
         self._isolated_since_ms: int | None = None
         """Since when all heartbeat links are down, including unicast."""
         self._unplugged_since_ms: int | None = None
@@ -96,7 +96,7 @@ class StallGuard:
     @property
     def awake(self) -> bool:
         """Whether this node may declare peers dead, because it is not recovering from a stall."""
-        return self.sleep is None
+        return self.recovery is None
 
     def is_late(self, overdue_ms: int, slept_ms: int, dead_ms: int) -> bool:
         """Whether the event loop or the machine was late by so much that peers may have taken over ([SLEEP-3])."""
@@ -106,21 +106,21 @@ class StallGuard:
     def begin_recovery(self, peers: Peers, dead_ms: int, now: int) -> None:
         """Begin to listen, after a stall or the loss of all links."""
         until_ms = now + peers.largest_dead_ms(dead_ms)
-        self.sleep = Sleep(since_ms=now, until_ms=until_ms, ack_floor=peers.sent.newest)
+        self.recovery = StallRecovery(since_ms=now, until_ms=until_ms, ack_floor=peers.sent.newest)
 
-    def wake(self, now: int) -> bool:
+    def finish_recovery(self, now: int) -> bool:
         """End the listening time if it is over. Returns whether it has ended now."""
-        if self.sleep is None or now < self.sleep.until_ms:
+        if self.recovery is None or now < self.recovery.until_ms:
             return False
-        self.sleep = None
+        self.recovery = None
         return True
 
-    def acknowledged(self, peers: Peers) -> bool:
+    def is_acknowledged(self, peers: Peers) -> bool:
         """Whether every member heard since the stall has acknowledged a frame that was sent after the stall."""
-        if self.sleep is None:
+        if self.recovery is None:
             return True
-        heard = [peer for peer in peers.living() if peer.last_ms >= self.sleep.since_ms]
-        return bool(heard) and all(peer.acked > self.sleep.ack_floor for peer in heard)
+        heard = [peer for peer in peers.living() if peer.last_ms >= self.recovery.since_ms]
+        return bool(heard) and all(peer.acked > self.recovery.ack_floor for peer in heard)
 
     def record_carrier(self, *, up: bool, plugged: bool, now: int, dead_ms: int) -> bool:
         """Record whether any heartbeat link is `up`, and whether an interface among them is `plugged` in.
@@ -134,15 +134,15 @@ class StallGuard:
                 # The unicast link goes down only after a dead interval of silence, which counts as isolation too.
                 self._isolated_since_ms = max(unplugged_ms, now - dead_ms)
             return False
-        was_isolated = self.isolated(now, dead_ms)
+        was_isolated = self.is_isolated(now, dead_ms)
         self._isolated_since_ms = None
         return was_isolated
 
-    def isolated(self, now: int, dead_ms: int) -> bool:
+    def is_isolated(self, now: int, dead_ms: int) -> bool:
         """Whether no heartbeat link has had a carrier for the dead interval."""
         return self._isolated_since_ms is not None and now - self._isolated_since_ms >= dead_ms
 
     def due_ms(self, dead_ms: int) -> list[int]:
         """When this state changes without an event."""
-        due = [] if self.sleep is None else [self.sleep.until_ms]
+        due = [] if self.recovery is None else [self.recovery.until_ms]
         return due if self._isolated_since_ms is None else [*due, self._isolated_since_ms + dead_ms]

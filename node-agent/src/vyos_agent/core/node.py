@@ -152,7 +152,7 @@ class Node:
         """Process one event at `now`, in milliseconds of a monotonic clock. Returns the effects, in their order."""
         self._report = None
         if isinstance(event, events.Sent):
-            return self._sent(event.accepted, now)
+            return self._handle_send_result(event.accepted, now)
         turn = _Turn(event, now, effects=[])
 
         stall_reason = self._stall_reason(event, now)  # by the state before the event
@@ -217,7 +217,7 @@ class Node:
                 self._address_plan.record_probe(event)
             case events.Served(group, state, message):
                 if (serving := self._groups.get(group)) is not None:
-                    serving.served(state, message, now)
+                    serving.record_services(state, message, now)
             case events.Forced():
                 self._groups.force(event, now, self.config.keepalive_ms)
             case events.Restarted(groups):
@@ -228,7 +228,7 @@ class Node:
             case events.Hinted(hints):
                 self._groups.hint(hints, self.config.me, now)
             case events.WitnessAnswered():
-                self._quorum.witness.answered(event, now)
+                self._quorum.witness.record_reply(event, now)
             case events.Stopping():
                 self._graceful_leave.begin(now)
                 self._groups.stop(now, at_once=False)
@@ -254,7 +254,7 @@ class Node:
             self._reachability.forget_restart()
         if link.up and not was_up:
             self._verification.record_carrier(link.interface, now)
-        self._ports.port_changed()
+        self._ports.request_review()
         self._record_carrier(now)
 
     def _record_carrier(self, now: int) -> None:
@@ -293,7 +293,7 @@ class Node:
         if self._stall_guard.is_late(now - self.deadline, slept_ms, self.config.dead_ms):
             return Reason.SLEPT
         released = isinstance(event, events.Woke) and event.released
-        if not (released or self._address_plan.lapsed(now + slept_ms)):
+        if not (released or self._address_plan.has_lapsed(now + slept_ms)):
             return None
         return Reason.SLEPT if self._reachability.can_send or not self._peers.living() else Reason.HEARTBEATS_REFUSED
 
@@ -302,7 +302,7 @@ class Node:
         self._stall_guard.begin_recovery(self._peers, self.config.dead_ms, now)
         if not spare_linked:
             self._address_plan.lease.lapse()
-        self._groups.sleep(now, reason, spare_linked=spare_linked)
+        self._groups.handle_stall(now, reason, spare_linked=spare_linked)
 
     def _end(self) -> tuple[Effect, ...]:
         """Stop at once, because another node has this member's name (TWIN), or this one needs a new incarnation.
@@ -322,7 +322,7 @@ class Node:
     def _apply_timeouts(self, turn: _Turn) -> None:
         """Bring each part up to the present. A part returns True if a decision may depend on its change."""
         now = turn.now
-        turn.must_decide |= self._stall_guard.wake(now)
+        turn.must_decide |= self._stall_guard.finish_recovery(now)
         self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
         if self._peers.revised:
             self._peers.revised = False
@@ -337,12 +337,12 @@ class Node:
         if self._reachability.update(self.config, self._health, self._peers, now):
             self.revision += 1
             turn.must_decide = True
-        if self._stall_guard.isolated(now, self.config.dead_ms):
+        if self._stall_guard.is_isolated(now, self.config.dead_ms):
             turn.must_decide |= self._groups.suspend_isolated(now, withdraw=self.config.quiet)
         if self._stall_guard.awake:
             self._review_ports(turn)
         if not self._verification.is_idle:
-            turn.must_decide |= self._verification.update(self.config, self._ports.is_isolated, now)
+            turn.must_decide |= self._verification.update(self.config, self._ports.has_never_reached_peers, now)
 
         turn.must_decide |= self._fast_takeover.review(self.config, now)
         if self._graceful_leave.is_over_time(now):
@@ -425,7 +425,7 @@ class Node:
         others = [peer for peer in self._peers.table.values() if peer.id in self._peers.members]
         living = [peer for peer in others if peer.alive]
         heard = [peer for peer in others if peer.alive or peer.unproved]
-        reconfirmed = self._stall_guard.acknowledged(self._peers)
+        reconfirmed = self._stall_guard.is_acknowledged(self._peers)
         may_reclaim = reconfirmed and self.config.quorum is Quorum.NONE
         return NodeSnapshot(
             now=now,
@@ -435,7 +435,7 @@ class Node:
             listened=self._listening_since_ms is None and reconfirmed,
             reconfirmed=reconfirmed,
             awake=self._stall_guard.awake,
-            isolated=self._stall_guard.isolated(now, self.config.dead_ms),
+            isolated=self._stall_guard.is_isolated(now, self.config.dead_ms),
             heard=bool(heard),
             acknowledged=all(peer.alive or any(frame.acked for frame in peer.unproved.values()) for peer in heard),
             configured_ms=self._configured_ms,
@@ -452,15 +452,15 @@ class Node:
             mute=self._reachability.mute,
             presumed_dead=self._fast_takeover.presumed_dead,
             reclaimable=self._reachability.reclaimable(now) if may_reclaim else frozenset(),
-            barred=self._fast_takeover.barred,
+            blocked_by_fast_takeover=self._fast_takeover.blocked_groups,
             cut_off=self._cut_off.view,
             voting=self._quorum.voting,
             quorum_needed=self._quorum.in_force,
-            quorum_possible=self._quorum.possible(self._peers, now),
+            quorum_possible=self._quorum.is_possible(self._peers, now),
             without_voters=frozenset(
                 group_id(group)
                 for group in self.config.groups
-                if not self._quorum.possible(self._peers, now, group_id(group))
+                if not self._quorum.is_possible(self._peers, now, group_id(group))
             ),
         )
 
@@ -481,7 +481,7 @@ class Node:
         """Send a frame if one is due. A peer that is late, or misses pings, is asked for a sign of life."""
         is_request = turn.now >= self._sender.request_ms
         if isinstance(turn.event, events.EchoesMissed):
-            is_request |= self._fast_takeover.doubt(turn.now, first=turn.event.first)
+            is_request |= self._fast_takeover.record_missing_replies(turn.now, first=turn.event.first)
         turn.effects += self._sender.frame_if_due(turn.now, has_news=turn.has_news, is_request=is_request)
 
     # -- 6. act
@@ -520,7 +520,7 @@ class Node:
 
     def _continue_leaving(self, turn: _Turn) -> None:
         """Send the final frames once the groups are released or the time is up, and then stop ([SEND-5])."""
-        busy = any(machine.busy for machine in self._groups.all)
+        busy = any(machine.is_busy for machine in self._groups.all)
         if self._graceful_leave.take_leave_frame(busy=busy, now=turn.now):
             if not busy and (returned_vote := self._quorum.leave(self.config)):
                 turn.effects.append(returned_vote)
@@ -554,7 +554,7 @@ class Node:
 
     # -- after the turn: the result of `Send`
 
-    def _sent(self, accepted: bool, now: int) -> tuple[Effect, ...]:
+    def _handle_send_result(self, accepted: bool, now: int) -> tuple[Effect, ...]:
         """Renew the addresses after a frame was sent. If sending failed, renew them only if no peer is alive."""
         if self._sender.path_change.proving:  # a test frame renews nothing, because members on the old links miss it
             self._sender.path_change.proving = False
@@ -564,11 +564,11 @@ class Node:
             self._decide_ms = now + 1  # as soon as possible: a deadline must be in the future
             self._schedule.failing_since_ms = now
         if not accepted and self._peers.living():
-            return self._send_failed(now)
+            return self._handle_send_failure(now)
 
         lease = self._address_plan.lease
         if accepted:
-            lease.frame_sent(now, self.config.dead_ms)
+            lease.record_sent_frame(now, self.config.dead_ms)
         lease.limit_ms = now + self._stall_limit_ms if self.config.quiet else NEVER_MS
         self._recount(now)
         effects: tuple[Effect, ...] = self._address_plan.renewal(now)
@@ -577,7 +577,7 @@ class Node:
         self.deadline = self._next_deadline(now)
         return effects
 
-    def _send_failed(self, now: int) -> tuple[Effect, ...]:
+    def _handle_send_failure(self, now: int) -> tuple[Effect, ...]:
         """Retry a failed send ([SEND-8]), and remove quiet addresses before a peer takes over ([LEASE-13])."""
         lease = self._address_plan.lease
         if now < lease.end_ms and self._groups.summary.renews:

@@ -272,7 +272,7 @@ class QuorumRule:
         """Record a release for lack of votes. Only members that acknowledge a later frame can support a new claim."""
         self._lost_at_sequence = peers.sent.newest
 
-    def possible(self, peers: Peers, now: int, group: GroupId | None = None) -> bool:
+    def is_possible(self, peers: Peers, now: int, group: GroupId | None = None) -> bool:
         """Whether a new claim could get a quorum. If `group` is given, only members that know the group count."""
         if not self.in_force:
             return True

@@ -54,7 +54,7 @@ class CoreGroupReport:
     """Living members with one of the group's addresses permanently configured."""
     withheld: tuple[Address, ...] = ()
     """Addresses that this owner does not add, because another host has them."""
-    unheld: frozenset[str] = frozenset()
+    needs_conflict_probe: frozenset[str] = frozenset()
     """The addresses that no owner may add before a conflict probe, by `Address.scoped`. Another host may have them."""
     held_by_peer: tuple[Address, ...] = ()
     """The addresses that another owner is known to hold."""
@@ -156,7 +156,7 @@ def groups(
     entries: Iterable[tuple[GroupMachine, GroupSnapshot]], held: frozenset[Address]
 ) -> tuple[CoreGroupReport, ...]:
     """Return a report for every group of which this node is a member, or which it has not released yet."""
-    return tuple(_group(machine, snap, held) for machine, snap in entries if machine.rank >= 0 or machine.busy)
+    return tuple(_group(machine, snap, held) for machine, snap in entries if machine.rank >= 0 or machine.is_busy)
 
 
 def peers(config: Config, table: Peers) -> tuple[PeerReport, ...]:
@@ -190,7 +190,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
     waits = machine.state is State.OWNER and machine.services.wanted is not True
     syncs = machine.group.connection_sync is not None
     of_peers = {_name(member, snap.node.names): standing.entry for member, standing in snap.view.standings.items()}
-    readiness = {name: entry.ready for name, entry in of_peers.items()} | {machine.me: machine.ready(snap)}
+    readiness = {name: entry.ready for name, entry in of_peers.items()} | {machine.me: machine.is_ready(snap)}
     return CoreGroupReport(
         name=machine.group.name,
         state=machine.state,
@@ -205,7 +205,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         candidates=_candidates(machine, snap),
         occupied=_occupied(machine, snap),
         withheld=machine.withheld,
-        unheld=machine.first_use.withheld,
+        needs_conflict_probe=machine.first_use.withheld,
         held_by_peer=machine.held_by_peer,
         in_sync=machine.copy.in_sync if syncs and machine.state not in OWNING else None,
         connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
@@ -261,7 +261,11 @@ def _owner_forwarding(machine: GroupMachine, snap: GroupSnapshot) -> Mapping[str
 def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateReport, ...]:
     """Return all members of the group, best first. Members without a report come last."""
     mine = _Offer(
-        machine.state, machine.candidate(snap), machine.ready(snap), machine.holds_all(snap), machine.awaits_services
+        machine.state,
+        machine.is_candidate(snap),
+        machine.is_ready(snap),
+        machine.holds_all(snap),
+        machine.awaits_services,
     )
     known = {snap.mine: mine}
     for standing in snap.view.standings.values():

@@ -116,7 +116,7 @@ class HeartbeatSender:
         wants_reply = self._wants_reply(now, is_reply=is_reply)
         first_sequence = self._peers.sent.newest + 1
         send = self._frame(now, reply_requested=wants_reply or is_request)
-        self.path_change.sent(first_sequence, self._peers.sent.newest, now, proof=is_test)
+        self.path_change.record_sent(first_sequence, self._peers.sent.newest, now, proof=is_test)
         if is_test:  # it replaces no periodic frame, because members on the old links miss it
             return (Send(send.datagrams, proof=True),)
 
@@ -153,7 +153,7 @@ class HeartbeatSender:
         )
         if newest > SEQUENCE_MAX:
             self.is_exhausted = True
-        self._peers.sent.sent(newest, now, self._config.dead_ms)
+        self._peers.sent.record(newest, now, self._config.dead_ms)
         return send
 
     def _interval_ms(self) -> int:

@@ -25,7 +25,7 @@ class FirstUse:
         """Whether the group was claimed for the first time, and the conflict probe has no result yet."""
         self.is_about_to_add = False
         """Whether the group was claimed for the first time, and the kernel has not added the addresses yet."""
-        self._unheld: frozenset[str] = frozenset()
+        self._needs_conflict_probe: frozenset[str] = frozenset()
         """The addresses that no member has held, by `Address.scoped`."""
         self._asks = False
         self._ask_ms = 0
@@ -34,22 +34,22 @@ class FirstUse:
     @property
     def withheld(self) -> frozenset[str]:
         """The addresses that an owner must not add yet."""
-        return self._unheld if self._asks else frozenset()
+        return self._needs_conflict_probe if self._asks else frozenset()
 
-    def configure(self, unheld: Iterable[str], now: int, *, asks: bool) -> None:
+    def configure(self, needs_conflict_probe: Iterable[str], now: int, *, asks: bool) -> None:
         """Apply a configuration. Unused addresses wait for a probe only if `asks` is true (conflictPolicy: Refuse)."""
-        new = frozenset(unheld)
-        if new - self._unheld:
+        new = frozenset(needs_conflict_probe)
+        if new - self._needs_conflict_probe:
             self._ask_ms = now
             self._wait_ms = ASK_AGAIN_MS
-        self._unheld = new
+        self._needs_conflict_probe = new
         self._asks = asks
         if not self.withheld:
             self.awaited = False
 
     def known(self, addresses: Iterable[str]) -> frozenset[str]:
         """Return the group's addresses that a member has held."""
-        return frozenset(addresses) - self._unheld
+        return frozenset(addresses) - self._needs_conflict_probe
 
     def begin(self, now: int, *, first: bool) -> None:
         """Schedule a conflict probe for a newly claimed group. `first` is true for a first claim."""
@@ -68,19 +68,19 @@ class FirstUse:
             self._wait_ms = min(2 * self._wait_ms, ASK_AGAIN_MAX_MS)
         return due
 
-    def answered(self, free: Collection[str]) -> None:
+    def record_probe(self, free: Collection[str]) -> None:
         """Record the result of a conflict probe. No other host has the addresses `free`, so they can be added."""
         self.awaited = False
-        self.held(free)
+        self.record_held(free)
 
-    def held(self, addresses: Collection[str]) -> None:
+    def record_held(self, addresses: Collection[str]) -> None:
         """Record addresses that a member holds or may add."""
-        if not self._unheld.isdisjoint(addresses):
-            self._unheld = self._unheld.difference(addresses)
+        if not self._needs_conflict_probe.isdisjoint(addresses):
+            self._needs_conflict_probe = self._needs_conflict_probe.difference(addresses)
 
     def learn(self, withheld: frozenset[str]) -> None:
         """Record which addresses the owner must not add yet, according to its frames or its kernel."""
-        self._unheld = withheld
+        self._needs_conflict_probe = withheld
 
     def due_ms(self) -> int:
         """When to call `ask`."""

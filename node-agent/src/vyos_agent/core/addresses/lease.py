@@ -59,7 +59,7 @@ class AddressLease:
         """When the lease ends; 0 if this node has held no address, or has stalled."""
         return min(self._expiry_ms, self.limit_ms)
 
-    def frame_sent(self, now: int, dead_ms: int) -> None:
+    def record_sent_frame(self, now: int, dead_ms: int) -> None:
         """Record that a frame with this dead interval was accepted for sending."""
         self._dead_ms.append(dead_ms)
         self._frame_ms = now

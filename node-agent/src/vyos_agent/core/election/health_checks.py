@@ -41,16 +41,16 @@ class CheckResults:
         of_services = {check.name for check in group.checks if check.of_service}
         return {name: passes for name, passes in self.of(group).items() if name not in of_services}
 
-    def passed(self, group: Group) -> int:
+    def passed_count(self, group: Group) -> int:
         """Return how many checks have not failed, not counting those of Services ([CHECK-2])."""
         return len([name for name, passes in self.own(group).items() if passes is not False])
 
-    def unserved(self, group: Group) -> int:
+    def unserved_count(self, group: Group) -> int:
         """Return how many checks of Services have not passed."""
         results = self._results.get(group.name, {})
         return len([check for check in group.checks if check.of_service and not results.get(check.name)])
 
-    def judged(self, group: Group) -> bool:
+    def has_all_results(self, group: Group) -> bool:
         """Whether each of the group's own checks has a result."""
         return None not in self.own(group).values()
 

@@ -130,7 +130,7 @@ class LocalHealth:
         """Whether an interface has a carrier. `interface` is None if none was found for an address."""
         return interface is not None and self._links.get(interface, True)
 
-    def linked(self, group: Group) -> bool:
+    def has_all_links(self, group: Group) -> bool:
         """Whether the interfaces of all of a group's addresses have a carrier."""
         return all(self.up(address.interface) for address in group.addresses)
 
@@ -186,7 +186,7 @@ class LocalHealth:
         uplinks = {interface: port for interface, port in self.ports_of(group).items() if port.is_uplink}
         if uplinks or group.uplinks:  # a member is unfit if one of `group.uplinks` is down
             return any(port.damage or not self.up(interface) for interface, port in uplinks.items())
-        if not self.linked(group):
+        if not self.has_all_links(group):
             return True
         results = self.checks.of(group)
         return any(check.immediate and results.get(check.name) is False for check in group.checks)
@@ -205,22 +205,22 @@ class LocalHealth:
         """Return this node as a candidate. The caller must add damage and forwarding, which depend on the peers."""
         reached = [address for address in group.monitors if self.monitors.get(address) is not False]  # [ELECT-8]
         health = Health(
-            checks=self.checks.passed(group),
+            checks=self.checks.passed_count(group),
             monitors=len(reached),
-            unserved=self.checks.unserved(group),
+            unserved=self.checks.unserved_count(group),
             favored=me in map(wire_id, group.favored),
             default_route_down=group.name in self.default_routes_down,
         )
         check_names = (*self.checks.own(group), *(check.name for check in group.forwarding_checks))
         return Candidate(me, rank, health, list_hash(group.monitors, check_names), in_sync)
 
-    def judged(self, group: Group) -> bool:
+    def has_all_results(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a result, and a gateway has been examined."""
         if group.is_gateway and group.name not in self.gateways:
             return False
         if any(port.is_untested for port in self.ports_of(group).values()):
             return False
-        return all(address in self.monitors for address in group.monitors) and self.checks.judged(group)
+        return all(address in self.monitors for address in group.monitors) and self.checks.has_all_results(group)
 
     def links(self, config: Config) -> dict[LinkName, bool]:
         """Return the carrier of every heartbeat interface, then of the other interfaces of this node's addresses."""

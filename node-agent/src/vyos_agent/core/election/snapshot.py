@@ -96,7 +96,7 @@ class NodeSnapshot:
     """Members that a fast takeover has declared dead, and whose dead interval is not over yet."""
     reclaimable: frozenset[str] = frozenset()
     """The groups that this member served alone before a short restart, once it has listened for them ([ADOPT-8])."""
-    barred: frozenset[str] = frozenset()
+    blocked_by_fast_takeover: frozenset[str] = frozenset()
     """The groups that this member must not claim while a fast takeover may still turn out to be false ([FAST-9])."""
     cut_off: CutOffView = dataclasses.field(default_factory=CutOffView)
 

@@ -34,7 +34,7 @@ WAIT_MS = 3_600_000
 class PathChange:
     """The progress of a change of links, port or key.
 
-    Call `configure` with each configuration, `update` after received frames, and `sent` after each sent frame.
+    Call `configure` with each configuration, `update` after received frames, and `record_sent` after each sent frame.
     """
 
     def __init__(self) -> None:
@@ -84,7 +84,7 @@ class PathChange:
         if not self._old_links:
             return
         for peer in peers.table.values():
-            updated = peer.alive and peer.generation >= self._generation and self._heard(peer)
+            updated = peer.alive and peer.generation >= self._generation and self._is_heard(peer)
             if updated and any(first <= peer.acked <= last for first, last in self._proofs):
                 self._proved[peer.id] = peer.incarnation
 
@@ -99,7 +99,7 @@ class PathChange:
         if not self._awaits_proof:
             self.due_ms = NEVER_MS
 
-    def sent(self, first: int, last: int, now: int, *, proof: bool) -> None:
+    def record_sent(self, first: int, last: int, now: int, *, proof: bool) -> None:
         """Record sent frames. `proof` means that they were sent to the new links only."""
         if proof:
             self._proofs.append((first, last))
@@ -110,7 +110,7 @@ class PathChange:
             # Otherwise a reply to a peer could always follow at once, and peers acknowledge only the newest frame.
             self.due_ms = max(now, self._proof_ms + self._keepalive_ms) + PROOF_GAP_MS
 
-    def _heard(self, peer: Peer) -> bool:
+    def _is_heard(self, peer: Peer) -> bool:
         """Whether a frame of this peer has arrived over a new link since the change."""
         return any(last.at_ms > self._since_ms for link, last in peer.links.items() if link not in self._old_numbers)
 

@@ -31,7 +31,7 @@ class SentLog:
         self._sent_ms: list[int] = []
         self._dead_ms: list[int] = []
 
-    def sent(self, newest: int, now: int, dead_ms: int = 0) -> None:
+    def record(self, newest: int, now: int, dead_ms: int = 0) -> None:
         """Record that all sequence numbers up to `newest` were sent now, in frames with this dead interval."""
         self.newest = newest
         self._sequences.append(newest)

@@ -38,6 +38,6 @@ class ConnectionCopy:
                 self.in_sync = False
                 self._lost_ms = None
 
-    def claimed(self, *, first: bool) -> None:
+    def record_claim(self, *, first: bool) -> None:
         """Record that this member takes the group. `first` is true for a first claim."""
         self.missed = not (first or self.in_sync)

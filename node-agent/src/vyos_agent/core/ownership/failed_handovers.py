@@ -51,13 +51,13 @@ class FailedHandovers:
                 if has_restarted or has_passed:
                     del self._targets[member]
 
-    def active(self, member: MemberId, now: int) -> bool:
+    def is_backing_off(self, member: MemberId, now: int) -> bool:
         """Whether a move to this member needs a fault of this owner as its reason, or more than that."""
-        return member in self._targets and self._targets[member].backoff.active(now)
+        return member in self._targets and self._targets[member].backoff.is_active(now)
 
-    def bars(self, member: MemberId, now: int) -> bool:
+    def is_blocking(self, member: MemberId, now: int) -> bool:
         """Whether not even a fault of this owner moves the group to this member."""
-        return member in self._targets and self._targets[member].backoff.bars(now)
+        return member in self._targets and self._targets[member].backoff.is_blocking(now)
 
     def due_ms(self) -> list[int]:
         """When the backoffs end."""

@@ -113,7 +113,7 @@ class GroupMachine:
         """The newest sequence number sent before this member became a candidate; None if it is not a candidate."""
         self.link_loss: LinkLoss | None = None
         """The loss of a link that the group's addresses need, while this member owns the group."""
-        self.unplaced: frozenset[Address] = frozenset()
+        self.on_down_link: frozenset[Address] = frozenset()
         """The addresses that the kernel has rejected on an interface that is still down or missing ([LINK-8])."""
         self.ceded: frozenset[Address] = frozenset()
         """The addresses that this member leaves to a peer, because it is cut off and the peer uses them ([PORT-9])."""
@@ -132,7 +132,7 @@ class GroupMachine:
         """The addresses that this node must hold now."""
         if isinstance(self.current, states.Listening) and self.current.adoption is not None:
             return tuple(address for address in self.group.addresses if address in self.current.adoption.addresses)
-        serves = self.state in OWNING and not (self.preparing or self.withdrawn)
+        serves = self.state in OWNING and not (self.is_preparing or self.is_withdrawn)
         return (*self._configured, *self.relocated) if serves else tuple(self.relocated)
 
     @property
@@ -171,25 +171,25 @@ class GroupMachine:
         return tuple(address for address in self.group.addresses if address.scoped in known)
 
     @property
-    def withdrawn(self) -> bool:
+    def is_withdrawn(self) -> bool:
         """Whether this member is a suspended owner that must remove its addresses."""
-        return isinstance(self.current, states.Suspended) and self.current.withdrawn
+        return isinstance(self.current, states.Suspended) and self.current.is_withdrawn
 
     @property
-    def preparing(self) -> bool:
+    def is_preparing(self) -> bool:
         """Whether this owner adds no addresses yet, because it is not prepared for the group."""
         return isinstance(self.current, states.Owning) and self.current.ownership.prepare_by_ms is not None
 
     @property
     def _waits(self) -> bool:
         """Whether this owner adds no addresses yet, because its preparation or its first conflict probe is running."""
-        return self.preparing or self.first_use.awaited
+        return self.is_preparing or self.first_use.awaited
 
     @property
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
         withheld = self.first_use.withheld
-        pending = self.unplaced.union(self.pending_config.addresses, self.ceded)
+        pending = self.on_down_link.union(self.pending_config.addresses, self.ceded)
         if not (withheld or pending):
             return self.group.addresses
         return tuple(
@@ -209,7 +209,7 @@ class GroupMachine:
             return False
         if self.first_use.awaited:
             return True
-        return self.first_use.is_about_to_add and (self.preparing or bool(self.wanted))
+        return self.first_use.is_about_to_add and (self.is_preparing or bool(self.wanted))
 
     def record_kernel_result(self, answered: frozenset[Address]) -> None:
         """Record which addresses the kernel has added or rejected."""
@@ -240,9 +240,9 @@ class GroupMachine:
         return self.accepted is not None or self.signal.kind is not Handover.NONE or self.authority.pending
 
     @property
-    def busy(self) -> bool:
+    def is_busy(self) -> bool:
         """Whether this node still has an address of the group, or a host service that can be stopped."""
-        serving = self.services.wanted is not None and not self.services.stopped(self.group.units)
+        serving = self.services.wanted is not None and not self.services.are_stopped(self.group.units)
         held = self.state in OWNING or self.state is State.YIELDING or bool(self.relocated)
         return held or (serving and not self.services.cannot_stop())
 
@@ -305,23 +305,25 @@ class GroupMachine:
             return False
         return self.has_a_link(snap.down) and not snap.occupied
 
-    def candidate(self, snap: GroupSnapshot) -> bool:
+    def is_candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
-        is_last_resort = self.backoff.bars(snap.now) or snap.node.config.standby or snap.is_more_damaged
+        is_last_resort = self.backoff.is_blocking(snap.now) or snap.node.config.standby or snap.is_more_damaged
         return self.can_hold(snap) and not is_last_resort
 
-    def ready(self, snap: GroupSnapshot) -> bool:
+    def is_ready(self, snap: GroupSnapshot) -> bool:
         """Whether a planned move to this node may begin ([MOVE-3]).
 
         A member with undecided checks or monitors seems healthier than it may be, and would have to return the group.
         """
         if self.state is not State.STANDBY or not snap.node.awake or not snap.judged:
             return False
-        return self.services.stopped(self.group.units) and snap.node.quorum_possible and self.candidate(snap)
+        return self.services.are_stopped(self.group.units) and snap.node.quorum_possible and self.is_candidate(snap)
 
     def holds_all(self, snap: GroupSnapshot) -> bool:
         """Whether this owner's kernel holds all of its addresses."""
-        return self.state in OWNING and not (self._waits or self.withdrawn) and snap.node.held.issuperset(self.wanted)
+        return (
+            self.state in OWNING and not (self._waits or self.is_withdrawn) and snap.node.held.issuperset(self.wanted)
+        )
 
     def deadline_ms(self, snap: GroupSnapshot) -> int:
         """When the next decision is due if no event comes before."""
@@ -353,7 +355,7 @@ class GroupMachine:
 
     # -- changes of state
 
-    def listened(self, now: int) -> None:
+    def finish_listening(self, now: int) -> None:
         """Become a standby, because this member knows who owns the group, and holds none of its addresses."""
         self._enter(states.Standby(), Reason.LISTENED if self.rank >= 0 else Reason.REMOVED, now)
 
@@ -379,7 +381,7 @@ class GroupMachine:
         last = self.owner_tracker.last
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=last is None)
-        self.copy.claimed(first=last is None)
+        self.copy.record_claim(first=last is None)
         peer = snap.name(last.owner) if last is not None else None
         ownership = states.Ownership(prepare_by_ms=None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS)
         if self.wants_override:
@@ -390,7 +392,7 @@ class GroupMachine:
         """Claim the group, which its owner gives to this member."""
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=False)
-        self.copy.claimed(first=False)
+        self.copy.record_claim(first=False)
         ownership = states.Ownership(accepted=handover.accept(self.group, snap, giver))
         if giver.entry.cause is Cause.OVERRIDE:
             ownership.override = Override()
@@ -413,8 +415,8 @@ class GroupMachine:
     def keep(self, moving: states.Moving, snap: GroupSnapshot, reason: Reason) -> None:
         """End a move without changing the owner."""
         move = moving.move
-        needed = self.move_policy.still(move, self.group, self.me, snap)
-        self.move_policy.ended(move, snap, needed=needed)
+        needed = self.move_policy.is_still_needed(move, self.group, self.me, snap)
+        self.move_policy.record_abandoned_move(move, snap, needed=needed)
         if move.go_ms is not None:
             self._ask_for_votes(snap)
         if move.ready_ms is not None:
@@ -430,11 +432,11 @@ class GroupMachine:
         if reason is not Reason.REMOVED:
             self.relocated.clear()
 
-    def released(self, now: int) -> None:
+    def finish_release(self, now: int) -> None:
         """Become a standby, because the kernel no longer holds any of the group's addresses."""
         self._enter(states.Standby(), self.reason or Reason.PEER_RELEASED, now)
 
-    def sleep(self, now: int, reason: Reason, *, withdraw: bool = False) -> None:
+    def handle_stall(self, now: int, reason: Reason, *, withdraw: bool = False) -> None:
         """Handle a stall of this node: an owner is suspended, and a standby listens again."""
         self.announcements.cancel()
         self.relocated.clear()
@@ -446,7 +448,7 @@ class GroupMachine:
             case states.Giving(ownership, move):
                 self._enter(states.Suspended(ownership, sent_go=move.go_ms is not None), reason, now)
         if withdraw and isinstance(self.current, states.Suspended):
-            self.current.withdrawn = True
+            self.current.is_withdrawn = True
 
     def resume(self, suspended: states.Suspended, snap: GroupSnapshot) -> None:
         """Own the group again after a suspension. If GO was sent, skip the epoch that the target may have claimed."""
@@ -529,7 +531,7 @@ class GroupMachine:
 
     def track_links(self, snap: GroupSnapshot) -> None:
         """Record the sequence number at which this member became a candidate, or lost a link as the owner."""
-        if not self.candidate(snap):
+        if not self.is_candidate(snap):
             self.candidate_since = None
         elif self.candidate_since is None:
             self.candidate_since = snap.node.sent.newest
@@ -537,7 +539,7 @@ class GroupMachine:
             self.link_loss = None
         elif self.link_loss is None or self.link_loss.interfaces != snap.down:
             self.link_loss = LinkLoss(snap.now, snap.node.sent.newest, snap.down)
-        self.unplaced = frozenset(address for address in self.unplaced if address.interface in snap.down)
+        self.on_down_link = frozenset(address for address in self.on_down_link if address.interface in snap.down)
 
     def forget_failed_handovers(self, snap: GroupSnapshot) -> None:
         """Forget the failed handovers, to this member or from it, whose target has proved that it works."""
@@ -558,7 +560,7 @@ class GroupMachine:
         """Find the addresses to leave to a peer. There are none while an override lasts."""
         self.ceded = frozenset() if self.is_overridden else snap.node.cut_off.ceded.intersection(self.group.addresses)
 
-    def addresses_added(self, now: int, announce_count: int) -> None:
+    def record_addresses_added(self, now: int, announce_count: int) -> None:
         """Record that the kernel has added an address of this owner, for the first time or again."""
         if isinstance(self.current, states.Owning):
             self.current.ownership.acquiring = True
@@ -609,7 +611,7 @@ class GroupMachine:
 
         if self.state in OWNING:
             if self.state is State.OWNER:
-                self.first_use.held({address.scoped for address in self.held_by_peer})
+                self.first_use.record_held({address.scoped for address in self.held_by_peer})
         elif is_stated or self.owner_tracker.last is None:
             self.first_use.learn(withheld)
 
@@ -640,7 +642,7 @@ class GroupMachine:
             self.owner_probe.record(asked, taken)
         mine = {address.scoped for address in self.group.addresses} & {address.scoped for address in asked}
         if mine and self.state is State.OWNER:
-            self.first_use.answered(mine - {address.scoped for address in taken})
+            self.first_use.record_probe(mine - {address.scoped for address in taken})
 
     def end_votes(self) -> None:
         """Forget all votes, because the members no longer vote."""
@@ -657,11 +659,11 @@ class GroupMachine:
     def record_rejected(self, rejected: Collection[Address], down: Collection[str | None], now: int) -> None:
         """Go on without the addresses of dead interfaces. If the kernel has rejected any other, release the group."""
         if self.has_a_link(down) and all(address.interface in down for address in rejected):
-            self.unplaced = self.unplaced.union(rejected)
+            self.on_down_link = self.on_down_link.union(rejected)
         else:
-            self.failed(now)
+            self.release_after_add_failure(now)
 
-    def failed(self, now: int) -> None:
+    def release_after_add_failure(self, now: int) -> None:
         """Release the group because the kernel rejected an address, and back off for a growing time."""
         if self.renewed:
             is_handover = self.accepted is not None
@@ -669,10 +671,10 @@ class GroupMachine:
             self.backoff.fail(now, addresses=True, allows_trial=is_handover and self.reason not in handover.FAULTS)
             self.release(Reason.ADD_FAILED, now)
 
-    def served(self, reported: Serving, message: str, now: int) -> None:
+    def record_services(self, reported: Serving, message: str, now: int) -> None:
         """Record the state of the host services. A failure starts a backoff, even if the services recover."""
         self.services.report(reported, message)
-        if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=self.services.failed()):
+        if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=self.services.have_failed()):
             self.backoff.fail(now)
 
     # -- commands and configuration

@@ -93,7 +93,7 @@ def _listening(machine: GroupMachine, listening: states.Listening, snap: GroupSn
     # The state Standby tells the peers that this member holds no address. Hearing an owner ends the wait for the other
     # members, because the only purpose of that wait is to discover an existing owner.
     if holds_none and (ready or (snap.view.claims and snap.node.awake)):
-        machine.listened(snap.now)
+        machine.finish_listening(snap.now)
 
 
 def _adopt_or_leave(
@@ -164,7 +164,7 @@ def _why_not_claim(machine: GroupMachine, snap: GroupSnapshot) -> NoClaim | None
         return NoClaim.STALLED
     if not node.may_claim:
         return NoClaim.LINKS_FAILED
-    if machine.group.name in node.barred:
+    if machine.group.name in node.blocked_by_fast_takeover:
         return NoClaim.FAST_TAKEOVER
     # If no owner was ever heard, the silence may be a fault of this member's own links ([ELECT-14]).
     has_known_owner = machine.owner_tracker.last is not None
@@ -215,7 +215,7 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
     # The previous owner's wait is limited. Release now, so that it can resume while it still has the addresses.
     if machine.accepted is not None and snap.now >= machine.accepted.add_by_ms and not machine.holds_all(snap):
         if machine.authority.open:
-            machine.failed(snap.now)
+            machine.release_after_add_failure(snap.now)
         else:
             machine.release(Reason.NO_QUORUM, snap.now)
         return
@@ -276,7 +276,7 @@ def _asking(machine: GroupMachine, asking: states.Asking, snap: GroupSnapshot) -
         reply = Handover.READY if is_stuck else move.await_copy(target, snap.now)
 
     late = snap.now >= move.reply_by_ms
-    over = late or not machine.move_policy.still(move, machine.group, machine.me, snap)
+    over = late or not machine.move_policy.is_still_needed(move, machine.group, machine.me, snap)
     # Nothing has changed before READY, so cancelling costs nothing.
     if over or reply is Handover.REFUSE or _must_not_give(machine, target, snap):
         machine.keep(asking, snap, Reason.CANCELLED)
@@ -315,7 +315,9 @@ def _before_go(machine: GroupMachine, giving: states.Giving, target: Standing | 
     # Services that do not stop would run twice. A hard move continues, because its target waits for them to stop.
     if _must_not_give(machine, target, snap) or refused or (stuck and not move.hard):
         machine.keep(giving, snap, Reason.CANCELLED)
-    elif snap.now >= move.ready_ms + handover.GO_DELAY_MS and (stuck or machine.services.stopped(machine.group.units)):
+    elif snap.now >= move.ready_ms + handover.GO_DELAY_MS and (
+        stuck or machine.services.are_stopped(machine.group.units)
+    ):
         move.go(snap)
 
 
@@ -333,7 +335,7 @@ def _must_not_give(machine: GroupMachine, target: Standing | None, snap: GroupSn
 def _yielding(machine: GroupMachine, snap: GroupSnapshot) -> None:
     # Other members claim the group as soon as they hear Standby, so the kernel must have removed the addresses.
     if _holds_none(machine, snap, excluding=_held_for_other_groups(machine, snap)):
-        machine.released(snap.now)
+        machine.finish_release(snap.now)
 
 
 def _held_for_other_groups(machine: GroupMachine, snap: GroupSnapshot) -> frozenset[Address]:
@@ -384,7 +386,7 @@ def _is_unsettled(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     A move would then add a third holder ([HAND-11]). A hard move waits only for the previous owner, and only for a
     short time, because this member may be about to stop.
     """
-    if machine.move_policy.hard(machine.group, machine.me, snap) is not None:
+    if machine.move_policy.hard_reason(machine.group, machine.me, snap) is not None:
         return machine.accepted is not None and snap.now < machine.accepted.hard_wait_until_ms
     return bool(snap.view.claims) or snap.view.releasing_until_ms is not None
 
@@ -463,7 +465,7 @@ def _is_willing(machine: GroupMachine, giver: Standing, snap: GroupSnapshot) -> 
     if giver.entry.cause is Cause.OVERRIDE:
         return machine.can_hold(snap) and snap.node.quorum_possible
     # In a hard move, a cordoned member or one that backs off is better than no owner.
-    return machine.can_hold(snap) if giver.entry.hard else machine.candidate(snap)
+    return machine.can_hold(snap) if giver.entry.hard else machine.is_candidate(snap)
 
 
 def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:

@@ -49,11 +49,11 @@ class Services:
         """Whether the daemon reports that none of the services runs."""
         return self.reported in (Serving.STOPPED, Serving.ABSENT)
 
-    def stopped(self, units: tuple[str, ...]) -> bool:
+    def are_stopped(self, units: tuple[str, ...]) -> bool:
         """Whether it is certain that none of the services runs here."""
         return not units or (self.wanted is False and self.ended)
 
-    def failed(self) -> bool:
+    def have_failed(self) -> bool:
         """Whether the services must run, but cannot."""
         return self.wanted is True and self.reported in (Serving.FAILED, Serving.ABSENT)
 

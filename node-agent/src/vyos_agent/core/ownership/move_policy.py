@@ -64,7 +64,7 @@ class MovePolicy:
         self.own_recheck = OwnRecheck()
         self._tried: set[MemberId] = set()
         """The targets to which a hard move has failed. The next attempt asks another one."""
-        self._refused = FailureBackoff()
+        self._declined_backoff = FailureBackoff()
         """The backoff before this owner retries the targets that declined the group after a service failure."""
         self._kept = False
         """Whether the decision to keep the group despite a failed service has been recorded."""
@@ -84,13 +84,13 @@ class MovePolicy:
         self._tried.clear()
         self._restart_watches()
 
-    def ended(self, move: handover.PlannedMove, snap: GroupSnapshot, *, needed: bool) -> None:
+    def record_abandoned_move(self, move: handover.PlannedMove, snap: GroupSnapshot, *, needed: bool) -> None:
         """Record that a move ended without a new owner. `needed` is true if the reason for the move still applies."""
         if move.hard and not needed:
             self._tried.clear()  # the next move may try all targets again
         elif move.hard:
             self._tried.add(move.target)
-            self._refused.fail(snap.now)
+            self._declined_backoff.fail(snap.now)
         elif move.ready_ms is not None or move.reason is Reason.CORDONED:
             self.failed_handovers.record(move.target, snap, was_for_fault=move.reason in handover.FAULTS)
         self.forced = None
@@ -105,7 +105,7 @@ class MovePolicy:
             self.failed_here = True
         return new
 
-    def hard(self, group: Group, me: str, snap: GroupSnapshot) -> Reason | None:
+    def hard_reason(self, group: Group, me: str, snap: GroupSnapshot) -> Reason | None:
         """Return the hard reason to move the group, if there is one."""
         if self.leave_reason is not None:
             return self.leave_reason
@@ -119,8 +119,8 @@ class MovePolicy:
         self, group: Group, me: str, snap: GroupSnapshot, *, is_overridden: bool
     ) -> ProposedMove | NoMove | None:
         """Return the move that should begin now, or why none should. None is a short wait before a hard move."""
-        self._due_ms = [*self.failed_handovers.due_ms(), self._refused.until_ms]
-        hard = self.hard(group, me, snap)
+        self._due_ms = [*self.failed_handovers.due_ms(), self._declined_backoff.until_ms]
+        hard = self.hard_reason(group, me, snap)
         if hard in _CONFIGURED and not self._successor_has_config(group, snap):
             return None
         if hard is Reason.SERVICE_FAILED:
@@ -175,8 +175,8 @@ class MovePolicy:
         if target.member in snap.node.cut_off.overruled:  # for a moment after a repair; its claim would lose at once
             return False
         if is_for_fault:
-            return not self.failed_handovers.bars(target.member, snap.now)
-        return not self.failed_handovers.active(target.member, snap.now)
+            return not self.failed_handovers.is_blocking(target.member, snap.now)
+        return not self.failed_handovers.is_backing_off(target.member, snap.now)
 
     def _awaits_own_recheck(self, proposal: ProposedMove, group: Group, snap: GroupSnapshot) -> bool:
         """Run the failed checks again if the move depends on them. Returns whether it must wait ([CHECK-11])."""
@@ -223,7 +223,7 @@ class MovePolicy:
         A member that backs off after its own failure is no target, because the group would move back and forth. Without
         a candidate the addresses stay, and the services are started again ([MOVE-9]).
         """
-        tried = self._tried if self._refused.active(snap.now) else ()
+        tried = self._tried if self._declined_backoff.is_active(snap.now) else ()
         targets = [
             candidate
             for candidate in handover.targets(snap, hard=True, tried=tried)
@@ -272,9 +272,9 @@ class MovePolicy:
                 self._due_ms.append(since_ms + wait_ms)
         return None
 
-    def still(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
+    def is_still_needed(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
         """Whether the reason for a move that has begun still holds, and no hard reason has replaced it."""
-        hard = self.hard(group, me, snap)
+        hard = self.hard_reason(group, me, snap)
         if move.hard or hard is not None:
             return move.reason is hard
         target = snap.view.standings.get(move.target)

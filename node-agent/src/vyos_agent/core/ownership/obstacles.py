@@ -18,8 +18,8 @@ def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
     """Return this member's obstacles in a group."""
     if machine.state in OWNING:
         failed_handovers = machine.move_policy.failed_handovers
-        is_barred = any(failed_handovers.bars(standby.member, snap.now) for standby in snap.view.candidates)
-        return Obstacle.TRIAL_FAILED if is_barred else Obstacle.NONE
+        is_blocked = any(failed_handovers.is_blocking(standby.member, snap.now) for standby in snap.view.candidates)
+        return Obstacle.TRIAL_FAILED if is_blocked else Obstacle.NONE
 
     if machine.rank < 0 or machine.me in machine.group.maintenance:
         return Obstacle.NONE  # this member is not expected to take over
@@ -29,7 +29,7 @@ def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
     obstacles = Obstacle.NONE
     if snap.unverified:
         obstacles |= Obstacle.PORT_UNVERIFIED
-    if machine.backoff.bars(snap.now):
+    if machine.backoff.is_blocking(snap.now):
         obstacles |= Obstacle.BACKING_OFF
     if snap.node.config.standby and not snap.view.candidates:
         obstacles |= Obstacle.CORDONED

@@ -109,7 +109,7 @@ class Suspended:
     ownership: Ownership
     sent_go: bool
     """Whether this owner sent GO before the stall, so that the target may have claimed the next epoch."""
-    withdrawn: bool = False
+    is_withdrawn: bool = False
     """Whether the addresses must be removed, instead of being left to expire."""
 
 

@@ -110,7 +110,7 @@ class PortJudge:
         if finding is _Finding.GOOD and self._damping.passes:
             self._clear()
             return
-        if self._evidence.mine.leads and self._after_move.active(now):
+        if self._evidence.mine.leads and self._after_move.is_active(now):
             return
 
         stays_worse = finding is _Finding.WORSE and self._damping.passes is False

@@ -105,7 +105,7 @@ class Ports:
         """The survey of each heartbeat interface that has shared addresses."""
         return {name: port.survey for name, port in self._ports.items() if port.has_heartbeats}
 
-    def is_isolated(self, interface: str) -> bool:
+    def has_never_reached_peers(self, interface: str) -> bool:
         """Whether the members have never reached each other on a port."""
         return self._ports[interface].never_reached
 
@@ -121,7 +121,7 @@ class Ports:
         ports.sort(key=lambda port: (not port.has_heartbeats, not port.next_hops, port.ids))
         self._ports = {port.name: port for port in ports}
         self._round_ms = {port.name: port.due_ms for port in ports}
-        self.port_changed()
+        self.request_review()
 
     def excuses_silence(self, interface: str, replying_next_hops: Collection[bytes]) -> bool:
         """See `Port.excuses_silence`."""
@@ -131,7 +131,7 @@ class Ports:
         """Let the next `update` make a review, however recent the last one is."""
         self._reviewed_ms = None
 
-    def port_changed(self) -> None:
+    def request_review(self) -> None:
         """Let the next `update` review all ports, even if they were at rest."""
         self._at_rest_in = None
         self.review_soon()
@@ -143,7 +143,7 @@ class Ports:
             port.record(result, now)
             self._round_ms[port.name] = port.due_ms
             if not (was_at_rest and port.is_at_rest(now)):
-                self.port_changed()
+                self.request_review()
 
     def update(self, config: Config, groups: AddressHolders, now: int) -> bool:
         """Review the ports. Returns whether a result has changed."""

@@ -63,7 +63,7 @@ class PortVerification:
         if any(replies) or (isinstance(result, PortProbed) and (has_no_arp or has_no_sender)):
             del self._since_ms[result.interface]
 
-    def update(self, config: Config, is_isolated: Callable[[str], bool], now: int) -> bool:
+    def update(self, config: Config, has_never_reached_peers: Callable[[str], bool], now: int) -> bool:
         """End the waits that are over. Returns whether the result has changed.
 
         On an isolated port the members have never reached each other. Only there does the next hop's reply count,
@@ -72,7 +72,7 @@ class PortVerification:
         over = {name for name, since_ms in self._since_ms.items() if now >= since_ms + LIMIT_MS}
         over.update(name for name in self._since_ms.keys() & config.interfaces if self._hears_peer(name, config))
         for gateway in self._health.gateways.values():
-            over.update(filter(is_isolated, self._since_ms.keys() & gateway.reached_interfaces))
+            over.update(filter(has_never_reached_peers, self._since_ms.keys() & gateway.reached_interfaces))
         for name in over:
             del self._since_ms[name]
         before = self._health.unverified

@@ -67,7 +67,7 @@ class WitnessVote:
             self.state = WitnessState.ASKED
         return AskWitness(self._question.request, duration_ms, config.generation)
 
-    def answered(self, event: WitnessAnswered, now: int) -> None:
+    def record_reply(self, event: WitnessAnswered, now: int) -> None:
         """Record the witness's reply. Replies to older requests are ignored, as they may have expired ([QUORUM-11])."""
         question = self._question
         if question is None or event.request != question.request:

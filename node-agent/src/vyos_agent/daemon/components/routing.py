@@ -151,7 +151,7 @@ class RoutingComponent(Component):
         if known and untried:
             if not known.untried:  # this member has just lost the group
                 backoff.fail(now())
-            is_remembered = known.circumstances == self._circumstances(group) and backoff.active(now())
+            is_remembered = known.circumstances == self._circumstances(group) and backoff.is_active(now())
             if is_remembered:
                 errors |= {obj: error for obj, error in known.errors.items() if not isinstance(obj, Macvlan)}
         if not errors:

@@ -88,7 +88,7 @@ class AddressChecks:
                 continue
             role = Role(report.owner, mine=report.state in OWNING)
             for address in groups[report.name].addresses:
-                if address.interface is not None and address.scoped not in report.unheld:
+                if address.interface is not None and address.scoped not in report.needs_conflict_probe:
                     roles[address] = CEDED if address in report.ceded else role
         self._probes.set(roles)
 
