@@ -56,7 +56,7 @@ def test_structured_report(fake_daemon: Daemon, form: str, load: Any) -> None:
 
 
 def test_problems_are_listed_below_the_vyos_report(fake_daemon: Daemon) -> None:
-    dead = {"kind": "Peer", "name": "R2", "state": "Dead"}
+    dead = {"kind": "Peer", "name": "R2", "state": "Dead", "effect": "None"}
     down = {"kind": "Interface", "name": "eth1", "state": "Down"}
     refused = {"cluster": "edge", "generation": 4, "message": "ttl: must be at most 255, not 256"}
     fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", problems=[dead, down], refused=[refused])
@@ -72,13 +72,8 @@ def test_group_without_an_owner_has_an_exit_code(fake_daemon: Daemon) -> None:
 @pytest.mark.parametrize(("effect", "code"), [("None", 0), ("RanksLower", 4), ("OfALaterRelease", 4), ("", 4)])
 def test_only_the_effect_decides_whether_a_failover_is_ready(fake_daemon: Daemon, effect: str, code: int) -> None:
     problem = {"kind": "Future", "name": "", "state": "Broken", "effect": effect}
-    fake_daemon.answers["status"] = status("R1", GROUP | {"standbyProblems": []}, R2="Alive", problems=[problem])
+    fake_daemon.answers["status"] = status("R1", GROUP, R2="Alive", problems=[problem])
     assert (run(fake_daemon, "status").exit_code, run(fake_daemon, "status", "--require-ready").exit_code) == (0, code)
-
-
-def test_daemon_of_0_2_is_not_called_ready(fake_daemon: Daemon) -> None:
-    fake_daemon.answers["status"] = status("R1", GROUP, R2="Dead")
-    assert run(fake_daemon, "status", "--require-ready").exit_code == 1
 
 
 def test_router_without_clusters(fake_daemon: Daemon) -> None:

@@ -16,12 +16,20 @@ from vyos_cluster.views import from_resource, status_report
 
 GOLDEN = Path(__file__).parent / "status"
 CHECKS = [{"name": "dns", "tcp": {"port": 53}}, {"name": "web", "tcp": {"port": 80}, "onFailure": "Release"}]
-FAILED = problem("Check", "web", "Failed", group="cluster", message="port 80: Connection refused")
-LOST = problem("Monitor", MONITOR, "Unreachable")
+FAILED = problem(
+    "Check",
+    "web",
+    "Failed",
+    group="cluster",
+    message="port 80: Connection refused",
+    effect="ImpairsService",
+    reason="CheckFailed",
+)
+LOST = problem("Monitor", MONITOR, "Unreachable", effect="ImpairsService", reason="MonitorUnreachable")
 
 
 def dead(name: str, state: str = "Dead") -> dict[str, str]:
-    return problem("Peer", name, state)
+    return problem("Peer", name, state, effect="None")
 
 
 def shown(resource: VyosCluster, node: str | None = None) -> str:
@@ -171,7 +179,9 @@ def test_members_have_the_order_of_placement_spread() -> None:
 
 def test_service_without_a_local_pod_is_a_failed_check() -> None:
     """The spec does not have this check, so its name comes from the members' reports."""
-    failed = problem("Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399")
+    failed = problem(
+        "Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399", effect="None"
+    )
     nodes = [entry("r1", "Standby", "r2", failed, checks="0/1"), entry("r2", "Owner", "r2", checks="1/1")]
     resource = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)
     assert "  Check Service default/web: Fails (status 503, not 200 to 399)\n" in shown(resource, "r1")

@@ -66,7 +66,17 @@ def test_group_without_an_owner() -> None:
 
 
 def test_problems_are_listed() -> None:
-    text = shown("r1", "Dead", {"kind": "Monitor", "name": "192.0.2.1", "state": "Unreachable"})
+    text = shown(
+        "r1",
+        "Dead",
+        {
+            "kind": "Monitor",
+            "name": "192.0.2.1",
+            "state": "Unreachable",
+            "effect": "ImpairsService",
+            "reason": "MonitorUnreachable",
+        },
+    )
     assert text.startswith("edge: MonitorUnreachable: "), "a short terminal must show the top lines"
 
 

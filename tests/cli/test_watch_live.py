@@ -26,7 +26,13 @@ ROWS, COLUMNS = 8, 70
 START_S = 20.0
 INTERRUPT = b"\x03"
 """Ctrl-C, for which a terminal sends SIGINT to the program in its foreground."""
-LOST = {"kind": "Monitor", "name": "192.0.2.254", "state": "Unreachable"}
+LOST = {
+    "kind": "Monitor",
+    "name": "192.0.2.254",
+    "state": "Unreachable",
+    "effect": "ImpairsService",
+    "reason": "MonitorUnreachable",
+}
 ESCAPES = re.compile(rb"\x1b\[[0-9;?]*[A-Za-z]")
 
 
@@ -97,7 +103,7 @@ def test_short_terminal_shows_problems_and_ctrl_c_ends_the_command(fake_daemon: 
         shown.shows("...")
         assert "edge: MonitorUnreachable: " in shown.text
         assert "Links" not in shown.text, "the terminal is too short for the whole view"
-        fake_daemon.answers["status"] = seen({"kind": "Peer", "name": "r2", "state": "Dead"})
+        fake_daemon.answers["status"] = seen({"kind": "Peer", "name": "r2", "state": "Dead", "effect": "None"})
         shown.shows("Dead for Peer r2")
         fake_daemon.answers["status"] = {"ok": False, "error": "it is leaving"}
         shown.shows("waiting for the daemon")

@@ -107,7 +107,7 @@ def test_digests_of_different_methods_are_not_compared() -> None:
     others = (
         Profile(ruleset=RulesetDigest(1, b"two")),
         Profile(ruleset=RulesetDigest(2, b"two")),
-        Profile(ruleset_of_0_2=b"two"),
+        Profile(),
     )
     assert [mine.has_other_ruleset(other) for other in others] == [True, False, False]
 

@@ -125,7 +125,7 @@ def test_owner_without_a_copy_gets_the_entries_of_a_member_that_has_just_started
 
 
 @pytest.mark.e2e_long
-def test_winner_of_release_0_1_begins_its_copy_at_once(r1: Member, r2: Member) -> None:
+def test_winner_that_skips_the_merge_is_reported(r1: Member, r2: Member) -> None:
     r1.configure("r1")
     flow = new_flow()
     assert flow.passes(r1.router, OPEN)

@@ -106,15 +106,14 @@ def test_group_is_taken_for_an_unknown_cause() -> None:
 
 
 @pytest.mark.rule("PORT-4")
-def test_frames_have_the_flag_without_which_release_0_3_heals_no_port() -> None:
+@pytest.mark.rule("PORT-10")
+def test_frames_have_the_constant_flags() -> None:
     lab, _ = owner()
-    assert all(frame.compares_ports for _, frame in lab.sent_frames)
+    assert all(frame.compares_ports and frame.knows_trust_order for _, frame in lab.sent_frames)
 
 
 @pytest.mark.rule("PORT-10")
-@pytest.mark.parametrize(("knows_trust_order", "minor_damage"), [(True, 4), (False, 0)])
-def test_damage_is_minor_only_if_all_members_rank_it_so(knows_trust_order: bool, minor_damage: int) -> None:
-    lab, peer = owner(lab=Lab(config(groups=[group(addresses=(SHARED, Address("10.3.0.1", 24, "eth2")))])))
-    peer.send_frame(knows_trust_order=knows_trust_order)
+def test_damage_of_a_second_lan_is_minor() -> None:
+    lab, _ = owner(lab=Lab(config(groups=[group(addresses=(SHARED, Address("10.3.0.1", 24, "eth2")))])))
     lab.feed(LinkChanged("eth2", up=False))
-    assert (lab.entry().health.damage, lab.entry().health.minor_damage) == (4, minor_damage)
+    assert (lab.entry().health.damage, lab.entry().health.minor_damage) == (4, 4)

@@ -46,7 +46,7 @@ def test_interfaces_of_another_configuration_are_not_confused() -> None:
     assert [problem.state for problem in problems] == ["ConfigurationDiffers"]
 
 
-def test_member_of_0_2_gets_all_interfaces_of_its_groups() -> None:
+def test_small_group_lists_all_interfaces() -> None:
     group = msgspec.structs.replace(LARGEST, addresses=LARGEST.addresses[:32], objects=(), uplinks=())
     mine = Profile({key: MINE.interfaces[key] for key in profile.interfaces(group)})
     listed, *_ = msgspec.msgpack.decode(profile.Codec(group).encode(mine))

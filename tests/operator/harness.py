@@ -296,7 +296,8 @@ class Agents:
             "monitors": "0/0",
             "interfaces": "1/1",
             "deviations": [
-                {"kind": "Peer", "name": peer, "state": state, "since": since} for peer, since in (dead or {}).items()
+                {"kind": "Peer", "name": peer, "state": state, "effect": "None", "since": since}
+                for peer, since in (dead or {}).items()
             ],
         }
         self._apply(names.node_manager(node), {"nodes": [entry]})

@@ -41,10 +41,10 @@ test_address_in_use_by_kubernetes_is_refused[taken2]:
 test_address_in_use_by_kubernetes_is_refused[taken3]:
 - 'spec.groups[0].services[0]: 192.168.0.123 is in the pod network of node3: choose an unused address.'
 test_agent_that_refuses_the_configuration:
-- 'node2 reports Refused for Configuration (generation 3: groups[0].members: node1 twice).'
+- 'generation 3: groups[0].members: node1 twice.'
 test_available_and_degraded_conditions[a host service that the node needs]:
 - Every group has one owner, and all live members agree on it.
-- "Group cluster: node1 reports NotAllowed for Service kubelet.service (\u2026)."
+- 'Group cluster: node1 reports NotAllowed for Service kubelet.service.'
 test_available_and_degraded_conditions[a kind that is not known here]:
 - Every group has one owner, and all live members agree on it.
 - node1 reports Late for Clock wall.
@@ -79,8 +79,8 @@ test_available_and_degraded_conditions[no record yet]:
 - node1 owns group cluster, but has not recorded this in status.groups yet. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
 - No member reports a problem.
 test_available_and_degraded_conditions[no side has a quorum]:
-- node1 reports Missing for Quorum (1 of 2 votes). node2 reports Missing for Quorum (1 of 2 votes). Until then, no member claims group cluster.
-- 'node3 has not reported yet: if this lasts, see the Programmed condition. node1 reports Missing for Quorum (1 of 2 votes). node2 reports Missing for Quorum (1 of 2 votes).'
+- 1 of 2 votes. Until then, no member claims group cluster.
+- 'node3 has not reported yet: if this lasts, see the Programmed condition. 1 of 2 votes.'
 'test_available_and_degraded_conditions[no split brain: the last report of a dead owner]':
 - Every group has one owner, and all live members agree on it.
 - 'node2 is down (node1 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node2.'
@@ -95,7 +95,7 @@ test_available_and_degraded_conditions[one has not reported]:
 - 'node3 has not reported yet: if this lasts, see the Programmed condition.'
 test_available_and_degraded_conditions[one side has a quorum]:
 - Every group has one owner, and all live members agree on it.
-- node2 reports Missing for Quorum (1 of 2 votes).
+- 1 of 2 votes.
 test_available_and_degraded_conditions[only unicast arrives]:
 - Every group has one owner, and all live members agree on it.
 - node1 reports Lost for Multicast node2.
@@ -110,7 +110,7 @@ test_available_and_degraded_conditions[taken over from a dead one]:
 - 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'
 test_available_and_degraded_conditions[the kernel of a member that is down still replies]:
 - Every group has one owner, and all live members agree on it.
-- "node3 has not reported yet: if this lasts, see the Programmed condition. node1 reports Blocked for Link eth0 (\u2026)."
+- 'node3 has not reported yet: if this lasts, see the Programmed condition. node1 reports Blocked for Link eth0.'
 test_available_and_degraded_conditions[the owner is dead and no member has taken over]:
 - node1, the last owner of group cluster, is down, and no member has reported a takeover. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
 - 'node1 is down (node2 and node3 received no heartbeats from it): check the node and its agent pod. status.nodes is out of date for node1.'
@@ -171,19 +171,19 @@ test_move_creates_an_event[entry9-previous9-Handover-Normal]:
 test_obstacle_to_a_first_claim_creates_one_event[problem0-NoHeartbeatLink]:
 - node1 reports Missing for Heartbeat eth0 (spec.interfaces[0] and spec.groups[0].services[0]).
 test_obstacle_to_a_first_claim_creates_one_event[problem1-AddressOccupied]:
-- "node1 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+- node1 reports Occupied for Address 192.168.0.123/24/eth0 (spec.groups[0].services[0]).
 test_obstacle_to_a_first_claim_creates_one_event[problem2-AddressOccupied]:
-- "node1 reports InUse for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+- node1 reports InUse for Address 192.168.0.123/24/eth0 (spec.groups[0].services[0]).
 test_obstacle_to_a_first_claim_creates_one_event[problem3-None]: []
 test_obstacles_to_a_first_claim_set_conditions[an address of another host]:
-- "node1 reports InUse for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
-- "node1 reports InUse for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+- node1 reports InUse for Address 192.168.0.123/24/eth0 (spec.groups[0].services[0]).
+- node1 reports InUse for Address 192.168.0.123/24/eth0 (spec.groups[0].services[0]).
 test_obstacles_to_a_first_claim_set_conditions[an address that a member has permanently]:
-- "node2 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0]). Until then, no member claims group cluster."
-- "node2 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+- node2 reports Occupied for Address 192.168.0.123/24/eth0 (spec.groups[0].services[0]). Until then, no member claims group cluster.
+- node2 reports Occupied for Address 192.168.0.123/24/eth0 (spec.groups[0].services[0]).
 test_obstacles_to_a_first_claim_set_conditions[an address that the owner has permanently]:
 - Every group has one owner, and all live members agree on it.
-- "node1 reports Occupied for Address 192.168.0.123/24/eth0 (\u2026) (spec.groups[0].services[0])."
+- node1 reports Occupied for Address 192.168.0.123/24/eth0 (spec.groups[0].services[0]).
 test_obstacles_to_a_first_claim_set_conditions[an owner goes on without a link]:
 - Every group has one owner, and all live members agree on it.
 - node1 reports Missing for Heartbeat eth9.

@@ -102,6 +102,25 @@ def carried_out(before: World, done: Plan | None = None) -> World:
     )
 
 
+def stated(
+    kind: str,
+    name: str,
+    state: str,
+    group: str = "",
+    message: str = "",
+    cause: str = "",
+    *,
+    effect: str,
+    reason: str = "",
+) -> tuple[str, ...]:
+    """Return a problem for `node_entry`."""
+    return kind, name, state, group, message, cause, effect, reason
+
+
+def missed_peer(name: str, state: str) -> tuple[str, ...]:
+    return stated("Peer", name, state, effect="None")
+
+
 def node_entry(
     node: str,
     generation: int = 3,
@@ -112,10 +131,11 @@ def node_entry(
     """Return a node's status entry: its state and the owner it sees by group, and since when peers are dead.
 
     A problem is its kind, name and state, optionally followed by its group, message, cause, effect and reason.
-    Without an effect, it is one from an agent of 0.2.
     """
     fields = ("kind", "name", "state", "group", "message", "cause", "effect", "reason")
-    entries = [{"kind": "Peer", "name": n, "state": "Dead", "since": at(s)} for n, s in (dead or {}).items()]
+    entries = [
+        {"kind": "Peer", "name": n, "state": "Dead", "effect": "None", "since": at(s)} for n, s in (dead or {}).items()
+    ]
     entries += [dict(zip(fields, values, strict=False), since=at(9)) for values in problems]
     return {
         "name": node,

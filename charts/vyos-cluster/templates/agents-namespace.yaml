@@ -4,7 +4,7 @@
 {{- end }}
 {{- /*
 A namespace that this release has created stays in it, whatever the values are now. Otherwise, Helm would delete one
-from 0.2, which lacks the annotation below.
+that lacks the annotation below.
 */}}
 {{- if .Release.IsUpgrade }}
 {{- range (lookup "v1" "Namespace" "" "").items }}

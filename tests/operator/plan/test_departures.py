@@ -8,7 +8,19 @@ from vyos_api.agent.node_config import NodeConfig, from_json
 from vyos_api.names import ANNOTATION_NODE
 from vyos_operator.controllers.cluster.observed import Absence, World
 
-from ..worlds import carried_out, cluster, edited, group, names, node_entry, owned, plan_for, reported, world
+from ..worlds import (
+    carried_out,
+    cluster,
+    edited,
+    group,
+    names,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    stated,
+    world,
+)
 
 THREE = frozenset({"node1", "node2", "node3"})
 BEFORE = cluster(group("cluster", "node1", "node2", "node3"))
@@ -90,7 +102,9 @@ def test_config_map_of_a_removed_standby_is_deleted(state: str) -> None:
 
 def test_config_map_is_deleted_if_the_removed_owner_refuses_the_configuration() -> None:
     observed = owning()
-    refusing = node_entry("node1", 3, problems=(("Configuration", "", "Refused"),), cluster=("Owner", "x"))
+    refusing = node_entry(
+        "node1", 3, problems=(stated("Configuration", "", "Refused", effect="ImpairsService"),), cluster=("Owner", "x")
+    )
     status = {**observed.cluster["status"], "nodes": [refusing]}
     observed = dataclasses.replace(observed, cluster={**observed.cluster, "status": status})
     assert [ref.name for ref in plan_for(observed).delete] == names_of("node1", observed)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from ..worlds import Golden, at, carried_out, node_entry, owned, plan_for, reported, secret, world
+from ..worlds import Golden, at, carried_out, node_entry, owned, plan_for, reported, secret, stated, world
 
 
 @pytest.mark.parametrize(
@@ -58,10 +58,34 @@ def test_each_epoch_creates_one_event() -> None:
 @pytest.mark.parametrize(
     ("problem", "reason"),
     [
-        (("Heartbeat", "eth0", "Missing"), "NoHeartbeatLink"),
-        (("Address", "192.168.0.123/24/eth0", "Occupied", "", "…", "eth0"), "AddressOccupied"),
-        (("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00:00:99"), "AddressOccupied"),
-        (("Address", "192.168.0.123/24/eth0", "Failed"), None),
+        (stated("Heartbeat", "eth0", "Missing", effect="BlocksTakeover", reason="NoHeartbeatLink"), "NoHeartbeatLink"),
+        (
+            stated(
+                "Address",
+                "192.168.0.123/24/eth0",
+                "Occupied",
+                "",
+                "",
+                "eth0",
+                effect="BlocksTakeover",
+                reason="AddressOccupied",
+            ),
+            "AddressOccupied",
+        ),
+        (
+            stated(
+                "Address",
+                "192.168.0.123/24/eth0",
+                "InUse",
+                "",
+                "",
+                "02:00:00:00:00:99",
+                effect="RisksOutage",
+                reason="AddressOccupied",
+            ),
+            "AddressOccupied",
+        ),
+        (stated("Address", "192.168.0.123/24/eth0", "Failed", effect="RanksLower", reason="AddressFailed"), None),
     ],
 )
 def test_obstacle_to_a_first_claim_creates_one_event(problem: tuple[str, ...], reason: str, golden: Golden) -> None:

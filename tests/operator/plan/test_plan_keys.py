@@ -51,7 +51,10 @@ def ran(before: World, dead: dict[str, dict[str, int]] | None = None, **keys: tu
         if entry["name"] in keys:
             send, accept = keys[entry["name"]]
             missed = (dead or {}).get(entry["name"], {})
-            away = [{"kind": "Peer", "name": n, "state": "Dead", "since": at(s)} for n, s in missed.items()]
+            away = [
+                {"kind": "Peer", "name": n, "state": "Dead", "effect": "None", "since": at(s)}
+                for n, s in missed.items()
+            ]
             entry |= {"sendKey": send, "acceptKeys": list(accept), "deviations": away}
     return dataclasses.replace(before, cluster=body)
 
@@ -107,7 +110,10 @@ class TestKeys:
         begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
         body = copy.deepcopy(dict(begun.cluster))
         entry = next(n for n in body["status"]["nodes"] if n["name"] == "node1")
-        entry |= {"acceptKeys": [1, 2], "deviations": [{"kind": "Peer", "name": "node2", "state": state}]}
+        entry |= {
+            "acceptKeys": [1, 2],
+            "deviations": [{"kind": "Peer", "name": "node2", "state": state, "effect": "None"}],
+        }
         done = plan_for(dataclasses.replace(begun, cluster=body))
         assert names(done.apply) == ["Secret/edge"], (
             "the second step must begin although node2, which is away, has not confirmed the first"

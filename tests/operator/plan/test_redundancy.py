@@ -9,14 +9,14 @@ from vyos_operator.controllers.cluster import plan
 from vyos_operator.controllers.cluster.redundancy import LOST, RESTORED, WARNINGS_MAX, WINDOW_S, RedundancyEvents
 from vyos_operator.kube.resources import Body
 
-from ..worlds import Json, carried_out, node_entry, owned, reported, world
+from ..worlds import Json, carried_out, missed_peer, node_entry, owned, reported, world
 
 OWNER = node_entry("node1", cluster=("Owner", "node1"))
 STANDBY = node_entry("node2", cluster=("Standby", "node1"))
 NO_CARRIER = ("Interface", "eth1", "Down", "cluster", "eth1 of node2 is down", "", "RanksLower", "InterfaceDown")
 HEALTHY = [OWNER, STANDBY]
 DEAD = [node_entry("node1", dead={"node2": 0}, cluster=("Owner", "node1")), STANDBY]
-LEFT = [node_entry("node1", problems=(("Peer", "node2", "Left"),), cluster=("Owner", "node1")), STANDBY]
+LEFT = [node_entry("node1", problems=(missed_peer("node2", "Left"),), cluster=("Owner", "node1")), STANDBY]
 FAULTY = [OWNER, node_entry("node2", problems=(NO_CARRIER,), cluster=("Standby", "node1"))]
 LISTENING = [OWNER, node_entry("node2", cluster=("Listening", None))]
 MOVING = [node_entry("node1", cluster=("Standby", "node2")), STANDBY]

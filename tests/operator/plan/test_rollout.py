@@ -19,6 +19,7 @@ from ..worlds import (
     carried_out,
     cluster,
     group,
+    missed_peer,
     node_entry,
     owned,
     reported,
@@ -126,7 +127,7 @@ def test_fault_that_only_an_owner_can_find_does_not_block() -> None:
 
 
 def test_last_working_member_stays_protected_while_its_daemon_restarts() -> None:
-    result = planned(unready(KEPT), NEW, owner="node2", node2=(UNPLUGGED, ("Peer", "node1", "Dead")))
+    result = planned(unready(KEPT), NEW, owner="node2", node2=(UNPLUGGED, missed_peer("node1", "Dead")))
     assert outcome(result) == "node1 node2 waits"
 
 

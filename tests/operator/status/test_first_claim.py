@@ -13,20 +13,33 @@ from ..worlds import (
     conditions,
     group,
     message,
+    missed_peer,
     node_entry,
     owned,
     plan_for,
     reported,
     says,
+    stated,
     world,
 )
 
 MEMBERS = ("node1", "node2", "node3")
 THREE = carried_out(world(cluster(group("cluster", *MEMBERS))))
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
-NO_ETH9 = ("Heartbeat", "eth9", "Missing")
-TAKEN = ("Address", "192.168.0.123/24/eth0", "Occupied", "", "…", "eth0")
-STRANGER = ("Address", "192.168.0.123/24/eth0", "InUse", "", "…", "02:00:00:00:00:99")
+NO_ETH9 = stated("Heartbeat", "eth9", "Missing", effect="BlocksTakeover", reason="NoHeartbeatLink")
+TAKEN = stated(
+    "Address", "192.168.0.123/24/eth0", "Occupied", "", "", "eth0", effect="BlocksTakeover", reason="AddressOccupied"
+)
+STRANGER = stated(
+    "Address",
+    "192.168.0.123/24/eth0",
+    "InUse",
+    "",
+    "",
+    "02:00:00:00:00:99",
+    effect="RisksOutage",
+    reason="AddressOccupied",
+)
 
 
 @pytest.mark.parametrize(
@@ -88,7 +101,7 @@ def test_obstacles_to_a_first_claim_set_conditions(
 def test_members_without_heartbeat_links_are_not_reported_as_dead(golden: Golden) -> None:
     """Both members report, so both are alive. The message names the missing interface of each."""
     entries = [
-        node_entry(m, problems=(("Peer", o, "Unheard"), NO_ETH9), cluster=("Standby", None))
+        node_entry(m, problems=(missed_peer(o, "Unheard"), NO_ETH9), cluster=("Standby", None))
         for m, o in (("node1", "node2"), ("node2", "node1"))
     ]
     done = plan_for(reported(carried_out(world()), *entries))

@@ -9,11 +9,31 @@ import pytest
 from vyos_api import service_checks
 from vyos_api.states_and_reasons import FailoverEffect
 
-from ..worlds import Json, carried_out, cluster, group, node_entry, owned, plan_for, reported, working, world
+from ..worlds import (
+    Json,
+    carried_out,
+    cluster,
+    group,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    stated,
+    working,
+    world,
+)
 from ..worlds import conditions as conditions_of
 
 GATEWAY = {"connectionSync": {}, "autoFailback": True, "routes": [{"to": "0.0.0.0/0", "via": "10.0.0.1"}]}
-REFUSED_ROUTE = ("Routing", "route 0.0.0.0/0 via 10.0.0.1", "Refused", "cluster", "Nexthop is invalid")
+REFUSED_ROUTE = stated(
+    "Routing",
+    "route 0.0.0.0/0 via 10.0.0.1",
+    "Refused",
+    "cluster",
+    "Nexthop is invalid",
+    effect="ImpairsService",
+    reason="RoutingFailed",
+)
 
 
 def planned(
@@ -31,14 +51,19 @@ def planned(
 
 def test_only_connection_sync_needs_a_copy() -> None:
     assert planned(fields={}, in_sync=False)[0]["FailoverReady"]["status"] == "True"
-    assert planned(("Interface", "eth0", "Down"), fields={})[0]["FailoverReady"]["reason"] == "StandbyUnhealthy"
+    assert (
+        planned(stated("Interface", "eth0", "Down", effect="RanksLower", reason="InterfaceDown"), fields={})[0][
+            "FailoverReady"
+        ]["reason"]
+        == "StandbyUnhealthy"
+    )
 
 
 def test_standby_that_has_failed_a_forwarding_check_has_one_reason() -> None:
     fields = GATEWAY | {"checks": [{"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]}
     failed = (
         ("Check", "internet", "Failed", "cluster", "cause", "", "None", "CheckFailed"),
-        ("Gateway", "internet", "ForwardingFailed", "cluster", "cause"),
+        stated("Gateway", "internet", "ForwardingFailed", "cluster", "cause", effect="ImpairsService"),
     )
     conditions, events = planned(*failed, fields=fields)
     assert conditions["FailoverReady"]["reason"] == "ForwardingFailed"
@@ -47,8 +72,8 @@ def test_standby_that_has_failed_a_forwarding_check_has_one_reason() -> None:
 
 def test_condition_gives_the_cause_before_its_effect_and_names_the_waiting_failback() -> None:
     lacks = (
-        ("Connections", "", "NotInSync", "cluster", "too many"),
-        ("Connections", "", "TableTooSmall", "cluster", "small"),
+        stated("Connections", "", "NotInSync", "cluster", "too many", effect="LosesSomeConnections"),
+        stated("Connections", "", "TableTooSmall", "cluster", "small", effect="LosesSomeConnections"),
     )
     conditions, _ = planned(*lacks, in_sync=False)
     condition = conditions["FailoverReady"]
@@ -87,11 +112,16 @@ def test_only_the_effect_of_a_problem_decides_whether_a_failover_is_ready(effect
 @pytest.mark.parametrize(
     ("problem", "reason"),
     [
-        (("Interface", "eth0", "Down"), "StandbyUnhealthy"),
+        (stated("Interface", "eth0", "Down", effect="RanksLower", reason="InterfaceDown"), "StandbyUnhealthy"),
         (REFUSED_ROUTE, "StandbyUnhealthy"),
-        (("Check", f"{service_checks.PREFIX}default/web", "Failed", "cluster"), "Ready"),
-        (("Gateway", "", "NoNAT", "cluster"), "NoNAT"),
-        (("Multicast", "node2", "Lost"), "Ready"),
+        (
+            stated(
+                "Check", f"{service_checks.PREFIX}default/web", "Failed", "cluster", effect="None", reason="CheckFailed"
+            ),
+            "Ready",
+        ),
+        (stated("Gateway", "", "NoNAT", "cluster", effect="ImpairsService"), "NoNAT"),
+        (stated("Multicast", "node2", "Lost", effect="None", reason="MulticastLost"), "Ready"),
     ],
 )
 def test_problem_from_an_agent_of_the_previous_release_gets_an_effect(problem: tuple[str, ...], reason: str) -> None:
@@ -108,12 +138,14 @@ def test_event_of_a_move_names_the_route_that_caused_it() -> None:
 
 def test_move_without_a_copy_and_a_dead_sync_process_have_events() -> None:
     assert "ConnectionsLost" not in planned()[1]
-    events = planned(("Connections", "", "NotRunning", "", "it has ended"), connectionsLost=True)[1]
+    events = planned(
+        stated("Connections", "", "NotRunning", "", "it has ended", effect="LosesConnections"), connectionsLost=True
+    )[1]
     assert (events["ConnectionsLost"]["type"], events["SyncNotRunning"]["type"]) == ("Warning", "Warning")
 
 
 def test_failed_merge_has_an_event_and_says_nothing_about_the_next_failover() -> None:
-    conditions, events = planned(("Connections", "", "ConnectionsLost", "cluster", "too late"))
+    conditions, events = planned(stated("Connections", "", "ConnectionsLost", "cluster", "too late", effect="None"))
     assert (events["ConnectionsLost"]["type"], conditions["FailoverReady"]["status"]) == ("Warning", "True")
 
 

@@ -19,6 +19,7 @@ from ..worlds import (
     conditions,
     group,
     message,
+    missed_peer,
     node_entry,
     owned,
     plan_for,
@@ -179,7 +180,7 @@ def test_replacing_a_pod_sets_degraded_only_once() -> None:
     """
     completed = dataclasses.replace(MUTE, why="has a kube-sync container that ended")
     creating = dataclasses.replace(DEAD, why="has a heartbeat container that starts")
-    left = [standby(n, ("Peer", "node3", "Left"), owner="node1") for n in ("node1", "node2")]
+    left = [standby(n, missed_peer("node3", "Left"), owner="node1") for n in ("node1", "node2")]
     left[0]["groups"] = OWNER["groups"]
     ended = node_entry("node3", cluster=("Yielding", "node1"))
     phases: list[tuple[Absence | None, list[Json], bool, str]] = [
@@ -237,8 +238,8 @@ FOUR = carried_out(
         nodes=frozenset({"node1", "node2", "node3", "node4"}),
     )
 )
-VANISHED = ("Peer", "node1", "Unheard")
-OTHERS = tuple(("Peer", name, "Unheard") for name in ("node2", "node3", "node4"))
+VANISHED = missed_peer("node1", "Unheard")
+OTHERS = tuple(missed_peer(name, "Unheard") for name in ("node2", "node3", "node4"))
 SURVIVORS = (
     node_entry("node2", problems=(VANISHED,), cluster=("Owner", "node2")),
     standby("node3", VANISHED),
@@ -255,8 +256,8 @@ SURVIVORS = (
         pytest.param(
             [
                 OWNER,
-                node_entry("node2", problems=(VANISHED, ("Peer", "node4", "Unheard")), cluster=("Owner", "node2")),
-                standby("node3", VANISHED, ("Peer", "node4", "Unheard")),
+                node_entry("node2", problems=(VANISHED, missed_peer("node4", "Unheard")), cluster=("Owner", "node2")),
+                standby("node3", VANISHED, missed_peer("node4", "Unheard")),
                 node_entry("node4", cluster=("Standby", "node1")),
             ],
             "",

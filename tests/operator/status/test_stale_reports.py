@@ -15,7 +15,18 @@ from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.status import agent_leases
 from vyos_operator.controllers.cluster.status.agent_leases import AgentLeases, LeaseState
 
-from ..worlds import carried_out, cluster, group, node_entry, owned, plan_for, reported, working, world
+from ..worlds import (
+    carried_out,
+    cluster,
+    group,
+    missed_peer,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    working,
+    world,
+)
 
 RENEWS = {"renewsLease": True}
 OWNER = node_entry("node1", cluster=("Owner", "node1")) | RENEWS
@@ -63,7 +74,7 @@ def test_lease_that_is_never_renewed_expires_but_not_right_after_an_outage(monke
 
 
 def test_owner_that_has_left_is_no_second_owner() -> None:
-    successor = node_entry("node2", problems=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
+    successor = node_entry("node2", problems=(missed_peer("node1", "Left"),), cluster=("Owner", "node2"))
     assert shown(reported(PAIR, OWNER, successor, groups=(owned("node2"),))) == ("True", "cluster=node2", [])
 
 

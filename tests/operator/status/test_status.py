@@ -14,18 +14,20 @@ from ..worlds import (
     conditions,
     group,
     message,
+    missed_peer,
     node_entry,
     owned,
     plan_for,
     reported,
     says,
+    stated,
     world,
 )
 
 Json = dict[str, Any]
 THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
 OWNER = node_entry("node1", cluster=("Owner", "node1"))
-FEW_VOTES = ("Quorum", "", "Missing", "", "1 of 2 votes")
+FEW_VOTES = stated("Quorum", "", "Missing", "", "1 of 2 votes", effect="BlocksTakeover", reason="NoQuorum")
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
 
 
@@ -157,7 +159,14 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="just after a handover, no member has reported",
         ),
         pytest.param(
-            [node_entry("node1", problems=(("Interface", "eth1", "Down"),), cluster=("Owner", "node1")), *STANDBYS],
+            [
+                node_entry(
+                    "node1",
+                    problems=(stated("Interface", "eth1", "Down", effect="RanksLower", reason="InterfaceDown"),),
+                    cluster=("Owner", "node1"),
+                ),
+                *STANDBYS,
+            ],
             [owned("node1")],
             "True Available, True InterfaceDown",
             "2/3",
@@ -167,7 +176,10 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [
                 node_entry(
                     "node1",
-                    problems=(("Interface", "eth1", "Down"), ("Monitor", "10.0.0.1", "Silent")),
+                    problems=(
+                        stated("Interface", "eth1", "Down", effect="RanksLower", reason="InterfaceDown"),
+                        stated("Monitor", "10.0.0.1", "Silent", effect="ImpairsService", reason="MonitorUnreachable"),
+                    ),
                     cluster=("Owner", "node1"),
                 ),
                 *STANDBYS,
@@ -186,7 +198,13 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         ),
         pytest.param(
             [
-                node_entry("node1", problems=(("Address", "10.0.0.9/24", "NoInterface"),), cluster=("Owner", "node1")),
+                node_entry(
+                    "node1",
+                    problems=(
+                        stated("Address", "10.0.0.9/24", "NoInterface", effect="RanksLower", reason="AddressFailed"),
+                    ),
+                    cluster=("Owner", "node1"),
+                ),
                 *STANDBYS,
             ],
             [owned("node1")],
@@ -198,7 +216,18 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             [
                 node_entry(
                     "node1",
-                    problems=(("Service", "kubelet.service", "NotAllowed", "cluster", "…", "a node needs it"),),
+                    problems=(
+                        stated(
+                            "Service",
+                            "kubelet.service",
+                            "NotAllowed",
+                            "cluster",
+                            "",
+                            "a node needs it",
+                            effect="ImpairsService",
+                            reason="ServiceNotAllowed",
+                        ),
+                    ),
                     cluster=("Owner", "node1"),
                 ),
                 *STANDBYS,
@@ -209,7 +238,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="a host service that the node needs",
         ),
         pytest.param(
-            [node_entry("node1", problems=(("Peer", "node2", "Unheard"),), cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", problems=(missed_peer("node2", "Unheard"),), cluster=("Owner", "node1")), *STANDBYS],
             [owned("node1")],
             "True Available, True PeerUnheard",
             "3/3",
@@ -218,7 +247,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         pytest.param(
             [
                 node_entry(
-                    "node1", problems=(("Link", "eth0", "Blocked", "", "…", "node3"),), cluster=("Owner", "node1")
+                    "node1", problems=(("Link", "eth0", "Blocked", "", "", "node3"),), cluster=("Owner", "node1")
                 ),
                 STANDBYS[0],
             ],
@@ -228,7 +257,14 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="the kernel of a member that is down still replies",
         ),
         pytest.param(
-            [node_entry("node1", problems=(("Multicast", "node2", "Lost"),), cluster=("Owner", "node1")), *STANDBYS],
+            [
+                node_entry(
+                    "node1",
+                    problems=(stated("Multicast", "node2", "Lost", effect="None", reason="MulticastLost"),),
+                    cluster=("Owner", "node1"),
+                ),
+                *STANDBYS,
+            ],
             [owned("node1")],
             "True Available, True MulticastLost",
             "3/3",
@@ -281,7 +317,11 @@ ADDRESS = "192.168.0.123"
         pytest.param(
             [
                 node_entry("node1", cluster=("Owner", "node1")),
-                node_entry("node2", problems=(("Answer", ADDRESS, "NoAnswer"),), cluster=("Standby", "node1")),
+                node_entry(
+                    "node2",
+                    problems=(stated("Answer", ADDRESS, "NoAnswer", effect="RisksOutage", reason="NotVerified"),),
+                    cluster=("Standby", "node1"),
+                ),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -290,8 +330,16 @@ ADDRESS = "192.168.0.123"
         ),
         pytest.param(
             [
-                node_entry("node1", problems=(("Answer", ADDRESS, "TwoMACs"),), cluster=("Owner", "node1")),
-                node_entry("node2", problems=(("Answer", ADDRESS, "WrongMAC"),), cluster=("Standby", "node1")),
+                node_entry(
+                    "node1",
+                    problems=(stated("Answer", ADDRESS, "TwoMACs", effect="RisksOutage", reason="NotVerified"),),
+                    cluster=("Owner", "node1"),
+                ),
+                node_entry(
+                    "node2",
+                    problems=(stated("Answer", ADDRESS, "WrongMAC", effect="RisksOutage", reason="NotVerified"),),
+                    cluster=("Standby", "node1"),
+                ),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -356,14 +404,18 @@ def test_members_have_a_limited_time_to_report_a_move(seconds: int, requeue_s: f
 )
 def test_deferred_edit_names_its_field(name: str, field: str) -> None:
     more = {"routes": [{"to": "0.0.0.0/0", "via": "10.0.0.1"}], "checks": [{"name": "up", "link": {"interface": "e"}}]}
-    entry = node_entry("node2", problems=(("Configuration", name, "Deferred", "cluster", "why"),))
+    entry = node_entry(
+        "node2", problems=(stated("Configuration", name, "Deferred", "cluster", "why", effect="ImpairsService"),)
+    )
     done = plan_for(reported(carried_out(world(cluster(group() | more))), OWNER, entry))
     assert conditions(done)["Programmed"] == ("False", "Deferred")
     assert f"spec.groups[0].{field}" in message(done, "Programmed")
 
 
 def test_agent_that_refuses_the_configuration(golden: Golden) -> None:
-    rejection = ("Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice")
+    rejection = stated(
+        "Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice", effect="ImpairsService"
+    )
     done = plan_for(reported(THREE, OWNER, node_entry("node2", 2, problems=(rejection,)), groups=(owned("node1"),)))
     assert conditions(done)["Programmed"] == ("False", "Refused")
     golden(message(done, "Programmed"))

@@ -12,7 +12,19 @@ from vyos_operator.controllers.cluster.spec import last_known
 from vyos_operator.controllers.cluster.status import agent_pods
 from vyos_operator.controllers.cluster.status.agent_pods import HEARTBEAT, KUBE_SYNC, MISSING_HALF
 
-from ..worlds import carried_out, cluster, edited, group, node_entry, owned, plan_for, reported, working
+from ..worlds import (
+    carried_out,
+    cluster,
+    edited,
+    group,
+    missed_peer,
+    node_entry,
+    owned,
+    plan_for,
+    reported,
+    stated,
+    working,
+)
 
 
 def condition(world: World, kind: str) -> dict[str, Any]:
@@ -48,7 +60,9 @@ def test_advice_without_any_agent_is_not_about_tolerations() -> None:
 
 @pytest.mark.parametrize("state", ["StateNotSaved", "Throttled", "NotRealTime", "DaemonOutdated"])
 def test_problem_of_a_daemon_is_a_reason(state: str) -> None:
-    weak = node_entry("node1", problems=(("Agent", "", state, "", "why: the fix"),), cluster=("Owner", "node1"))
+    weak = node_entry(
+        "node1", problems=(stated("Agent", "", state, "", "why: the fix", effect="None"),), cluster=("Owner", "node1")
+    )
     world = reported(working(), weak, node_entry("node2", cluster=("Standby", "node1")), groups=(owned("node1"),))
     degraded = condition(world, "Degraded")
     assert (degraded["reason"], "why: the fix" in degraded["message"]) == (state, True)
@@ -56,7 +70,7 @@ def test_problem_of_a_daemon_is_a_reason(state: str) -> None:
 
 def test_last_report_of_a_missing_static_pod_is_no_second_owner() -> None:
     previous = node_entry("node1", cluster=("Owner", "node1"))
-    owner = node_entry("node2", problems=(("Peer", "node1", "Left"),), cluster=("Owner", "node2"))
+    owner = node_entry("node2", problems=(missed_peer("node1", "Left"),), cluster=("Owner", "node2"))
     agents = {"node1": MISSING_HALF[HEARTBEAT], "node2": None}
     world = reported(working(), previous, owner, groups=(owned("node2"),), agents=agents)
     assert (condition(world, "Available")["status"], condition(world, "Degraded")["reason"]) == ("True", "MemberDown")

@@ -84,7 +84,7 @@ class Problem(Message, frozen=True):
     since_ms: int = 0
     """The wall-clock time at which the daemon first reported the problem."""
     effect: str = ""
-    """A FailoverEffect. Agents of 0.2 state none."""
+    """A FailoverEffect."""
     reason: str = ""
     """The reason for a condition; empty if that is `state`."""
     member: str = ""
@@ -269,7 +269,7 @@ class ForceRequest(Request, frozen=True, tag="force"):
     insist: bool = False
     """Move a group even if its target is not in sync."""
     override: bool = False
-    """Move a group whatever the target's ports and rank, and keep it there. A daemon of 0.3 ignores this."""
+    """Move a group whatever the target's ports and rank, and keep it there."""
 
 
 class ForceAnswer(Answer, frozen=True):
@@ -351,7 +351,7 @@ class CandidateReport(Message, frozen=True):
     handicap: tuple[int, ...] = ()
     """The penalty of a member that cannot forward, otherwise empty. It is compared first; lower is better."""
     worse_in: str = ""
-    """The first RankingCriterion in which the member is behind the best one; empty for that one, and from 0.2."""
+    """The first RankingCriterion in which the member is behind the best one; empty for that one."""
     holds_addresses: bool | None = None
     """Whether the kernel of this owner has the addresses; None for other members, and from a daemon of 0.4."""
     awaits_services: bool = False
@@ -428,8 +428,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """How long a forwarding check may need to fail on a new owner. The default, for 0.4, covers the default timers."""
     peer_problems: dict[str, str] = {}
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
-    standby_problems: tuple[Problem, ...] | None = None
-    """What the heartbeats and the sync stream show about the other standbys; None from a daemon of 0.2."""
+    standby_problems: tuple[Problem, ...] = ()
+    """What the heartbeats and the sync stream show about the other standbys."""
     overridden: bool = False
     """Whether the owner has the group by `force --override`."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 MIN_BYTES = 16
 """The length of a 128-bit key. In base64, it still has 96 random bits."""
 PLACEHOLDER = b"openssl rand"
-"""Matches the example secret of 0.1.0, and the guides' command if it was pasted without being run by a shell."""
+"""Matches a well-known example secret, and the guides' command if it was pasted without being run by a shell."""
 
 
 def warning(secret: bytes) -> str | None:

@@ -50,7 +50,7 @@ def line(cluster: str, problem: Problem) -> str:
 
 def problems(node: str, cluster: ClusterStatus, group: GroupStatus) -> list[Problem]:
     """Return the complete problems that the daemon of `node` observes in a group, on any member."""
-    stated = (*cluster.problems, *(group.standby_problems or ()))
+    stated = (*cluster.problems, *group.standby_problems)
     return [complete(problem, node) for problem in stated if problem.concerns(group.name)]
 
 

@@ -120,9 +120,6 @@ def _show(
     show(output, text or NOT_CONFIGURED, data)
 
     exit_if_unhealthy("status", errors if target is None else [], (group.owner for group in groups))
-    with exit_on_error("status"):
-        if require_ready and data["failoverReady"] is None:
-            raise CommandError("--require-ready needs a daemon of version 0.3 or later: upgrade it")
     if require_ready and not data["failoverReady"]:
         raise typer.Exit(NOT_READY)
 
@@ -139,11 +136,9 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     rejections = [rejection for rejection in reply.refused if selection.has(rejection.cluster)]
 
     is_ready = bool(groups) and not rejections and not _failover_is_at_risk(reply, selection)
-    # A daemon older than 0.3 does not report the problems of standbys.
-    is_known = all(group.standby_problems is not None for cluster in reply.clusters for group in cluster.groups)
     data = {
         "node": reply.node,
-        "failoverReady": is_ready if is_known else None,
+        "failoverReady": is_ready,
         "groups": status_report.rows(groups),
         "deviations": [{"cluster": name, **_fields(problem)} for name, problem in problems],
         "refused": msgspec.to_builtins(rejections),
@@ -172,7 +167,7 @@ def _failover_is_at_risk(reply: StatusAnswer, selection: Selection) -> bool:
 def _stated_problems(reply: StatusAnswer, cluster: ClusterStatus) -> list[Problem]:
     """Return the problems of the daemon and of one cluster, including those that other members' heartbeats show."""
     of_daemon = [problem for problem in reply.daemon_problems if problem.name in ("", cluster.cluster)]
-    of_peers = [problem for group in cluster.groups for problem in group.standby_problems or ()]
+    of_peers = [problem for group in cluster.groups for problem in group.standby_problems]
     return [*of_daemon, *cluster.problems, *of_peers]
 
 

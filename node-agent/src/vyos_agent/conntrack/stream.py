@@ -79,7 +79,7 @@ class Hello(msgspec.Struct, frozen=True, rename="camel"):
     started: bool = False
     """Whether the standby has had no copy since it started or released the group. It may still have the originals."""
     lifetime_s: int = LIFETIME_S
-    """Only an owner of 0.2 reads this. Without it, that owner would repeat its complete copy every 100 s."""
+    """Sent, but never read. The fields of a record are stable (docs/stability.md)."""
 
 
 class Merged(msgspec.Struct, frozen=True):

@@ -272,8 +272,6 @@ class CutOff:
         """Return the groups that are held back as a whole, and the addresses that are ceded."""
         held_back: set[str] = set()
         ceded: set[Address] = set()
-        # An owner with version 0.3 announces on one port only, and relies on that for all others.
-        is_beside_0_3 = any(peer.was_alive and not peer.knows_trust_order for peer in self._ports.missing)
         for machine in machines:
             addresses = [
                 address for address in machine.group.addresses if self._has_heard_beacon(machine, address, now)
@@ -283,7 +281,7 @@ class CutOff:
             ceded.update(addresses)
             self._ceded_ms[machine.group.name] = now
             # `uplinks` cannot be ceded: a member runs DHCP or PPPoE on them whenever it owns the group.
-            if is_beside_0_3 or machine.group.uplinks or len(first_on_each_port(addresses)) >= HOLD_BACK_PORTS:
+            if machine.group.uplinks or len(first_on_each_port(addresses)) >= HOLD_BACK_PORTS:
                 held_back.add(machine.group.name)
         return frozenset(held_back), frozenset(ceded)
 

@@ -296,7 +296,7 @@ class Groups:
         mine = self._health.candidate(node.me, rank, group, in_sync=machine.copy.in_sync)
         claim = Claim(node.me, machine.epoch, rank)
         gateway_health = self._health.gateways.get(group.name, GatewayHealth())
-        of_ports = self._health.damage(group, by_trust_order=reported.all_know_trust_order)
+        of_ports = self._health.damage(group)
         is_doubted = any(port.is_doubted for port in self._health.ports_of(group).values())
         machine.forwarding.record_cause(
             group, node.now, is_present=bool(of_ports.total) or gateway_health.unfit, is_doubted=is_doubted

@@ -96,7 +96,7 @@ class PeerReport:
     links: tuple[LinkName, ...] = ()
     """Heartbeat interfaces on which the peer was heard within its dead interval."""
     macs: tuple[bytes, ...] = ()
-    """The MAC addresses that the peer has stated to this incarnation. A member of 0.2 states none."""
+    """The MAC addresses that the peer has stated to this incarnation."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

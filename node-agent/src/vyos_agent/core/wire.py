@@ -132,8 +132,8 @@ _DIGEST_BYTES = 4
 _RECHECK_BYTES = 4
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
-"""`GroupEntry.forwards`, and `failures`, `not_last`, `suspect` and `unfit` of `Health`. A byte for `damage` follows,
-except in frames of 0.2. Then comes one for `minor_damage`, unless that is 0."""
+"""`GroupEntry.forwards`, and `failures`, `not_last`, `suspect` and `unfit` of `Health`. A byte for `damage` follows.
+Then comes one for `minor_damage`, unless that is 0."""
 _PORT_VALUE = struct.Struct("!IB??B")
 """The beginning of a `PortReport`, and the number of its `replies`. These follow, and then the proposed neighbors."""
 _REPLIES = struct.Struct("!BHB")
@@ -257,7 +257,7 @@ class NodeOptions(msgspec.Struct, frozen=True, cache_hash=True):
     """The MAC addresses of the sender's interfaces with shared addresses ([ELECT-21])."""
     ports: tuple[PortReport, ...] = ()
     digest: int = 0
-    """The sender's `Config.digest`; 0 in frames of 0.2."""
+    """The sender's `Config.digest`; 0 if it has stated none."""
 
 
 class Frame(msgspec.Struct, frozen=True):
@@ -279,13 +279,13 @@ class Frame(msgspec.Struct, frozen=True):
     consent: Consent = Consent.NONE
     node: NodeOptions = NodeOptions()
     compares_ports: bool = False
-    """Always sent, and never read: a member of 0.3 heals no port beside a peer that lacks this flag ([PORT-4])."""
+    """Always sent, and never read. The bits of a frame are stable (docs/stability.md)."""
     cut_off: bool = False
     """Whether the sender hears neither a peer nor a neighbor ([PORT-7])."""
     changes_path: bool = False
     """Whether the sender has a previous path, and so does not send each frame on all links."""
     knows_trust_order: bool = False
-    """Whether the sender follows [PORT-9] and [PORT-10] as of 0.4."""
+    """Always sent, and never read: a member of 0.4 ranks differently beside a peer that lacks it ([PORT-10])."""
 
 
 def split(frame: Frame) -> tuple[Frame, ...]:

@@ -149,12 +149,8 @@ class LocalHealth:
         awaited = self.gateways.get(group.name, GatewayHealth()).awaited_interfaces
         return frozenset(filter(self.up, self.unverified.intersection(ports))) | awaited.difference(ports)
 
-    def damage(self, group: Group, *, by_trust_order: bool) -> PortDamage:
-        """Return the damage of a group's ports ([PORT-4]).
-
-        `by_trust_order` is false while a peer runs release 0.3. That knows neither unstable ports nor minor damage, and
-        all members must rank alike ([PORT-10]).
-        """
+    def damage(self, group: Group) -> PortDamage:
+        """Return the damage of a group's ports ([PORT-4], [PORT-10])."""
         ports = self.ports_of(group)
         uplinks: list[Damage] = []
         lans: list[Damage] = []
@@ -165,8 +161,6 @@ class LocalHealth:
             return PortDamage(Damage.USELESS)
 
         total = sum(uplinks) + sum(lans)
-        if not by_trust_order:
-            return PortDamage(min(total, PORTS_DAMAGE_MAX))
         total += sum(Damage.PARTIAL for port in ports.values() if port.is_unstable and not port.damage)
         total = min(total, PORTS_DAMAGE_MAX)
         main_lan = lans[0] if lans else Damage.NONE

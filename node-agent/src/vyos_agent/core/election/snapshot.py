@@ -233,11 +233,6 @@ class GroupView:
         blocked = (self.releasing_until_ms, self.unknown_until_ms)
         return max((until_ms for until_ms in blocked if until_ms is not None), default=None)
 
-    @property
-    def all_know_trust_order(self) -> bool:
-        """Whether no peer is of 0.3, which would give the group back to a member with less damage ([PORT-10])."""
-        return all(standing.peer.knows_trust_order or standing.peer.leaving for standing in self.standings.values())
-
     def direct(self, member: MemberId) -> Standing | None:
         """Return a member that is heard directly. Only such a member can take part in a handover ([HAND-12])."""
         standing = self.standings.get(member)

@@ -116,7 +116,6 @@ class Peer:
     """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
     missed: dict[int, int] = dataclasses.field(default_factory=dict)
     """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
-    knows_trust_order: bool = False
     changes_path: bool = False
     cut_off: bool = False
     cut_off_ms: int = FOREVER_AGO

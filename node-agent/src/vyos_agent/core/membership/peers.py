@@ -231,8 +231,6 @@ class Peers:
             peer.options = frame.node
         peer.changes_path = frame.changes_path
         _record_lan_contact(peer, frame, at_ms)
-        if not frame.leaving:  # the guardian's leave frame has no other flag
-            peer.knows_trust_order = frame.knows_trust_order
         if frame.consent is not peer.consent:
             peer.consent = frame.consent
             self.changed = True

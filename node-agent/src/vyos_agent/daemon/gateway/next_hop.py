@@ -54,8 +54,6 @@ class Situation:
     """Returns an address that this member holds at that moment."""
     of_peers: Collection[int]
     """The `NextHop` of the owner or, on the owner, those of the standbys."""
-    owner_invites: bool
-    """False if the owner runs version 0.2, which has no invitations."""
     invite: Callable[[bytes], None]
     """Called with the MAC address of the next hop."""
 
@@ -234,12 +232,7 @@ class NextHopTest:
 
     async def _without_address(self, situation: Situation) -> NextHop:
         """Return the result of the invited probes while it is valid."""
-        if NextHop.UNRESOLVED in situation.of_peers and not situation.owner_invites:
-            # An owner of 0.2 yields only to a reply, and sends the same probes itself.
-            if time.monotonic() >= self._tested_s + GAP_S:
-                replied = await self._probe()
-                self._record(misses=0 if replied else MISSES)
-        elif NextHop.IGNORES_PROBES in situation.of_peers or NextHop.UNRESOLVED in situation.of_peers:
+        if NextHop.IGNORES_PROBES in situation.of_peers or NextHop.UNRESOLVED in situation.of_peers:
             # The owner gets no reply either, so the earlier probes say nothing about this member.
             self._misses = 0
             self._replied_s = -math.inf

@@ -11,8 +11,6 @@ A profile must fit into one datagram, which explains its form:
 * It has no names. Interfaces and next hops have a 32-bit `key`, which each member computes from its configuration.
 * A large group *lists* only some interfaces in full. Each of the others takes half a byte in `MoreInterfaces`.
 * It has one digest for the whole ruleset. Only while the digests differ does it add a `sketch`, to find the chains.
-
-"0.2" is the version of the agent with the previous form of the profile.
 """
 
 from __future__ import annotations
@@ -108,8 +106,8 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     """The NextHop of each `key(route.via, route.interface)`."""
     nat: bool | None = None
     """Whether the member has source NAT for the group, or None if it cannot read its ruleset."""
-    ruleset_of_0_2: bytes | None = None
-    """Never sent, and never compared: 0.2 ignores fewer chains, so its digest of the same ruleset may differ."""
+    unused_digest: bytes | None = None
+    """Never set, and never read. It keeps the positions of the following fields."""
     sketch: bytes = b""
     """A summary of the chains (see `sketch`). It is sent only while a peer's ruleset differs."""
     configuration: int = 0
@@ -119,9 +117,8 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     them."""
     uplink_addresses: UplinkAddresses = {}
     """The addresses that the provider has assigned. Empty on a standby."""
-    invitations: dict[int, bytes] | None = None
-    """The MAC addresses of up to INVITATIONS_MAX `next_hops` that have just replied to this owner ([GATEWAY-7]).
-    None in the profile of a member of 0.2."""
+    invitations: dict[int, bytes] = {}
+    """The MAC addresses of up to INVITATIONS_MAX `next_hops` that have just replied to this owner ([GATEWAY-7])."""
     ruleset: RulesetDigest | None = None
     """The digest of the nftables ruleset, or None if the member cannot read it."""
     more_interfaces: MoreInterfaces | None = None
@@ -227,9 +224,9 @@ class Codec:
 
 
 def _listed_count(group: Group) -> int:
-    """Return how many interfaces a frame lists. A member of 0.2 reads only these, so its groups keep its limits."""
-    is_valid_in_0_2 = len(group.addresses) <= 32 and len(_routes(group)) <= 32
-    if is_valid_in_0_2:
+    """Return how many interfaces a frame lists. Sender and receiver must agree, so these numbers cannot change."""
+    is_small = len(group.addresses) <= 32 and len(_routes(group)) <= 32
+    if is_small:
         return 24 if group.uplinks else 40
     return LISTED_MAX
 

@@ -184,7 +184,6 @@ class ProfileReader:
             owns=role.owns,
             sender=sender,
             of_peers=[peer.next_hops.get(key, NextHop.UNKNOWN) for peer in role.peers],
-            owner_invites=all(peer.invitations is not None for peer in role.peers),
             invite=lambda mac: role.invite(key, mac),
         )
 

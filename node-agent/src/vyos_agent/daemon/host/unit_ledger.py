@@ -37,7 +37,7 @@ class SavedUnits(msgspec.Struct, frozen=True):
 
     @classmethod
     def assumed(cls, configs: Iterable[NodeConfig]) -> SavedUnits:
-        """Return a ledger for configurations that were served without one, as by 0.2.
+        """Return a ledger for configurations whose ledger is missing or damaged.
 
         Their units are already stopped on a standby. Those that are enabled have most likely run, since the boot.
         """
