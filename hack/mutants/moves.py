@@ -10,7 +10,7 @@ MOVES = (
     Mutant(
         "verdict-on-another-owner",
         "a healthy owner does not lose the group for the failure of the previous one",
-        "Forwarding._as_owner",
+        "Forwarding._collect_results",
         "(verdict.owner, verdict.epoch) == (claim.owner, claim.epoch)",
         "True",
         "sim/schedules/test_forwarding.py::test_verdict_on_an_earlier_owner_does_not_count",

@@ -17,10 +17,7 @@ Had r2 passed, the fault would be r1's. r1 would stay `suspect` after the outage
 otherwise move the group back and forth. A standby cannot prove that it works again, so it forgets a failure when there
 is a sign of a repair: an edit, a change of its settings, or the end of a fault that explains the failure (`_Cause`).
 
-That blame may be wrong: the provider's outage may have ended just as the group moved. So r1 *awaits a trial*. It gets
-no failback, but if r2 has any fault, such as an unplugged second LAN, r1 ranks first. If r1 then fails the checks
-again, the group returns to r2, and there is no second trial. The same happens if r2 gets no result in time, as when its
-own LAN port loses packets: r2 has served the clients somewhat, and r1 may not serve them at all.
+That blame may be wrong: the provider's outage may have ended just as the group moved. So r1 gets one `_Trial`.
 
 One sign needs no test: a member is `unfit` if it lacks NAT, IP forwarding or a reachable next hop that another one has.
 
@@ -33,7 +30,7 @@ import dataclasses
 import enum
 
 from vyos_agent.core.election.ranking import Claim, strongest
-from vyos_agent.core.election.snapshot import GroupView
+from vyos_agent.core.election.snapshot import GroupView, Standing
 from vyos_agent.core.events import GatewayHealth
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import NEVER_MS, Damage, MemberId, Verdict
@@ -59,6 +56,10 @@ class _LastPass:
     is_current: bool = False
     """Whether that pass is also the latest thing known about that member's forwarding. On a lossy LAN the checks have
     no result, and an old pass would keep the group on a member that no longer forwards."""
+
+    def standing(self, view: GroupView) -> Standing | None:
+        """Return what that member states, if it is a living peer."""
+        return None if self.member is None else view.standings.get(self.member)
 
 
 @dataclasses.dataclass(slots=True)
@@ -92,13 +93,39 @@ class _Cause:
     meanwhile blame a healthy member."""
 
 
-class _Trial(enum.Enum):
-    """The one more chance of a member that has failed the checks ([GATEWAY-9])."""
-
+class _Stage(enum.Enum):
     UNUSED = enum.auto()
-    OFFERED = enum.auto()
-    """This standby awaits the trial, or this owner its result."""
+    AWAITED = enum.auto()
+    RUNNING = enum.auto()
     FAILED = enum.auto()
+
+
+@dataclasses.dataclass(slots=True)
+class _Trial:
+    """The one more chance of a member that has failed the checks ([GATEWAY-9]).
+
+    For example, r1 has failed them, and the new owner r2 passes:
+
+        AWAITED   r1 gets no failback. But if r2 has any fault, such as an unplugged second LAN, r1 ranks first.
+        RUNNING   r1 has got the group, and waits for r2's results.
+        FAILED    r1 has failed again. The group returns to r2, and there is no second trial.
+        UNUSED    r1 has passed, or has forgotten its failure after a repair.
+
+    The trial also fails if r2 gets no result in time, as when its own LAN port loses packets: r2 has served the
+    clients somewhat, and r1 may not serve them at all.
+    """
+
+    stage: _Stage = _Stage.UNUSED
+    deadline_ms: int = NEVER_MS
+    """From then on, a check that this owner has failed before counts as failed while it has no result."""
+
+    @property
+    def is_undecided(self) -> bool:
+        return self.stage in (_Stage.AWAITED, _Stage.RUNNING)
+
+    @property
+    def has_begun(self) -> bool:
+        return self.stage in (_Stage.RUNNING, _Stage.FAILED)
 
 
 class Forwarding:
@@ -121,9 +148,7 @@ class Forwarding:
         self._at_fault = False
         """Whether another member has passed the checks that this member failed. Without this, the provider's next
         outage would make a broken standby forget its failure."""
-        self._trial = _Trial.UNUSED
-        self._pass_by_ms: int | None = None
-        """When this owner's trial fails for lack of a result; NEVER_MS if it does not, and None on a standby."""
+        self._trial = _Trial()
         self._last_pass = _LastPass()
         self._outage = _Outage()
         self._cause = _Cause()
@@ -142,35 +167,16 @@ class Forwarding:
         is_excused = now < self._cause.excused_until_ms
         self.verdict = _verdict(latest, names, is_excused=is_excused) if state is State.STANDBY else None
         if state in (State.OWNER, State.ASKING):
-            if self._trial is _Trial.OFFERED and self._pass_by_ms is None:  # the trial begins; see `record_cause`
-                self._cause.awaits_repair = False
-            self._limit_trial(group, list_hash, view, now)
-            self._as_owner(names, claim, list_hash, view, now)
+            self._run_trial(group, list_hash, view, now)
+            self._collect_results(names, claim, list_hash, view, now)
+            self._judge_trial(view)
+            self._record_own_outcome(claim.owner, now)
         elif state not in OWNING:  # an owner that is giving the group away keeps its last results
-            self._as_standby(view, now)
-            self._pass_by_ms = None
-            if self._trial is not _Trial.FAILED:
-                self._trial = _Trial.OFFERED if self._is_worth_a_trial(view) else _Trial.UNUSED
+            self._watch_owner(view, now)
+            self._await_trial(view)
             self.results = {name: name not in self.failed for name in names}
             self.passes = False
-
-        failures = list(self.results.values()).count(False)
-        counted = failures if state in OWNING or self._outage.was_tried else 0
-        has_passed_last = self._last_pass.member == claim.owner
-        damage = Damage.NONE
-        # A passed check shows that a difference in the settings does not cut all clients off.
-        if latest.unfit and not (has_passed_last and self._last_pass.is_current):
-            damage = Damage.UNFIT
-        elif self._is_outdone(view) and self._trial is not _Trial.OFFERED:
-            damage = Damage.OUTDONE
-        self.health = Health(
-            damage=damage,
-            failures=counted,
-            not_last=counted > 0 and not has_passed_last,
-            suspect=failures > 0,
-            unfit=latest.unfit,
-            awaits_trial=self._trial is _Trial.OFFERED and state not in OWNING,
-        )
+        self.health = self._current_health(state, claim.owner, view)
 
     def record_cause(self, group: Group, now: int, *, is_present: bool, is_doubted: bool) -> None:
         """Forget the failed checks when the fault that explains them has ended ([GATEWAY-5]).
@@ -179,8 +185,7 @@ class Forwarding:
         is whether the members lose many frames on a port. From a trial on, that is no cause: it may be the very fault
         of the peer that led to the trial, and each move hides it for a moment, which would look like a repair.
         """
-        is_in_trial = self._trial is _Trial.OFFERED and self._pass_by_ms is not None
-        if is_present or (is_doubted and not is_in_trial and self._trial is not _Trial.FAILED):
+        if is_present or (is_doubted and not self._trial.has_begun):
             if not self.failed or now < self._cause.found_by_ms:
                 self._cause.awaits_repair = True
         elif self._cause.awaits_repair:
@@ -192,36 +197,28 @@ class Forwarding:
     def due_ms(self) -> tuple[int, ...]:
         """When to call `update` again if no event comes before."""
         if self.failed or self._outage.also_failed:
-            pass_by_ms = self._pass_by_ms or NEVER_MS
-            return self._cause.excused_until_ms, self._outage.retry_ms, self._outage.recovered_ms, pass_by_ms
+            outage = self._outage
+            return self._cause.excused_until_ms, outage.retry_ms, outage.recovered_ms, self._trial.deadline_ms
         return (self._cause.excused_until_ms,)
 
-    def _is_worth_a_trial(self, view: GroupView) -> bool:
-        """Whether this standby has failed, and a trial would not just meet an outage of the provider."""
-        if not self.failed:
-            return False
-        claim = strongest(view.claims)
-        if claim is None or claim.owner not in view.standings:  # the owner may have released the group for the trial
-            return self._trial is _Trial.OFFERED
-        owner = view.standings[claim.owner].entry.health
-        if self._outage.was_tried:
-            return self._last_pass.member == claim.owner and self._last_pass.is_current
-        return owner.is_damaged or not owner.failures
-
-    def _limit_trial(self, group: Group, list_hash: int, view: GroupView, now: int) -> None:
-        """Give this owner's trial a deadline, for as long as the previous owner could see it pass."""
-        previous = view.standings.get(self._last_pass.member) if self._last_pass.member is not None else None
-        could_pass = (
-            previous is not None
-            and not previous.peer.leaving
-            and previous.entry.state is not State.LISTENING
-            and previous.entry.list_hash == list_hash
-            and previous.entry.health.major_damage < Damage.TOTAL
+    def _current_health(self, state: State, me: MemberId, view: GroupView) -> Health:
+        failures = list(self.results.values()).count(False)
+        counted = failures if state in OWNING or self._outage.was_tried else 0
+        has_passed_last = self._last_pass.member == me
+        damage = Damage.NONE
+        # A passed check shows that a difference in the settings does not cut all clients off.
+        if self.gateway_health.unfit and not (has_passed_last and self._last_pass.is_current):
+            damage = Damage.UNFIT
+        elif self._is_outdone(view) and not self._trial.is_undecided:
+            damage = Damage.OUTDONE
+        return Health(
+            damage=damage,
+            failures=counted,
+            not_last=counted > 0 and not has_passed_last,
+            suspect=failures > 0,
+            unfit=self.gateway_health.unfit,
+            awaits_trial=self._trial.is_undecided and state not in OWNING,
         )
-        if not could_pass or self._trial is _Trial.UNUSED:
-            self._pass_by_ms = NEVER_MS
-        elif self._pass_by_ms is None:
-            self._pass_by_ms = now + _trial_ms(group) if self._trial is _Trial.OFFERED else NEVER_MS
 
     def _is_outdone(self, view: GroupView) -> bool:
         """Whether this member has got the group because of another's ports, and then served the clients worse.
@@ -229,14 +226,12 @@ class Forwarding:
         Damaged ports rank before failed checks. Without more damage of its own, a member that forwards nothing would
         therefore keep the group from one that only loses some packets.
         """
-        other = (
-            view.standings.get(self._last_pass.member) if self.failed and self._last_pass.member is not None else None
-        )
-        if other is None or not other.entry.health.has_only_port_damage:
+        other = self._last_pass.standing(view)
+        if not self.failed or other is None or not other.entry.health.has_only_port_damage:
             return False
         return self._at_fault or self._last_pass.is_current
 
-    def _as_owner(self, names: list[str], claim: Claim, list_hash: int, view: GroupView, now: int) -> None:
+    def _collect_results(self, names: list[str], claim: Claim, list_hash: int, view: GroupView, now: int) -> None:
         """Collect the standbys' results for this claim. One pass outweighs all failures ([GATEWAY-2])."""
         # Bit i stands for the check `names[i]`.
         passed = 0
@@ -249,8 +244,8 @@ class Forwarding:
         if now < self._cause.excused_until_ms:
             failed = 0
         if passed:  # any other check may be on a LAN that the standby has lost
-            self._pass_by_ms = NEVER_MS
-        is_overdue = now >= (self._pass_by_ms or NEVER_MS)
+            self._trial.deadline_ms = NEVER_MS
+        is_overdue = now >= self._trial.deadline_ms
 
         self.results = {}
         for index, name in enumerate(names):
@@ -265,30 +260,26 @@ class Forwarding:
             name for name, result in self.results.items() if result is False or (result is None and name in self.failed)
         )
 
-        # A member that has got the group because of another's ports has had its trial, also without an earlier blame.
-        is_trial = self._trial is _Trial.OFFERED or (self._trial is _Trial.UNUSED and self._is_outdone(view))
-        if is_trial and False in self.results.values():
-            self._trial = _Trial.FAILED
-            self._cause.awaits_repair = False  # a doubt is no cause from now on, and its end must not count as a repair
-
+    def _record_own_outcome(self, me: MemberId, now: int) -> None:
+        """Remember whether this owner passes or fails."""
         passed_before = self.passes
-        self.passes = bool(names) and all(self.results.values())
+        self.passes = bool(self.results) and all(self.results.values())
         # An earlier pass is outdated now. If the checks still pass, a new one is recorded below.
-        if self._last_pass.member == claim.owner and (passed_before or self.failed):
+        if self._last_pass.member == me and (passed_before or self.failed):
             self._last_pass.is_current = False
         self._outage.was_tried = bool(self.failed)
-        self._outage.owner = claim.owner
+        self._outage.owner = me
         self._outage.recovered_ms = NEVER_MS
         if self.failed:
             self._cause.found_by_ms = now + CAUSE_MS
         if self.passes:
-            self._last_pass.member = claim.owner
+            self._last_pass.member = me
             self._last_pass.is_current = True
             self._at_fault = False
-            self._trial = _Trial.UNUSED
+            self._trial.stage = _Stage.UNUSED
             self._outage.also_failed.clear()
 
-    def _as_standby(self, view: GroupView, now: int) -> None:
+    def _watch_owner(self, view: GroupView, now: int) -> None:
         """Watch how the owner does, to learn whether this member's own failure was the provider's."""
         claim = strongest(view.claims)
         if claim is None or claim.owner not in view.standings:
@@ -325,7 +316,59 @@ class Forwarding:
         self.failed = frozenset()
         self._outage.was_tried = False
         self._at_fault = False
-        self._trial = _Trial.UNUSED
+        self._trial.stage = _Stage.UNUSED
+
+    # -- the trial, in the order of its stages ([GATEWAY-9])
+
+    def _await_trial(self, view: GroupView) -> None:
+        """Decide whether this standby awaits a trial. One that has ended without a result does not count."""
+        self._trial.deadline_ms = NEVER_MS
+        if self._trial.stage is not _Stage.FAILED:
+            self._trial.stage = _Stage.AWAITED if self._is_worth_a_trial(view) else _Stage.UNUSED
+
+    def _is_worth_a_trial(self, view: GroupView) -> bool:
+        """Whether this standby has failed, and a trial would not just meet an outage of the provider."""
+        if not self.failed:
+            return False
+        claim = strongest(view.claims)
+        if claim is None or claim.owner not in view.standings:  # the owner may have released the group for the trial
+            return self._trial.is_undecided
+        owner = view.standings[claim.owner].entry.health
+        if self._outage.was_tried:
+            return self._last_pass.member == claim.owner and self._last_pass.is_current
+        return owner.is_damaged or not owner.failures
+
+    def _run_trial(self, group: Group, list_hash: int, view: GroupView, now: int) -> None:
+        """Begin the trial that this owner has awaited. It has a deadline while the previous owner could see it pass."""
+        if self._trial.stage is _Stage.AWAITED:
+            self._enter_trial_stage(_Stage.RUNNING)
+            self._trial.deadline_ms = now + _trial_ms(group)
+        if not self._trial.has_begun or not _can_run_checks(self._last_pass.standing(view), list_hash):
+            self._trial.deadline_ms = NEVER_MS
+
+    def _judge_trial(self, view: GroupView) -> None:
+        """Fail this owner's trial if a check fails."""
+        if False not in self.results.values():
+            return
+        # A member that has got the group because of another's ports has had its trial, also without an earlier blame.
+        if self._trial.stage is _Stage.RUNNING or (self._trial.stage is _Stage.UNUSED and self._is_outdone(view)):
+            self._enter_trial_stage(_Stage.FAILED)
+
+    def _enter_trial_stage(self, stage: _Stage) -> None:
+        """Enter a stage in which `record_cause` ignores doubts. That must not look like the repair of one."""
+        self._trial.stage = stage
+        self._cause.awaits_repair = False
+
+
+def _can_run_checks(standby: Standing | None, list_hash: int) -> bool:
+    """Whether a peer is able to test this owner with the checks that `list_hash` identifies."""
+    return (
+        standby is not None
+        and not standby.peer.leaving
+        and standby.entry.state is not State.LISTENING
+        and standby.entry.list_hash == list_hash
+        and standby.entry.health.major_damage < Damage.TOTAL
+    )
 
 
 def _trial_ms(group: Group) -> int:
