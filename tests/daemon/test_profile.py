@@ -71,7 +71,6 @@ def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, ro
         next_hops=next_hops,
         nat=True,
         sketch=profile.sketch(Firewall()),
-        configuration=2**32 - 1,
         uplinks=uplinks,
         uplink_addresses={2**32 - 1 - n: (bytes(16),) for n in range(limits.UPLINK_ADDRESSES * is_owner * has_uplinks)},
         invitations=dict.fromkeys(list(next_hops)[: profile.INVITATIONS_MAX * is_owner], MAC),

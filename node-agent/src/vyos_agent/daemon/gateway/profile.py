@@ -110,8 +110,8 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     """Never set, and never read. It keeps the positions of the following fields."""
     sketch: bytes = b""
     """A summary of the chains (see `sketch`). It is sent only while a peer's ruleset differs."""
-    configuration: int = 0
-    """A hash of the group's configuration. Only members of 0.2 compare it, because they lack `Config.digest`."""
+    unused_hash: int = 0
+    """Like `unused_digest`, except that a member of 0.4 sets it."""
     uplinks: dict[int, Interface] = {}
     """The uplinks, keyed as in the function `uplinks`. `has_other_settings` omits them, because a PPP client may create
     them."""
@@ -245,16 +245,6 @@ def _routes(group: Group) -> list[Route]:
 def key(*names: object) -> int:
     """Hash names to a 32-bit key for a profile."""
     return zlib.crc32(" ".join(str(name) for name in names if name).encode())
-
-
-@functools.lru_cache(GROUPS_CACHED)
-def configuration(group: Group) -> int:
-    """Hash a group's configuration as 0.2 does."""
-    parts = [key(address.ip, address.prefix, address.mac) for address in group.addresses]
-    parts += (key(obj.to, obj.table, obj.via if isinstance(obj, Route) else obj.source) for obj in group.objects)
-    parts += (key(check.name) for check in group.checks if not check.of_service)
-    parts += uplinks(group)
-    return key(*sorted(parts), *sorted(group.monitors), group.connection_sync is not None)
 
 
 @functools.lru_cache(GROUPS_CACHED)

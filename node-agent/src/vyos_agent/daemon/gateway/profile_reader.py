@@ -87,7 +87,6 @@ class ProfileReader:
         mine = Profile(
             interfaces=self._interfaces(profile.interfaces(group)),
             next_hops=states,
-            configuration=profile.configuration(group),
             nat=None if ruleset is None else profile.has_nat(ruleset, group),
             ruleset=None if ruleset is None else RulesetDigest(DIGEST_METHOD, ruleset.digest),
             uplinks=self._interfaces(profile.uplinks(group)),
