@@ -13,9 +13,9 @@ spec:
   interfaces: [eth0, eth2]  # with two, a broken link does not cause a second owner
   keepaliveInterval: 500ms
   deadInterval: 3s
-  # A power cut then costs about 0.15 s, if both links work (docs/tuning.md).
-  # Virtual machines need 300ms or more. Host services still wait for the dead interval.
-  #fastTakeover: {timeout: 100ms}
+  # Optional: with the next line, a power cut costs about 0.4 s instead of 3 s. It needs eth2. In return, a short pause
+  # of the owner or of the network can cause a needless failover (docs/gateway.md, step 7).
+  #fastTakeover: {timeout: 300ms}
   preSharedSecret:
     secretKeyRef: {name: gateway-psk, key: secret}
   groups:

@@ -111,7 +111,8 @@ def _open_shell(lab: Lab, address: str) -> None:
 def _show_gateway(cluster: Testbed | Lab, connections: Connections) -> str:
     """Cut the power of a NAT gateway, and return the result. Raises TestbedError if a connection is lost."""
     progress(f"{' and '.join(gateway.ROUTERS)} have loaded {gateway.FIREWALL}: NAT and a stateful firewall")
-    example = yaml.safe_load((ROOT / gateway.EXAMPLE).read_text().replace("#fastTakeover", "fastTakeover"))
+    example = yaml.safe_load((ROOT / gateway.EXAMPLE).read_text())
+    example["spec"]["fastTakeover"] = {"timeout": "100ms"}  # for physical machines (docs/tuning.md)
     _apply(cluster, example)
     owner = cluster.wait_holder(gateway.PUBLIC)
     connections.open(CONNECTIONS)

@@ -21,9 +21,9 @@ EXAMPLE = (Path(__file__).parents[2] / "examples/gateway.yaml").read_text().repl
         ("[eth0, eth2]", "[eth0]", "spec.fastTakeover"),
         ("[node2]", "[node2, node3]", "spec.fastTakeover"),
         ("deadInterval: 3s", "deadInterval: 5s\n  quorum: Witness", "spec.fastTakeover"),
-        ("100ms}", "19ms}", "spec.fastTakeover.timeout"),
-        ("100ms}", "1501ms}", "spec.fastTakeover.timeout"),
-        (" {timeout: 100ms}", "", "spec.fastTakeover"),
+        ("300ms}", "19ms}", "spec.fastTakeover.timeout"),
+        ("300ms}", "1501ms}", "spec.fastTakeover.timeout"),
+        (" {timeout: 300ms}", "", "spec.fastTakeover"),
         ("[eth0, eth2]", "[eth0, eth0.20]", "spec.interfaces"),
     ],
 )

@@ -39,7 +39,7 @@ pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(2400)]
 
 PAGE = "docs/two-machines.md"
 NUMBER = "3"
-*SETUP, DRILL = marked(PAGE, *ROUTERS)
+*SETUP, DRILL, FAST_TAKEOVER = marked(PAGE, *ROUTERS)
 OOM_DROP_IN = """[Service]
 ExecStartPre=sed -i -e /restrict_oom/d -e '/sandbox_image/a restrict_oom_score_adj = true' /etc/containerd/config.toml
 """
@@ -167,6 +167,7 @@ def cause_failures(reader: Reader) -> None:
         # The conditions cannot tell when Kubernetes is back, because etcd has them from before the power cut.
         wait_for_success("node1", DRILL.script)
         reboot("node2")
+        reader.follow(FAST_TAKEOVER, "node1")
         assert connections.check().survived == 100
 
 

@@ -67,6 +67,10 @@ def test_tutorial_builds_a_gateway_that_returns_after_a_power_cut(machines: list
 
             follow(machines, "upgrade")
             node1.exec("ping", "-c1", "-w30", INTERNET)  # as the downloads of an upgrade
+
+            # This step is last, because an emulated machine can pause for longer than its timeout.
+            follow(machines, "6-optional-take-over-in-half-a-second")
+            wait(lambda: any(map(is_armed, machines)), BOOT_S, "an armed standby", every_s=5)
         follow(machines, "uninstall")
         assert not any(PUBLIC in machine.exec("ip", "address") for machine in machines)
 
@@ -106,6 +110,10 @@ def wait_in_sync(standby: FreshMachine) -> None:
         return "in sync" in status and "not in sync" not in status
 
     wait(in_sync, BOOT_S, f"{standby.name} to be in sync", every_s=5)
+
+
+def is_armed(machine: FreshMachine) -> bool:
+    return f"{machine.name}: Armed" in machine.shell("vyos-cluster explain || true")  # it fails during a move
 
 
 @contextmanager
