@@ -36,6 +36,7 @@ nav:
       - start.md
       - floating-ip.md
       - recipes.md
+      - faq.md
       - install.md
       - platforms.md
       - Migrate:

@@ -48,7 +48,7 @@ def up() -> None:
     packages.install(["iptables"])  # Docker calls it
     down()
     archive = node_image()
-    tools = _tools()
+    tools = programs()
     state().mkdir(parents=True, exist_ok=True)
     if not _MODULES.exists():
         _MODULES.mkdir()
@@ -70,7 +70,9 @@ def down() -> None:
         _process.wait()
         _process = None
     folders = [cgroups.ROOT / controller / GROUP for controller in cgroups.V1_CONTROLLERS]
-    wait(lambda: all([_removed(folder) for folder in folders]), 60, f"the cgroups {GROUP} to be empty", every_s=0.1)
+    wait(
+        lambda: all([remove_cgroup(folder) for folder in folders]), 60, f"the cgroups {GROUP} to be empty", every_s=0.1
+    )
     if (state() / "made-modules").exists():
         with contextlib.suppress(OSError):
             _MODULES.rmdir()
@@ -104,7 +106,8 @@ def _outer() -> int | None:
     return None
 
 
-def _removed(folder: Path) -> bool:
+def remove_cgroup(folder: Path) -> bool:
+    """Try to remove a cgroup and those below it. Return whether it is gone."""
     for path, _, _ in reversed([*os.walk(folder)]):
         with contextlib.suppress(OSError):
             Path(path).rmdir()
@@ -117,11 +120,12 @@ def _log() -> str:
     return ""
 
 
-def _tools() -> Path:
+def programs() -> Path:
     """Return the daemon's programs: Docker from its Debian package, containerd and runc from the nodes' root file
     system.
     """
     out = cache() / "kind" / "tools"
+    out.parent.mkdir(exist_ok=True)
     with locked("kind-tools"):
         if not (out / "dockerd").exists():
             shutil.rmtree(out, ignore_errors=True)

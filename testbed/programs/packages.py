@@ -48,7 +48,7 @@ RECIPE_SERVERS = ("haproxy", "patroni", "postgresql", "redis-sentinel", "redis-s
 # package: its service, which must not start because only the programs are needed
 SERVICES = {"bird2": "bird.service", "etcd-server": "etcd.service"} | {
     name: f"{name}.service"
-    for name in ("conntrackd", "fail2ban", "iperf3", "keepalived", "prometheus", "radvd", *RECIPE_SERVERS)
+    for name in ("conntrackd", "fail2ban", "iperf3", "keepalived", "nginx", "prometheus", "radvd", *RECIPE_SERVERS)
 }
 UNITS = Path("/etc/systemd/system")
 # package: the program by which it is recognized on other distributions, if their names differ

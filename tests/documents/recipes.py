@@ -1,4 +1,4 @@
-"""Set up a section of docs/recipes.md on two machines, and record what a client sees."""
+"""Set up a section of docs/recipes.md or docs/faq.md on two machines, and record what a client sees."""
 
 from __future__ import annotations
 
@@ -67,32 +67,34 @@ class Client:
 class Recipe:
     """The blocks of one section, and the machines that run them."""
 
-    def __init__(self, anchor: str, network: Lan, cleanup: contextlib.ExitStack) -> None:
+    def __init__(self, blocks: list[reading.Fence], manifest: str, network: Lan, cleanup: contextlib.ExitStack) -> None:
         self.lan = network
         self.members = network["node1"], network["node2"]
         self.third = network["third"]
         self.cleanup = cleanup
-        blocks = [fence for fence in reading.fences(PAGE) if fence.anchor == anchor]
         self.files = {block.file: block.text for block in blocks if block.file}
         self.scripts = [block.text for block in blocks if block.text.startswith("#!")]
         self._link_commands = [block.text for block in blocks if block.text.startswith("ln ")]
-        (self._manifest,) = (block.text for block in blocks if block.text.startswith("apiVersion:"))
+        self._manifest = manifest
         (group,) = yaml.safe_load(self._manifest)["spec"]["groups"]
         self.address: str = group["services"][0].partition("/")[0]
+        self._secret = secrets.token_hex(16)
 
     def start_daemons(self) -> None:
+        for member in self.members:
+            member.start("--config", str(self.write_manifest(member)), "--hooks", str(self._install_scripts(member)))
+
+    def write_manifest(self, member: Router) -> Path:
         secret = {
             "apiVersion": "v1",
             "kind": "Secret",
             "metadata": {"name": "web-psk", "namespace": "vyos-cluster"},
-            "stringData": {"secret": secrets.token_hex(16)},
+            "stringData": {"secret": self._secret},
         }
-        for member in self.members:
-            hooks = self._install_scripts(member)
-            manifest = member.directory / "cluster.yaml"
-            manifest.touch(mode=0o600)
-            manifest.write_text(f"{yaml.safe_dump(secret)}---\n{self._manifest}")
-            member.start("--config", str(manifest), "--hooks", str(hooks))
+        manifest = member.directory / "cluster.yaml"
+        manifest.touch(mode=0o600)
+        manifest.write_text(f"{yaml.safe_dump(secret)}---\n{self._manifest}")
+        return manifest
 
     def _install_scripts(self, member: Router) -> Path:
         """Write the scripts, and return their directory. The member's directory replaces /etc/vyos-cluster."""
@@ -140,14 +142,21 @@ class Recipe:
         _kill_programs(member)
 
 
+def machines_for(anchor: str, *, links: int = 1) -> contextlib.AbstractContextManager[Recipe]:
+    """Create the machines for a section of docs/recipes.md."""
+    blocks = [fence for fence in reading.fences(PAGE) if fence.anchor == anchor]
+    (manifest,) = (block.text for block in blocks if block.text.startswith("apiVersion:"))
+    return machines(blocks, manifest, links=links)
+
+
 @contextlib.contextmanager
-def machines_for(anchor: str, *, links: int = 1) -> Iterator[Recipe]:
-    """Create the machines for a section of the page. Nothing runs on them yet."""
+def machines(blocks: list[reading.Fence], manifest: str, *, links: int = 1) -> Iterator[Recipe]:
+    """Create the machines for these blocks and this VyosCluster. Nothing runs on them yet."""
     with contextlib.ExitStack() as cleanup:
         directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
         directory.chmod(0o755)  # for the user postgres, who cannot enter pytest's tmp_path
         network = cleanup.enter_context(lan(directory, *ADDRESSES, links=links))
-        recipe = Recipe(anchor, network, cleanup)
+        recipe = Recipe(blocks, manifest, network, cleanup)
         try:
             yield recipe
         finally:
@@ -167,6 +176,15 @@ def status(member: Router, *options: str) -> subprocess.CompletedProcess[str]:
     """Run `vyos-cluster status` for a member."""
     program = Path(sys.executable).with_name("vyos-cluster")
     return subprocess.run([program, "status", "--socket", member.socket, *options], capture_output=True, text=True)
+
+
+def await_ready(member: Router) -> None:
+    wait(lambda: status(member, "--require-ready").returncode == 0, f"{member.name} to be ready", PATIENCE_S)
+
+
+def ask_web_server(address: str) -> str:
+    """Return the server's name."""
+    return output("curl", "--noproxy", "*", f"http://{address}/")
 
 
 def problem_kinds(member: Router) -> set[str]:

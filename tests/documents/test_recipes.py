@@ -14,7 +14,17 @@ import pytest
 import yaml
 
 from documents.provider import API_URL, AUTHORIZATION, Provider
-from documents.recipes import ADDRESSES, PATIENCE_S, Recipe, machines_for, output, problem_kinds, status
+from documents.recipes import (
+    ADDRESSES,
+    PATIENCE_S,
+    Recipe,
+    ask_web_server,
+    await_ready,
+    machines_for,
+    output,
+    problem_kinds,
+    status,
+)
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
@@ -42,10 +52,6 @@ def assert_status_of_healthy_pair(primary: Router, replica: Router) -> None:
     for member in (primary, replica):
         assert status(member).returncode == 0
         assert status(member, "--require-ready").returncode == NOT_READY
-
-
-def await_ready(member: Router) -> None:
-    wait(lambda: status(member, "--require-ready").returncode == 0, f"{member.name} to be ready", PATIENCE_S)
 
 
 def postgres_programs() -> Path:
@@ -235,11 +241,6 @@ def test_clients_leave_a_resolver_that_hangs_and_keep_one_without_an_uplink() ->
 
         recipe.power_off(node2)
         client.await_reply("node1")
-
-
-def ask_web_server(address: str) -> str:
-    """Return the server's name."""
-    return output("curl", "--noproxy", "*", f"http://{address}/")
 
 
 def start_haproxy(recipe: Recipe, member: Router) -> subprocess.Popen[bytes]:
