@@ -5,7 +5,15 @@
 # BASE_IMAGE needs python3 (3.11 or later) with its venv module, and nothing else.
 ARG BASE_IMAGE=localhost/base-python:bookworm
 
-FROM ${BASE_IMAGE} AS dependencies
+# Images such as python:3.11-slim have no bytecode for the standard library, and a container cannot save any. Each
+# program and each probe would compile its imports again. A base that has bytecode stays as it is.
+FROM ${BASE_IMAGE} AS base
+RUN stdlib=$(python3 -B -c 'import sysconfig; print(sysconfig.get_path("stdlib"))') && \
+    if ! ls "$stdlib"/asyncio/__pycache__/*.pyc >/dev/null 2>&1; then \
+      python3 -B -m compileall -q -f --invalidation-mode=unchecked-hash -x '/(site-packages|tests?)/' "$stdlib"; \
+    fi
+
+FROM base AS dependencies
 # For a package index with its own certificate authority or address. Both arguments affect only the build.
 ARG PIP_CERT
 ARG PIP_INDEX_URL
@@ -28,7 +36,7 @@ RUN /opt/pip/bin/pip wheel --no-deps --no-build-isolation --wheel-dir /dist /src
     /opt/pip/bin/pip --python /opt/venv/bin/python install --root /new --no-deps --no-index /dist/*.whl && \
     cd /new/opt/venv/bin && rm vyos-cluster kubectl-vyos_cluster kubectl_complete-vyos_cluster
 
-FROM ${BASE_IMAGE}
+FROM base
 LABEL org.opencontainers.image.title="vyos-cluster-agent" \
       org.opencontainers.image.description="Agent of VyosCluster: heartbeat daemon and kube-sync" \
       org.opencontainers.image.version="0.4.0" \

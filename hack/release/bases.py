@@ -1,10 +1,11 @@
 """The base of the images: Python in the tested version, from Debian's packages or from another image."""
 
 import io
+import re
 import shutil
 import sys
 import tarfile
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from hack.release import oci
@@ -25,6 +26,7 @@ for deb in var/cache/apt/archives/*.deb; do
 done
 """
 _OF_THIS_MACHINE = ("dev", "etc/apt", "etc/hostname", "etc/resolv.conf", "var/cache", "var/lib/apt", "var/log")
+_NOT_COMPILED = re.compile("/(site-packages|tests?)/")  # as in the Dockerfiles; some tests are invalid on purpose
 _UNUSED = ("usr/share/info", "usr/share/locale", "usr/share/man")
 
 
@@ -61,6 +63,33 @@ def pull(layout: Path, architecture: str, reference: str) -> Base:
                 if path.match(f"bin/{environment.VERSION}"):
                     return Base(image, str(path), oci.digest(layout))
     raise TestbedError(f"BASE_IMAGE={reference} has no {environment.VERSION}; use one with this tested version")
+
+
+def with_bytecode(base: Base, root: Path, compiler: str) -> Base:
+    """Add a layer with the standard library's bytecode, unless the base has it. `root` is a new directory.
+
+    python:3.11-slim has none, and a container cannot save any. Each program and each probe would compile its imports.
+    """
+    stdlib = root / Path(base.python).parents[1].relative_to("/") / "lib" / environment.VERSION
+    sources = {}
+    for layer in base.image.layers:
+        with tarfile.open(fileobj=io.BytesIO(layer.content)) as archive:
+            for entry in archive:
+                path = root / entry.name
+                if not entry.isfile() or not path.is_relative_to(stdlib) or ".." in Path(entry.name).parts:
+                    continue
+                if path.parent == stdlib / "asyncio/__pycache__":  # any run of Python leaves that of a few others
+                    return base
+                is_module = path.suffix == ".py" and not _NOT_COMPILED.search(entry.name)
+                if is_module and (source := archive.extractfile(entry)):
+                    sources[path] = source.read()
+    for path, content in sources.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content)
+    environment.compile_modules(root, stdlib, compiler)
+    for path in sources:
+        path.unlink()
+    return replace(base, image=replace(base.image, layers=[*base.image.layers, oci.layer(root)]))
 
 
 def find_compiler(folder: Path) -> str:

@@ -44,7 +44,8 @@ class Builder:
         folder = self._work / f"base-{architecture}"
         with step(f"base image for {architecture} from {reference or 'Debian packages'}"):
             if reference:
-                return bases.pull(folder, architecture, reference)
+                base = bases.pull(folder, architecture, reference)
+                return bases.with_bytecode(base, self._work / f"bytecode-{architecture}", self._compiler)
             return bases.from_debian(folder, architecture, self._compiler)
 
     def _image(self, name: str, architecture: str, project: oci.Layer, labels: Mapping[str, str]) -> oci.Image:

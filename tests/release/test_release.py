@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import os
 import re
 import subprocess
+import sys
 import tarfile
 from pathlib import Path
 
@@ -92,6 +94,22 @@ def test_images_install_only_pinned_packages(name: str) -> None:
     kept = ("--require-hashes", "--no-index", "--no-deps --no-build-isolation")
     assert len(runs) == 4
     assert [part for part in runs if not any(option in part for option in kept)] == []
+
+
+def test_base_image_gets_reproducible_bytecode_unless_it_has_some(tmp_path: Path) -> None:
+    stdlib = f"usr/local/lib/{environment.VERSION}"
+    for name, text in (("asyncio/tasks.py", "STATES = {'a', 'b'}"), ("test/bad.py", "(")):
+        source = tmp_path / "slim" / stdlib / name
+        source.parent.mkdir(parents=True)
+        source.write_text(text)
+    image = oci.Image("arm64", [oci.layer(tmp_path / "slim")], {})
+    slim = bases.Base(image, f"/usr/local/bin/{environment.VERSION}", "")
+    compiled = bases.with_bytecode(slim, tmp_path / "first", sys.executable)
+    with tarfile.open(fileobj=io.BytesIO(compiled.image.layers[-1].content)) as archive:
+        added = [entry.name for entry in archive if entry.isfile()]
+    assert added == [f"{stdlib}/asyncio/__pycache__/tasks.{sys.implementation.cache_tag}.pyc"]
+    assert bases.with_bytecode(slim, tmp_path / "second", sys.executable) == compiled
+    assert bases.with_bytecode(compiled, tmp_path / "third", sys.executable) == compiled
 
 
 @pytest.mark.e2e_long
