@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 import time
+import traceback
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, TypeVar
@@ -98,6 +99,7 @@ def _measure(options: argparse.Namespace) -> Results:
             results.run["commit"] = facts["commit"] = None
         took_s = time.monotonic() - begun_s
         results.run |= {"minutes": round(took_s / 60), "steal": round((machine.stolen_s() - stolen_s) / took_s, 4)}
+        results.save()  # the trials must outlast a bug in what follows
         results.failover = [row | facts for row in rows.rows(results.trials)]
         results.save()
     return results
@@ -112,8 +114,8 @@ def _in_turn(jobs: Sequence[partial[T]], deadline_s: float, keep: Callable[[T], 
         try:
             keep(job())
             progress(name)
-        except (AssertionError, EOFError, TestbedError) as error:  # the tests' gateway raises the first two
-            progress(f"{name}: failed: {error}")
+        except Exception:  # one trial must not end a run of an hour
+            progress(f"{name}: failed:\n{traceback.format_exc()}")
             yield name
 
 

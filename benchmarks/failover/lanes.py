@@ -29,6 +29,7 @@ from benchmarks.failover.plan import Job
 from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Unsteady, session
 from testbed.shell import TestbedError, progress
+from vyos_agent.control_client import ControlError
 
 END_S = 15
 Send = Callable[[str, Any], None]
@@ -133,7 +134,7 @@ def _carry_out(job: Job, network: Lan, prober: Prober, directory: Path, deadline
                 send("trial", trial)
                 if time.monotonic() > deadline_s:
                     break
-    except (Unsteady, CageError, TestbedError) as error:
+    except (Unsteady, CageError, ControlError, TestbedError) as error:
         progress(f"{job}: failed: {error}")
         send("failed", str(job))
     else:

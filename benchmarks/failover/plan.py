@@ -1,11 +1,12 @@
 """Decides which failovers and which costs at rest to measure, and in which order.
 
-A run consists of rounds. Each round has jobs for all systems, so that a busy period of the machine affects all.
+A run consists of rounds. The systems take turns in them, so that a busy period of the machine affects all.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import random
 from collections.abc import Sequence
 
@@ -14,8 +15,9 @@ from benchmarks.failover.words import SETTINGS, Fault
 
 MAIN_SETTING = "B"
 """The setting with all faults. The others have only a power-off, whose outage follows the intervals."""
-COMPARED = ("vyoscluster", "keepalived-v3", "heartbeat")
-"""The systems in failovers. keepalived-newest differs from keepalived-v3 in its costs."""
+COMPARED = (("vyoscluster", "keepalived-v3", "heartbeat"), ("vyoscluster", "keepalived-v3"))
+"""The systems in alternate rounds of failovers. heartbeat's trials take longest, and half as many show that it is
+slower. keepalived-newest differs from keepalived-v3 only in its costs."""
 UNSTABLE = {("heartbeat", "C")}
 """At 30 ms, heartbeat declares its living peer dead, and then both routers keep the address."""
 ROUND = 2
@@ -44,11 +46,11 @@ class Job:
 def failovers(n: int, systems: Sequence[str], settings: Sequence[str], faults: Sequence[Fault]) -> list[Job]:
     """Return the jobs for n trials of each fault. An empty sequence selects what the page shows."""
     plan: list[Job] = []
-    for done in range(0, n, ROUND):
+    for done, compared in zip(range(0, n, ROUND), itertools.cycle(COMPARED)):
         jobs, count = [], min(ROUND, n - done)
         for setting in settings or SETTINGS:
             wanted = faults or (list(Fault) if settings or setting == MAIN_SETTING else [Fault.POWER_OFF])
-            for system in _stable(systems or COMPARED, setting):
+            for system in _stable(systems or compared, setting):
                 two = tuple(f for f in wanted if f is Fault.LINK_CUT and SYSTEMS[system].second_link)
                 one_link = tuple(f for f in wanted if f not in two)
                 jobs += [Job(system, setting, part * count, links) for links, part in ((1, one_link), (2, two)) if part]
@@ -64,6 +66,7 @@ def rests(n: int, systems: Sequence[str], settings: Sequence[str]) -> list[Job]:
         Job(system, setting, groups=groups, rests=n)
         for setting, groups in cases
         for system in _stable(systems or [*SYSTEMS], setting)
+        if systems or setting == MAIN_SETTING or system != "keepalived-newest"  # the intervals affect both alike
     ]
 
 

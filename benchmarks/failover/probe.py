@@ -25,7 +25,7 @@ from benchmarks.failover import cage
 from benchmarks.failover.lan import HOSTS, NET, NODES, SHARED, mac
 from testbed import netns
 from testbed.instruments.probe import echo_request
-from testbed.instruments.sockets import arrival_ns, be_prompt, set_receive_buffer, stamp_packets
+from testbed.instruments.sockets import CLIENT_PRIORITY, arrival_ns, be_prompt, set_receive_buffer, stamp_packets
 
 EVERY_NS = 1_000_000
 LONGEST_S = 120
@@ -53,6 +53,7 @@ class Seen:
 
     begin_ns: int
     end_ns: int
+    """When the last request was sent. Closing the packet socket then takes about 15 ms, which is no outage."""
     sent_ns: array.array[int]
     """Send time of each request, by number."""
     answers: list[tuple[int, int, str]]
@@ -107,7 +108,7 @@ class Prober:
         cage.die_with_parent()
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        be_prompt()
+        be_prompt(CLIENT_PRIORITY)
         while pipe.recv():
             try:
                 # Only the sockets are created in another thread, which would not inherit the priority
@@ -159,7 +160,7 @@ class _Sockets:
                     stalls += 1
                     at_ns = time.monotonic_ns()
         named = [(when, number, NODES[who - 1]) for when, number, who in answers if who]
-        return Seen(begin_ns, time.time_ns(), sent, named, list(_heartbeats(others)), stalls)
+        return Seen(begin_ns, sent[-1] if sent else begin_ns, sent, named, list(_heartbeats(others)), stalls)
 
     def _read(self) -> Iterator[tuple[int, bytes]]:
         while True:

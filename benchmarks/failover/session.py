@@ -37,7 +37,7 @@ BEFORE_MIN_MS = 400
 AFTER_MS = 500
 """Time of probing after the address has moved."""
 SIGNALED_MS = 2_000
-"""For how long after the dead interval a kill or a freeze is watched."""
+"""For how long after the dead interval a kill, a freeze or the control is watched."""
 SETTLE_MAX_S = 45
 FRESH_NS = 100_000_000
 POLL_S = 0.004
@@ -184,6 +184,8 @@ class Session:
                 self.system.switch(cage)
             case Fault.PARTITION:
                 lan.isolate(OLD, cut=True)
+            case Fault.NONE:
+                pass
             case _:
                 assert_never(fault)
 
@@ -200,7 +202,7 @@ class Session:
             at_ns, _ = self._prober.last()
             return time.time_ns() - at_ns < FRESH_NS
 
-        if fault in KILLS + FREEZES:
+        if fault in (*KILLS, *FREEZES, Fault.NONE):
             # Either router may serve: the owner's kernel still replies, and a parent may restart its child.
             self._sleep_ms(dead_ms + SIGNALED_MS)
             return served() or self._wait(served, limit_s, AFTER_MS)

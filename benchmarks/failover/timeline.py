@@ -6,12 +6,13 @@ separately before and after the repair, because the takeover and the return are 
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
 
 from benchmarks.failover.lan import Change
-from benchmarks.failover.probe import Seen
+from benchmarks.failover.probe import EVERY_NS, Seen
 from benchmarks.failover.words import FREEZES, JUDGED, Fault
 
 MS = 1_000_000
@@ -43,7 +44,6 @@ class Course:
 def measure(course: Course) -> dict[str, float | int | None]:
     """Return all values of a trial. They are in milliseconds, unless they are counts."""
     seen, since, end = course.seen, course.fault_ns, course.heal_ns or course.seen.end_ns
-    answers = sorted(when for when, _, _ in seen.answers)
     held = course.held - ({course.old} if course.fault is Fault.POWER_OFF else set())
     changes = [c for c in course.changes if c.at_ns >= since - EARLY_NS]
     if (
@@ -53,10 +53,10 @@ def measure(course: Course) -> dict[str, float | int | None]:
     added_ns = next((c.at_ns for c in changes if c.node == course.new and c.holds and c.at_ns >= since), None)
     both, nobody = spans(held, changes, since, end)
     figures: dict[str, float | int | None] = {
-        "outage_ms": _ms(longest_gap(answers, since - EARLY_NS, end)),
+        "outage_ms": _ms(longest_gap(seen, since - EARLY_NS, end)),
         "lost": lost(seen, since, end),
         "took_ms": None if added_ns is None else _ms(added_ns - since),
-        "floor_ms": _ms(longest_gap(answers, seen.begin_ns + EARLY_NS, since)),
+        "floor_ms": _ms(longest_gap(seen, seen.begin_ns + EARLY_NS, since)),
         "stalls": seen.stalls,
         "both_ms": _ms(both),
         "nobody_ms": _ms(nobody),
@@ -65,15 +65,25 @@ def measure(course: Course) -> dict[str, float | int | None]:
     if course.fault in JUDGED and added_ns is not None and last_ns is not None:
         figures["over_dead_ms"] = round(_ms(added_ns - last_ns) - course.dead_ms, 2)
     if course.heal_ns is not None:
-        figures |= _healing(course, answers, held, changes, course.heal_ns)
+        figures |= _healing(course, held, changes, course.heal_ns)
     return figures
 
 
-def longest_gap(answers: Sequence[int], since: int, until: int) -> int:
-    """Return the longest time without a reply that overlaps the window. The end of the window counts as a reply."""
+def longest_gap(seen: Seen, since: int, until: int) -> int:
+    """Return the longest time without a reply that overlaps the window. The end of the window counts as a reply.
+
+    If the client is late with its next request after a reply, that delay is its own, and does not count.
+    """
+    answers = sorted(when for when, _, _ in seen.answers)
     before = max((a for a in answers if a < since), default=since)
     inside = [a for a in answers if since <= a <= until]
-    return max((b - a for a, b in itertools.pairwise([before, *inside, until])), default=0)
+    longest_ns = 0
+    for reply_ns, next_reply_ns in itertools.pairwise([before, *inside, until]):
+        next_request = bisect.bisect_right(seen.sent_ns, reply_ns)
+        if next_request < len(seen.sent_ns):
+            begin_ns = max(reply_ns, seen.sent_ns[next_request] - EVERY_NS)
+            longest_ns = max(longest_ns, next_reply_ns - begin_ns)
+    return longest_ns
 
 
 def lost(seen: Seen, since: int, until: int) -> int:
@@ -103,7 +113,7 @@ def last_frame(seen: Seen, node: str, fault_ns: int) -> int | None:
 
 
 def _healing(
-    course: Course, answers: Sequence[int], held: Iterable[str], changes: Sequence[Change], heal_ns: int
+    course: Course, held: Iterable[str], changes: Sequence[Change], heal_ns: int
 ) -> Mapping[str, float | int | None]:
     owners = set(held)
     for change in changes:
@@ -117,7 +127,7 @@ def _healing(
         # count only the time directly after the thaw; in a later failback, both have the address by design
         figures["thaw_both_ms"] = _ms(spans(owners, after, heal_ns, min(end, heal_ns + round(course.dead_ms * MS)))[0])
     return figures | {
-        "heal_outage_ms": _ms(longest_gap(answers, heal_ns, end)),
+        "heal_outage_ms": _ms(longest_gap(course.seen, heal_ns, end)),
         "heal_lost": lost(course.seen, heal_ns, end),
         "heal_both_ms": _ms(both),
         "heal_nobody_ms": _ms(nobody),

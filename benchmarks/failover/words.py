@@ -29,6 +29,8 @@ class Fault(enum.StrEnum):
     """The daemon of r1 starts while r2 is the owner."""
     PARTITION = "partition"
     """The switch blocks r1's port. The carrier stays. The port is unblocked after the takeover."""
+    NONE = "none"
+    """The control: nothing happens, so that any outage is the probe's own."""
 
 
 KILLS = (Fault.KILL_CHILD, Fault.KILL_PARENT, Fault.KILL)

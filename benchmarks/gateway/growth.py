@@ -9,9 +9,9 @@ from functools import partial
 
 from benchmarks import cost
 from benchmarks.gateway import trials
+from benchmarks.gateway.announcements import Capture
 from benchmarks.gateway.systems import SYSTEMS, System
 from benchmarks.results import Row
-from testbed import netns
 from testbed.lan import campus
 from testbed.lan.waiting import wait
 
@@ -69,10 +69,13 @@ def growth(name: str, lans: int) -> Row:
     """Measure a gateway in a planned move and in a power-off. The CPU time is that of both heartbeat daemons."""
     with _running(name, lans) as system:
         first, second = system.routers.routers
-        time.sleep(SETTLE_S)
+        time.sleep(SETTLE_S - MOVE_S)  # the control fills the rest
         daemons = _daemons(system)
         pinger = campus.pinger(system.routers, lans)
         wait(lambda: not pinger.unreachable(), "replies in all LANs")
+        begun_s = time.monotonic()
+        time.sleep(MOVE_S)
+        control_s = pinger.outage_s(begun_s)
 
         before, begun_s = cost.cpu_ns(daemons), time.monotonic()
         system.begin_move(second)
@@ -81,12 +84,16 @@ def growth(name: str, lans: int) -> Row:
         move_cpu_ms = cost.used_ns(before, cost.cpu_ns(daemons)) / 1e6
         wait(lambda: system.holds(second) and not system.holds(first) and not pinger.unreachable(), "the move")
         move_s = pinger.outage_s(begun_s)
+        round_s = pinger.longest_round_s(begun_s)
+        pinger.close()  # it is too coarse for the takeover, and would compete with it for the CPUs
 
-        time.sleep(SETTLE_S)
-        netns.within(system.routers.lan.place, partial(trials.await_heartbeat, second.name))
-        begun_s = time.monotonic()
+        capture = Capture(system.routers)
+        time.sleep(SETTLE_S - MOVE_S)  # the move ended MOVE_S ago
         trials.silent_power_off(system, second)
+        silenced_ns = time.time_ns()
         time.sleep(DEAD_MS / 1000 + MOVE_S)
+        takeover_ms = capture.takeover_ms(second, set(campus.addresses(lans)), silenced_ns)
+        pinger = campus.pinger(system.routers, lans)
         wait(lambda: not pinger.unreachable(), "the takeover")
         return {
             "trial": "growth",
@@ -94,5 +101,7 @@ def growth(name: str, lans: int) -> Row:
             "lans": lans,
             "move_cpu_ms": round(move_cpu_ms),
             "move_outage_ms": round(1000 * move_s),
-            "over_dead_ms": round(1000 * (pinger.last_loss_s() - begun_s) - DEAD_MS),
+            "control_outage_ms": round(1000 * control_s),
+            "ping_interval_ms": round(1000 * round_s),
+            "over_dead_ms": round(takeover_ms - system.dead_ms(), 1),
         }

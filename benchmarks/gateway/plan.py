@@ -19,15 +19,18 @@ def jobs(n: int, costs_n: int, systems: Sequence[str], faults: Sequence[str]) ->
         partial(trial, system, fault)
         for trial, names, known in (
             (trials.survival, plain, trials.FAULTS),
-            (trials.opening, plain, ["power-off"]),
-            (partial(trials.opening, distant=True), plain, ["power-off"]),
+            (trials.opening, plain, ["power-off", trials.CONTROL]),
+            (partial(trials.opening, distant=True), plain, ["power-off", trials.CONTROL]),
             (trials.outage, virtual, trials.VIRTUAL_MAC_FAULTS),
         )
         for fault in known
         for system in names
         if not faults or fault in faults
     ]
-    return one_round * n + [partial(trials.copying, system) for system in plain if not faults] * costs_n
+    # The control of the stalls varies. The others count lost packets, of which there are none.
+    repeated = [job for job in one_round if job.func is trials.survival or trials.CONTROL not in job.args]
+    costs = [partial(trials.copying, system) for system in plain if not faults]
+    return one_round + repeated * (n - 1) + costs * costs_n
 
 
 def sync_jobs(n: int, systems: Sequence[str]) -> list[partial[Row]]:

@@ -75,6 +75,10 @@ class System(abc.ABC):
         child, parent = self.heartbeat_processes(router)
         signals.kill(signals.victims(fault, parent, [child]))
 
+    def dead_ms(self) -> float:
+        """Return for how long the standby waits after the last heartbeat."""
+        return float(self.routers.spec["deadInterval"])
+
     @abc.abstractmethod
     def start(self) -> None:
         """Start both routers, and wait until the first one forwards."""
@@ -162,6 +166,10 @@ class Keepalived(System):
     start_s = cost.OTHERS_START_S
     idle_s = 20
     has_virtual_mac = False
+
+    def dead_ms(self) -> float:
+        skew = (256 - keepalived_conf.PRIORITY) / 256  # in advertisement intervals: RFC 9568, section 6.1
+        return super().dead_ms() + skew * float(self.routers.spec["keepaliveInterval"])
 
     def start(self) -> None:
         routers = self.routers

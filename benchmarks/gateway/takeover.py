@@ -23,6 +23,8 @@ from testbed.shell import TestbedError
 REST_N, REST_S, DISTURBED_S = 3, 10, 30
 BUSY, LOSS, FROZEN = DISTURBANCES = "busy CPUs", f"{disturbances.LOSS_PERCENT} % loss", "daemon frozen"
 TIMEOUTS_MS = (100, 20)
+CONTROL_S = 2
+"""For how long the outage without a fault is measured."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -78,7 +80,10 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
         yield pair.row("rest with network", cpu_ms_per_s=_cpu_ms_per_s(system))
         with _network_on_another_cpu(system.routers):
             yield from (pair.row("rest", cpu_ms_per_s=_cpu_ms_per_s(system)) for _ in range(min(n, REST_N)))
-        traffic.probe_s = 0.001
+        trials.probe_closely(traffic)
+        begun_s = time.monotonic()
+        time.sleep(CONTROL_S)
+        yield pair.row("control", outage_ms=round(1000 * traffic.outage_s(begun_s)))
         for _ in range(n):
             owner, outage_s = _power_off(system, pair)
             yield pair.row("outage", outage_ms=round(1000 * outage_s))

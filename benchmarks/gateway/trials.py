@@ -15,22 +15,28 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks import cost, signals
+from benchmarks.failover.words import Fault
 from benchmarks.gateway.distance import ETH_P_ALL, Distance
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
 from benchmarks.results import Row
 from testbed import netns
+from testbed.instruments.sockets import CLIENT_PRIORITY, be_prompt
 from testbed.lan import campus
-from testbed.lan.gateway import SERVER, gateway
+from testbed.lan.gateway import SERVER, Traffic, gateway
 from testbed.lan.routers import Router, port_name
 from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
 from vyos_agent.core.wire import MAGIC
+from vyos_cluster.lab.traffic import TICK_S
 
+CONTROL = Fault.NONE.value
 HEARTBEAT_S = 10
 CONNECTIONS = 15_000
 FLOWS, FLOWS_PER_S, FLOWS_PER_SOCKET = 200_000, 20_000, 10
 ROUND_TRIP_MS = 20
 VRRP = 112
+DATAGRAM_MS = 1
+"""The time between two datagrams while an outage is measured."""
 REST_S = 2
 """The time that each system gets to copy the last connections."""
 
@@ -61,9 +67,10 @@ FAULTS: dict[str, Callable[[System], None]] = {
     "kill-parent": lambda system: system.kill(system.routers.routers[0], "kill-parent"),
     "kill": lambda system: system.kill(system.routers.routers[0], "kill"),
     "switchover": lambda system: system.move_to(system.routers.routers[1]),
+    CONTROL: lambda _: None,
 }
 VIRTUAL_MAC_FAULTS = {"silent power-off": lambda system: silent_power_off(system, system.routers.routers[0])} | {
-    name: FAULTS[name] for name in ("power-off", "switchover")
+    name: FAULTS[name] for name in ("power-off", "switchover", CONTROL)
 }
 """After a power-off that the switch notices, it floods the frames, and keepalived's backup forwards them at once."""
 
@@ -100,7 +107,8 @@ def survival(name: str, fault: str) -> Row:
         time.sleep(1)  # the takeover must be over before the connections are asked
         result = opened.check()
         files = system.files()
-    stall_ms = round(1000 * statistics.median(result.stalls_s)) if result.stalls_s else None
+    # Each gap between two replies includes the client's own pause between two messages.
+    stall_ms = round(1000 * (statistics.median(result.stalls_s) - TICK_S)) if result.stalls_s else None
     return {
         "trial": "survival",
         "system": name,
@@ -112,11 +120,18 @@ def survival(name: str, fault: str) -> Row:
     }
 
 
+def probe_closely(traffic: Traffic) -> None:
+    """Send a datagram every DATAGRAM_MS from now on, even while the daemons are busy with a takeover."""
+    assert traffic.native_id is not None
+    be_prompt(CLIENT_PRIORITY, traffic.native_id)
+    traffic.probe_s = DATAGRAM_MS / 1000
+
+
 def outage(name: str, fault: str) -> Row:
     """Send a datagram through the routers each millisecond, and count those that a fault loses or duplicates."""
     with running(name) as system:
         traffic = system.routers.traffic
-        traffic.probe_s = 0.001
+        probe_closely(traffic)
         time.sleep(1)  # the first announcements must be over
         netns.within(system.routers.lan.place, lambda: await_heartbeat("r1"))
         begun_s, traffic.duplicates = time.monotonic(), 0
@@ -124,6 +139,12 @@ def outage(name: str, fault: str) -> Row:
         time.sleep(1.5)  # the takeover, and the time for the last answers
         row = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
         return {"trial": "outage", "system": name, "fault": fault, **row, "files": system.files()}
+
+
+def is_heartbeat(frame: bytes) -> bool:
+    """Return whether an Ethernet frame is our multicast heartbeat, or a VRRP advertisement."""
+    is_ours = frame[23] == socket.IPPROTO_UDP and MAGIC in frame[:64]
+    return frame[:3] == b"\x01\x00\x5e" and (is_ours or frame[23] == VRRP)
 
 
 def await_heartbeat(router: str) -> None:
@@ -134,9 +155,7 @@ def await_heartbeat(router: str) -> None:
         end_s = time.monotonic() + HEARTBEAT_S
         while time.monotonic() < end_s:
             frame, (_, _, direction, _, _) = sock.recvfrom(64)
-            is_ours = frame[23] == socket.IPPROTO_UDP and MAGIC in frame
-            is_heartbeat = frame[:3] == b"\x01\x00\x5e" and (is_ours or frame[23] == VRRP)
-            if is_heartbeat and direction != socket.PACKET_OUTGOING:
+            if is_heartbeat(frame) and direction != socket.PACKET_OUTGOING:
                 return
     raise TestbedError(f"{router} has sent no heartbeat for {HEARTBEAT_S} s: its daemon may have died")
 
@@ -149,8 +168,9 @@ def opening(name: str, fault: str, *, distant: bool = False) -> Row:
         opened = system.routers.connect(50)
         opened.open(3_000, per_second=1_000)
         time.sleep(1.5 + random.uniform(0, 0.1))  # the client opens them in bursts
-        # `power_off` stops the daemon before it unplugs the router, which would forward without copying.
-        system.routers.port(system.routers.routers[0], "down")
+        if fault != CONTROL:
+            # `power_off` stops the daemon before it unplugs the router, which would forward without copying.
+            system.routers.port(system.routers.routers[0], "down")
         FAULTS[fault](system)
         result = opened.check()
     return {"trial": "distant" if distant else "opening", "system": name, "fault": fault, "lost": len(result.lost_s)}

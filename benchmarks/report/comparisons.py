@@ -8,12 +8,14 @@ import statistics
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from benchmarks.failover.plan import AT_REST, MAIN_SETTING
+from benchmarks.failover.probe import EVERY_NS
 from benchmarks.failover.words import FREEZES, KILLS, SETTINGS, Fault
 from benchmarks.gateway import forwarding
 from benchmarks.gateway.growth import LANS
 from benchmarks.gateway.takeover import DISTURBANCES, DISTURBED_S, TIMEOUTS_MS
-from benchmarks.gateway.trials import CONNECTIONS, FLOWS, ROUND_TRIP_MS
+from benchmarks.gateway.trials import CONNECTIONS, CONTROL, DATAGRAM_MS, FLOWS, ROUND_TRIP_MS
 from benchmarks.results import Results, Row
+from vyos_cluster.lab.traffic import TICK_S
 
 OURS = "VyosCluster"
 NAMES = {
@@ -28,7 +30,10 @@ NAMES = {
     "conntrackd": "conntrackd",
 }
 """The name on the page of each system in the rows."""
+NO_FAULT = "no fault"
+"""The end of the name of a control, which shows what a probe measures when nothing happens."""
 FAULTS = {
+    CONTROL: NO_FAULT,
     "power-off": "power-off",
     "silent power-off": "silent power-off",
     "partition": "partition",
@@ -49,6 +54,14 @@ SURVIVORS = f"Connections that survive, of {CONNECTIONS:,}"
 PACKET_COST = "Added CPU time of a packet, %"
 REST_CPU = "CPU at rest, % of one core"
 REST_MEMORY = "Memory at rest, MiB"
+LAST_ANNOUNCEMENT = "Last announcement after the dead interval, ms"
+FAST_OUTAGE = "Outage after a silent power-off, ms"
+FALSE_TAKEOVERS = f"False takeovers in {DISTURBED_S} s"
+
+VERDICT_N = 3
+"""Fewer trials cannot tell a difference from chance."""
+MEDIAN_N = 8
+"""From so many trials, a system can be better although some of its trials are not."""
 
 
 class Verdict(enum.Enum):
@@ -67,6 +80,8 @@ class Spread:
     least: float
     most: float
     n: int
+    floor: float = 0
+    """The largest difference that the probe itself may cause, in the same unit."""
 
 
 Case = dict[str, Spread]
@@ -81,6 +96,8 @@ class Comparison:
     cases: Mapping[str, Case]
     more_is_better: bool = False
     plotted: bool = True
+    judged: bool = True
+    """False for a property of the probe."""
 
     def verdict(self, case: str, other: str) -> Verdict:
         """Compare another system with ours. The same rule applies in both directions."""
@@ -90,9 +107,11 @@ class Comparison:
         return Verdict.WORSE if self._beats(spreads[OURS], spreads[other]) else Verdict.LEVEL
 
     def rivals(self, case: str) -> list[str]:
-        """Return the other systems of a case that we have, too."""
-        spreads = self.cases[case]
-        return [name for name in spreads if name != OURS] if OURS in spreads else []
+        """Return the other systems for which a case allows a verdict."""
+        if not self.judged or case.endswith(NO_FAULT):
+            return []
+        names = [name for name, spread in self.cases[case].items() if spread.n >= VERDICT_N]
+        return [name for name in names if name != OURS] if OURS in names else []
 
     def keepalived(self, case: str) -> Verdict | None:
         """Return the best verdict of keepalived's variants and conntrackd, or None if the case has none of them."""
@@ -100,8 +119,27 @@ class Comparison:
         return next((verdict for verdict in Verdict if verdict in verdicts), None)
 
     def _beats(self, one: Spread, other: Spread) -> bool:
-        """Return whether a median is better than the other's best trial. Smaller differences may be chance."""
-        return one.median > other.most if self.more_is_better else one.median < other.least
+        """Return whether a lead is due neither to the probe nor to chance.
+
+        The fewer the trials, the stricter the rule, so that it names a winner between equal systems in about one case
+        of twenty at most. For example, three trials of one are all better than those of the other in one case of ten.
+        """
+        if self.more_is_better:
+            one = _negated(one)
+            other = _negated(other)
+        lead = other.median - one.median
+        if lead <= max(one.floor, other.floor):
+            return False
+        n = min(one.n, other.n)
+        if n >= MEDIAN_N:
+            return one.median < other.least
+        if n > VERDICT_N:
+            return one.most < other.least
+        return lead > (one.most - one.least) + (other.most - other.least)
+
+
+def _negated(spread: Spread) -> Spread:
+    return dataclasses.replace(spread, median=-spread.median, least=-spread.most, most=-spread.least)
 
 
 def behind(comparisons: Iterable[Comparison]) -> Iterator[str]:
@@ -150,6 +188,16 @@ def _measured(comparisons: Iterable[Comparison]) -> Iterator[Comparison]:
             yield dataclasses.replace(comparison, cases=cases)
 
 
+def _floored(cases: Mapping[str, Case], resolution: float, *controls: Case) -> dict[str, Case]:
+    """Return the cases with their probe's floor: its resolution, or the highest median of a control if that is more."""
+    own_controls = [case for label, case in cases.items() if label.endswith(NO_FAULT)]
+    floor = max([resolution, *(spread.median for case in (*controls, *own_controls) for spread in case.values())])
+    return {
+        label: {name: dataclasses.replace(spread, floor=floor) for name, spread in case.items()}
+        for label, case in cases.items()
+    }
+
+
 def _failover(rows: Sequence[Row]) -> Iterator[Comparison]:
     def case(field: str, fault: str, setting: str = MAIN_SETTING) -> Case:
         """`field` has {} in place of median, min and max."""
@@ -166,14 +214,17 @@ def _failover(rows: Sequence[Row]) -> Iterator[Comparison]:
     def by_setting(field: str) -> dict[str, Case]:
         return {_intervals(setting): case(field, Fault.POWER_OFF, setting) for setting in SETTINGS}
 
-    yield Comparison(OUTAGE, by_fault("{}_ms", FAULTS))
-    yield Comparison("Takeover beyond the dead interval, ms", by_setting("over_dead_{}_ms"))
-    yield Comparison("Outage after a power-off, ms", by_setting("{}_ms"), plotted=False)
+    def timed(cases: Mapping[str, Case]) -> dict[str, Case]:
+        return _floored(cases, EVERY_NS / 1e6, case("{}_ms", CONTROL))
+
+    yield Comparison(OUTAGE, timed(by_fault("{}_ms", FAULTS)))
+    yield Comparison("Takeover beyond the dead interval, ms", timed(by_setting("over_dead_{}_ms")))
+    yield Comparison("Outage after a power-off, ms", timed(by_setting("{}_ms")), plotted=False)
     healed = by_fault("heal_outage_{}_ms", (Fault.PARTITION, *FREEZES))
-    yield Comparison("Outage when the fault ends, ms", healed, plotted=False)
-    running = (*KILLS, *FREEZES, Fault.SWITCHOVER)
-    yield Comparison("Lost pings", by_fault("lost_{}", running), plotted=False)
-    yield Comparison("Both routers have the address, ms", by_fault("both_{}_ms", running), plotted=False)
+    yield Comparison("Outage when the fault ends, ms", timed(healed), plotted=False)
+    running = (CONTROL, *KILLS, *FREEZES, Fault.SWITCHOVER)
+    yield Comparison("Lost pings", _floored(by_fault("lost_{}", running), 1), plotted=False)
+    yield Comparison("Both routers have the address, ms", timed(by_fault("both_{}_ms", running)), plotted=False)
 
 
 def _connections(rows: Sequence[Row]) -> Iterator[Comparison]:
@@ -182,8 +233,8 @@ def _connections(rows: Sequence[Row]) -> Iterator[Comparison]:
 
     survivors = by_fault("survival", "survived")
     yield Comparison(SURVIVORS, survivors, more_is_better=True)
-    yield Comparison("Stall of a busy connection, ms", by_fault("survival", "stall_ms"))
-    yield Comparison("Outage with a virtual MAC, ms", by_fault("outage", "outage_ms"))
+    yield Comparison("Stall of a busy connection, ms", _floored(by_fault("survival", "stall_ms"), 1000 * TICK_S))
+    yield Comparison("Outage with a virtual MAC, ms", _floored(by_fault("outage", "outage_ms"), DATAGRAM_MS))
     yield Comparison("Duplicates with a virtual MAC", by_fault("outage", "duplicates"), plotted=False)
     yield Comparison("New connections lost, at 1,000 per second", by_fault("opening", "lost"), plotted=False)
     distant = by_fault("distant", "lost")
@@ -194,8 +245,16 @@ def _growth(rows: Sequence[Row]) -> Iterator[Comparison]:
     def by_size(value: Callable[[Row], float], trial: str = "growth") -> dict[str, Case]:
         return {f"{n} LAN{'s' * (n > 1)}": _case(rows, value, trial=trial, lans=n) for n in LANS}
 
-    yield Comparison("Outage in a planned move, ms", by_size(lambda row: row["move_outage_ms"]))
-    yield Comparison("Last LAN works after the dead interval, ms", by_size(lambda row: row["over_dead_ms"]))
+    intervals = by_size(lambda row: row["ping_interval_ms"])
+    controls = by_size(lambda row: row["control_outage_ms"])
+    moves: dict[str, Case] = {}
+    for size, case in by_size(lambda row: row["move_outage_ms"]).items():
+        # An outage may begin up to one interval before its first lost ping, and end up to one after its last.
+        resolution_ms = 2 * max((spread.median for spread in intervals[size].values()), default=0)
+        moves |= _floored({f"{size}, {NO_FAULT}": controls[size], size: case}, resolution_ms)
+    yield Comparison(LAST_ANNOUNCEMENT, _floored(by_size(lambda row: row["over_dead_ms"]), 1))
+    yield Comparison("Outage in a planned move, at least, ms", moves)
+    yield Comparison("The probe's longest time between two pings, ms", intervals, judged=False)
     yield Comparison("CPU time of a move, ms", by_size(lambda row: row["move_cpu_ms"]))
     at_rest = by_size(lambda row: row["rest_ms_per_s"] / 10, "growth at rest")
     yield Comparison("CPU of both daemons at rest, % of one core", at_rest)
@@ -210,7 +269,7 @@ def _forwarding(rows: Sequence[Row]) -> Iterator[Comparison]:
         for version in forwarding.SERVERS
         for setup in forwarding.SETUPS
     }
-    yield Comparison(PACKET_COST, cases)
+    yield Comparison(PACKET_COST, _floored(cases, 1))
 
 
 def _takeover(rows: Sequence[Row]) -> Iterator[Comparison]:
@@ -220,7 +279,9 @@ def _takeover(rows: Sequence[Row]) -> Iterator[Comparison]:
             for ms in TIMEOUTS_MS
         }
 
-    yield Comparison("Outage after a silent power-off, ms", by_timeout(lambda row: row["outage_ms"], trial="outage"))
+    outages = {NO_FAULT: _case(rows, lambda row: row["outage_ms"], trial="control")}
+    outages |= by_timeout(lambda row: row["outage_ms"], trial="outage")
+    yield Comparison(FAST_OUTAGE, _floored(outages, DATAGRAM_MS))
     owner = by_timeout(lambda row: row["cpu_ms_per_s"][0] / 10, ", owner", trial="rest")
     standby = by_timeout(lambda row: row["cpu_ms_per_s"][1] / 10, ", standby", trial="rest")
     yield Comparison("CPU of the heartbeat daemon, % of one core", owner | standby)
@@ -229,7 +290,7 @@ def _takeover(rows: Sequence[Row]) -> Iterator[Comparison]:
     counts: dict[str, Case] = {}
     for name in DISTURBANCES:
         counts |= by_timeout(lambda row: row["false_takeovers"], f", {name}", disturbance=name)
-    yield Comparison(f"False takeovers in {DISTURBED_S} s", counts)
+    yield Comparison(FALSE_TAKEOVERS, counts)
     survivors = by_timeout(lambda row: row["survived"], trial="survival")
     title = f"Connections that survive a silent power-off, of {CONNECTIONS:,}"
     yield Comparison(title, survivors, more_is_better=True, plotted=False)
@@ -246,7 +307,7 @@ def _rest(rows: Sequence[Row]) -> Iterator[Comparison]:
 
     yield Comparison(REST_CPU, cases(lambda row: row["cpu_ms_per_s"] / 10, AT_REST))
     sizes = [(setting, groups) for setting, groups in AT_REST if setting == MAIN_SETTING]
-    yield Comparison(REST_MEMORY, cases(lambda row: row["memory_kib"] / 1024, sizes))
+    yield Comparison(REST_MEMORY, _floored(cases(lambda row: row["memory_kib"] / 1024, sizes), 1))
 
 
 def _sync(rows: Sequence[Row]) -> Iterator[Comparison]:
@@ -260,7 +321,7 @@ def _sync(rows: Sequence[Row]) -> Iterator[Comparison]:
 
     yield Comparison("CPU per new flow, µs", {"both routers": _case(rows, lambda row: row["cpu_us"], trial="cost")})
     yield Comparison(f"CPU with {FLOWS:,} idle flows, % of one core", by_role("idle_ms_per_s", 0.1))
-    yield Comparison(f"Peak memory with {FLOWS:,} flows, MiB", by_role("mib"))
+    yield Comparison(f"Peak memory with {FLOWS:,} flows, MiB", _floored(by_role("mib"), 1))
 
 
 def _case(rows: Sequence[Row], value: Callable[[Row], float | None], **match: object) -> Case:

@@ -2,30 +2,54 @@
 
 from __future__ import annotations
 
+import random
+from collections.abc import Sequence
+
 import pytest
 
 from benchmarks.report import comparisons
+from benchmarks.report.comparisons import Verdict
 from benchmarks.results import Results
 
 
-def behind(field: str, ours: list[int], theirs: list[int]) -> str:
-    trial = {"trial": "survival", "fault": "kill", "survived": 1, "stall_ms": 1}
+def verdict(field: str, ours: Sequence[float], theirs: Sequence[float], control: float = 0) -> Verdict | None:
+    trial = {"trial": "survival", "fault": "kill", "survived": None, "stall_ms": None}
     systems = {"vyoscluster": ours, "keepalived-best": theirs}
     rows = [trial | {"system": system, field: value} for system, values in systems.items() for value in values]
-    return "".join(comparisons.behind(comparisons.sections(Results({}, gateway=rows))["connections"]))
+    rows.append(trial | {"system": "vyoscluster", "fault": "none", field: control})
+    (comparison,) = comparisons.sections(Results({}, gateway=rows))["connections"]
+    result = comparison.keepalived("both killed")
+    assert any(comparisons.behind([comparison])) == (result is Verdict.BETTER)
+    return result
 
 
 @pytest.mark.parametrize(
-    ("field", "theirs", "listed"),
+    ("field", "theirs", "expected"),
     [
-        ("stall_ms", [10, 39, 99], True),
-        ("stall_ms", [10, 45, 99], False),
-        ("stall_ms", [70, 80, 90], False),
-        ("survived", [10, 61, 99], True),
-        ("survived", [10, 55, 99], False),
-        ("survived", [10, 20, 30], False),
+        ("stall_ms", [100, 200, 210], Verdict.BETTER),
+        ("stall_ms", [100, 200, 990], Verdict.LEVEL),
+        ("stall_ms", [700, 800, 810], Verdict.WORSE),
+        ("stall_ms", [100], None),
+        ("survived", [700, 800, 810], Verdict.BETTER),
+        ("survived", [100, 200, 210], Verdict.WORSE),
     ],
 )
-def test_a_case_is_listed_if_their_median_beats_our_best_trial(field: str, theirs: list[int], listed: bool) -> None:
-    text = behind(field, [40, 50, 60], theirs)
-    assert f"50 against {theirs[1]} (keepalived)" in text if listed else not text
+def test_a_clear_lead_wins(field: str, theirs: list[int], expected: Verdict | None) -> None:
+    assert verdict(field, [450, 500, 550], theirs) is expected
+
+
+def test_a_lead_within_the_probes_floor_does_not_win() -> None:
+    assert verdict("stall_ms", [0] * 3, [50] * 3) is Verdict.WORSE
+    assert verdict("stall_ms", [0] * 3, [50] * 3, control=60) is Verdict.LEVEL
+    assert verdict("stall_ms", [0] * 3, [10] * 3) is Verdict.LEVEL, "the client sends only every 20 ms"
+
+
+@pytest.mark.parametrize("n", [3, 4, 8, 10])
+def test_equal_systems_rarely_have_a_winner(n: int) -> None:
+    chance = random.Random(0)
+
+    def trials() -> list[float]:
+        return [chance.uniform(2_000, 3_000) for _ in range(n)]
+
+    verdicts = [verdict("stall_ms", trials(), trials()) for _ in range(300)]
+    assert verdicts.count(Verdict.LEVEL) > 0.93 * len(verdicts)

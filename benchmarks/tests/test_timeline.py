@@ -62,6 +62,14 @@ def test_a_late_answer_is_not_lost_but_is_a_gap() -> None:
     assert "over_dead_ms" not in figures, "a clean stop is announced, so there is no detection time"
 
 
+@pytest.mark.parametrize("pause", [range(1_500, 1_550), range(END - 15, END)])
+def test_a_time_in_which_the_client_sends_nothing_is_no_outage(pause: range) -> None:
+    sent = array.array("q", [at * MS for at in range(END) if at not in pause])
+    answers = [(at_ns + 100_000, number, "r1") for number, at_ns in enumerate(sent)]
+    figures = timeline.measure(course(Fault.NONE, [], Seen(BEGIN, END * MS, sent, answers, [], 0)))
+    assert figures["outage_ms"] == pytest.approx(1, abs=0.2)
+
+
 def test_a_kill_leaves_two_owners() -> None:
     changes = [at(BACK, "r2", True)]
     figures = timeline.measure(course(Fault.KILL, changes, seen(range(0))))

@@ -12,6 +12,8 @@ from collections.abc import Iterator
 
 from testbed import netns
 
+CLIENT_PRIORITY = 99
+"""Above all daemons. A real client has its own CPU, so a probe's wait for one must not count as an outage."""
 _SO_RCVBUFFORCE = 33  # asm-generic/socket.h
 _SO_TIMESTAMPNS = 35  # asm-generic/socket.h
 _TIMESPEC = struct.Struct("@ll")
@@ -71,10 +73,10 @@ def _address(body: bytes) -> bytes | None:
     return attributes.get(_IFA_LOCAL) or attributes.get(_IFA_ADDRESS)
 
 
-def be_prompt() -> None:
-    """Use real-time priority for this thread, so that it does not wait for the processes that it measures."""
+def be_prompt(priority: int = 1, thread_id: int = 0) -> None:
+    """Give a thread (0: this one) real-time priority, so that it does not wait for the processes that it measures."""
     with contextlib.suppress(OSError):  # not always permitted
-        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
+        os.sched_setscheduler(thread_id, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(priority))
 
 
 def set_receive_buffer(sock: socket.socket, size_bytes: int) -> None:

@@ -6,6 +6,7 @@ LAN n is the interface lanN with 10.n.0.0/24 and fd00:a:n::/64. They are VXLANs,
 from __future__ import annotations
 
 import contextlib
+import itertools
 import socket
 import struct
 import threading
@@ -29,6 +30,11 @@ UNTRACKED = " ".join(
 def services(lans: int) -> list[str]:
     """Return the shared addresses of these LANs."""
     return [text for n in range(1, lans + 1) for text in (f"10.{n}.0.1/24/lan{n}", f"fd00:a:{n}::1/64/lan{n}")]
+
+
+def addresses(lans: int) -> list[str]:
+    """Return the shared addresses of these LANs, without prefix and interface."""
+    return [text.partition("/")[0] for text in services(lans)]
 
 
 def add_lans(routers: Gateway, lans: int) -> None:
@@ -89,24 +95,27 @@ class Pinger(threading.Thread):
         return [address for number, address in enumerate(self._addresses) if (number, last) not in self._replied]
 
     def outage_s(self, since_s: float) -> float:
-        """Return for how long the worst address has not replied since a value of `time.monotonic`."""
-        rounds_s = list(self._rounds_s)
-        counted = [n for n in range(len(rounds_s) - 1) if rounds_s[n] >= since_s]
-        return max(
-            sum(rounds_s[n + 1] - rounds_s[n] for n in counted if (number, n) not in self._replied)
-            for number in range(len(self._addresses))
-        )
+        """Return for how long the worst address has at least been silent since a value of `time.monotonic`.
 
-    def last_loss_s(self) -> float:
-        """Return when the last round with a missing reply has ended, by `time.monotonic`."""
-        rounds_s, numbers = list(self._rounds_s), range(len(self._addresses))
-        lossy = (n for n in reversed(range(len(rounds_s) - 1)) if any((a, n) not in self._replied for a in numbers))
-        return rounds_s[next(lossy, -1) + 1]
+        Only the time between two lost requests counts. The pause after the last one is the pinger's own.
+        """
+        rounds_s = list(self._rounds_s)
+        counted = [n for n in range(len(rounds_s) - 2) if rounds_s[n] >= since_s]
+
+        def silent_s(number: int) -> float:
+            lost_twice = (n for n in counted if self._replied.isdisjoint({(number, n), (number, n + 1)}))
+            return sum(rounds_s[n + 1] - rounds_s[n] for n in lost_twice)
+
+        return max(map(silent_s, range(len(self._addresses))))
+
+    def longest_round_s(self, since_s: float) -> float:
+        """Return the longest time between two requests to one address since a value of `time.monotonic`."""
+        return max(end_s - begin_s for begin_s, end_s in itertools.pairwise(list(self._rounds_s)) if end_s > since_s)
 
 
 def pinger(routers: Gateway, lans: int) -> Pinger:
     """Ping the shared addresses of these LANs from the client, until the network is removed."""
-    return routers.keep(Pinger(routers.client.place, [text.partition("/")[0] for text in services(lans)]))
+    return routers.keep(Pinger(routers.client.place, addresses(lans)))
 
 
 def _sockets() -> tuple[socket.socket, socket.socket]:

@@ -68,7 +68,8 @@ class Client(_Host):
 
     def results(self, since_s: float) -> list[tuple[float, bool]]:
         """Return when each request was sent, and whether it got a reply. Those that may still get one are left out."""
-        until_s, sent = time.monotonic() - REPLY_S, enumerate(list(self._sent_s))
+        until_s = time.monotonic() - REPLY_S
+        sent = enumerate(self._sent_s[:-1])  # however long this thread is delayed, the last reply is still unread
         return [(at_s, step in self._replied) for step, at_s in sent if since_s <= at_s < until_s]
 
     def _send(self, step: int) -> None:
