@@ -10,10 +10,12 @@ from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC
 from benchmarks.results import Row
 
 PACKAGES = ("conntrack", "conntrackd", "keepalived", "nftables")
+ON_REQUEST = ("kill-parent",)
+"""For the connections, this is a planned move: in both systems, the child hands over before it exits."""
 
 
 def jobs(n: int, costs_n: int, systems: Sequence[str], faults: Sequence[str]) -> list[partial[Row]]:
-    """Return n trials of each fault, and `costs_n` of the costs. An empty sequence selects all."""
+    """Return n trials of each fault, and `costs_n` of the costs. An empty sequence selects what the page shows."""
     plain, virtual = ([s for s in names if not systems or s in systems] for names in (SYSTEMS, WITH_VIRTUAL_MAC))
     one_round = [
         partial(trial, system, fault)
@@ -25,7 +27,7 @@ def jobs(n: int, costs_n: int, systems: Sequence[str], faults: Sequence[str]) ->
         )
         for fault in known
         for system in names
-        if not faults or fault in faults
+        if fault in faults or (not faults and fault not in ON_REQUEST)
     ]
     # The control of the stalls varies. The others count lost packets, of which there are none.
     repeated = [job for job in one_round if job.func is trials.survival or trials.CONTROL not in job.args]

@@ -95,6 +95,18 @@ def running(name: str, *, lans: int = 0, **spec: Any) -> Iterator[System]:
                 routers.power_off(router)
 
 
+@contextlib.contextmanager
+def _prompt_hosts(system: System) -> Iterator[None]:
+    """Run the TCP client and server above the daemons. Not during a check, whose load would delay the heartbeats."""
+    hosts = (system.routers.client, system.routers.server)
+    pids = [int(pid) for host in hosts for pid in netns.ip("netns", "pids", host.place).split()]
+    for pid in pids:
+        be_prompt(CLIENT_PRIORITY, pid)
+    yield
+    for pid in pids:
+        os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
+
+
 def survival(name: str, fault: str) -> Row:
     """Count the connections that survive a fault, and measure the median stall of the busy ones."""
     with running(name) as system:
@@ -102,9 +114,10 @@ def survival(name: str, fault: str) -> Row:
         opened.open(CONNECTIONS)
         if (before := opened.check()).survived != CONNECTIONS:
             raise TestbedError(f"before the fault, only {before}")
-        time.sleep(REST_S)
-        FAULTS[fault](system)
-        time.sleep(1)  # the takeover must be over before the connections are asked
+        with _prompt_hosts(system):
+            time.sleep(REST_S)
+            FAULTS[fault](system)
+            time.sleep(1)  # the takeover must be over before the connections are asked
         result = opened.check()
         files = system.files()
     # Each gap between two replies includes the client's own pause between two messages.
