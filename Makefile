@@ -126,10 +126,10 @@ BUILDING := tests/release/test_release_publish.py \
 ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
   or test_gateway_listings.py or test_tutorial.py or test_scale.py
 ORDINARY := $(addprefix --ignore=,$(BUILDING)) -k "not ($(ALONE))"
-PARTS = light netns testbed building alone oldest
+PARTS = light netns testbed building alone oldest newest
 
 .PHONY: e2e-long $(addprefix long-,$(PARTS))
-e2e-long: setup ## run the tests that are too long for a merge (PARTS="light netns testbed building alone oldest")
+e2e-long: setup ## run the tests that are too long for a merge (PARTS="light netns testbed building alone oldest newest")
 	@$(TESTBED) deps
 	@$(TESTBED) build
 	@$(MAKE) --no-print-directory --keep-going -j1 $(addprefix long-,$(PARTS))
@@ -148,6 +148,11 @@ long-oldest:
 	TESTBED_KUBERNETES=1.31 $(PYTEST) -q -m "(apiserver or e2e) and not e2e_long" tests/api tests/kube_sync/test_apiserver.py \
 	  $(patsubst %,tests/chart/test_%.py,policy fences release remote_control) \
 	  tests/e2e/test_kubernetes_version.py tests/e2e/test_failover.py
+long-newest: export TESTBED_KUBERNETES = newest
+long-newest:
+	@# the first build takes longer than a test may
+	@$(TESTBED) bins
+	$(PHASE) -n 2 -m "apiserver and not (e2e or $(LONG))"
 
 .PHONY: sim
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it

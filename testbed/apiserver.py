@@ -167,7 +167,7 @@ def apiserver(*, controller_manager: bool = False) -> Iterator[ApiServer]:
 
         start(controlplane.etcd(folder / "etcd", etcd_port, peer_port))
         bind = controlplane.kube_apiserver(pki, etcd_port=etcd_port, bind="127.0.0.1", port=port, advertise="127.0.0.1")
-        start(bind)
+        start([*bind, "--endpoint-reconciler-type=none"])  # 1.37 rejects a loopback address as its Service's endpoint
         _wait_ready(api, processes)
         if controller_manager:
             start(controlplane.kube_controller_manager(pki, api.kubeconfig, controllers=controlplane.WITHOUT_NODES))

@@ -1,7 +1,12 @@
-"""Installs Kubernetes and helm from conda-forge, and etcd from there and from Debian."""
+"""Installs Kubernetes and helm from conda-forge, and etcd from there and from Debian.
+
+conda-forge does not have the Kubernetes of docs/two-machines.md. Of that version, only the API server is built from
+source. The other programs then have the default version.
+"""
 
 import os
 import platform
+import re
 import shutil
 import sys
 import tempfile
@@ -10,13 +15,15 @@ from pathlib import Path
 
 from testbed import debian
 from testbed.paths import HERE, cache, digest, locked
-from testbed.programs import wheels
+from testbed.programs import golang, wheels
 from testbed.programs.packages import can_install
-from testbed.shell import TestbedError, exit_code, run, step
+from testbed.shell import TestbedError, exit_code, progress, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
 OLDEST = "1.31"  # the oldest version that the chart allows, as a value of CHOICE
-CHOICE = "TESTBED_KUBERNETES"  # environment variable that selects the version, for example 1.31
+_API_SERVER_MODULE = HERE / "programs/kube-apiserver"
+NEWEST: str = re.findall(r"k8s\.io/kubernetes (v\S+)", (_API_SERVER_MODULE / "go.mod").read_text())[0]
+CHOICE = "TESTBED_KUBERNETES"  # environment variable that selects the version, for example 1.31 or newest
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet")
 _PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm", "helm", "etcd")
 _ETCD_SUITE = "trixie"  # it has etcd 3.5; Debian 12 and conda-forge have 3.4, which Kubernetes no longer supports
@@ -40,11 +47,11 @@ _PACKAGES = {
 
 
 def version() -> str:
-    """Return the selected Kubernetes version. TESTBED_KUBERNETES=1.31 selects an older one."""
+    """Return the version of the API server, which TESTBED_KUBERNETES selects."""
     wanted = os.environ.get(CHOICE)
     if not wanted:
         return KUBERNETES
-    known = {release.removeprefix("v").rpartition(".")[0]: release for release in _PACKAGES}
+    known = {release.removeprefix("v").rpartition(".")[0]: release for release in _PACKAGES} | {"newest": NEWEST}
     if wanted not in known:
         raise TestbedError(f"{CHOICE}={wanted!r}: not available; use one of {', '.join(known)}")
     return known[wanted]
@@ -52,8 +59,11 @@ def version() -> str:
 
 def bins() -> Path:
     """Return the directory with all programs. Missing programs are installed first, which takes half a minute."""
-    packages = (*_PACKAGES[version()], _OLD_ETCD)
-    return _cached(f"{version()}-{digest(*packages)}", lambda folder: _install(folder, packages))
+    if version() in _PACKAGES:
+        return _from_conda(version())
+    others = _from_conda(KUBERNETES)
+    key = digest(others.name, (_API_SERVER_MODULE / "go.sum").read_text())
+    return _cached(f"{NEWEST}-{key}", lambda folder: _build_api_server(folder, others))
 
 
 def etcd_program() -> Path:
@@ -77,6 +87,23 @@ def _cached(name: str, install: Callable[[Path], None]) -> Path:
                 install(Path(folder))
                 Path(folder, "bin").rename(out)  # atomic: the directory is complete or does not exist
     return out
+
+
+def _from_conda(release: str) -> Path:
+    packages = (*_PACKAGES[release], _OLD_ETCD)
+    return _cached(f"{release}-{digest(*packages)}", lambda folder: _install(folder, packages))
+
+
+def _build_api_server(folder: Path, others: Path) -> None:
+    """Fill the subdirectory bin with the newest API server, and with the other programs of the directory `others`."""
+    progress(f"building kube-apiserver {NEWEST} from source; this takes 11 minutes of CPU time, once per machine")
+    shutil.copytree(others, folder / "bin", ignore=shutil.ignore_patterns("kube-apiserver"), copy_function=os.link)
+    # Without these, it reports v0.0.0, which the chart rejects
+    major, minor, _ = NEWEST.removeprefix("v").split(".")
+    variables = {"gitVersion": NEWEST, "gitMajor": major, "gitMinor": minor}
+    flags = " ".join(f"-X k8s.io/component-base/version.{name}={value}" for name, value in variables.items())
+    env = {**os.environ, "CGO_ENABLED": "0"}  # as in Kubernetes' releases
+    golang.build(_API_SERVER_MODULE, "k8s.io/kubernetes/cmd/kube-apiserver", flags, folder / "bin/kube-apiserver", env)
 
 
 def _unpack_etcd(folder: Path) -> None:

@@ -12,7 +12,7 @@ from testbed.paths import HERE, cache, digest, locked
 from testbed.programs import wheels
 from testbed.shell import TestbedError, progress, run, step
 
-OLDEST = (1, 24)  # the highest `go` line of the go.mod files
+OLDEST = (1, 26)  # the highest `go` line of the go.mod files
 LOCK = HERE / "go.lock"
 PROGRESS_S = 20.0
 ERROR_LINES = 40
@@ -27,7 +27,7 @@ def go() -> str:
     home = cache() / f"go-{digest(LOCK)}"
     with locked("go"):
         if not home.exists():
-            progress("there is no Go 1.24 or newer: installing it in the testbed's cache")
+            progress("there is no Go 1.26 or newer: installing it in the testbed's cache")
             _install(home)
     return str(home / "bin" / "go")
 

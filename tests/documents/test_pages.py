@@ -10,6 +10,7 @@ from typer.testing import CliRunner
 
 from documents import reading
 from documents.reading import ROOT
+from testbed.programs import bins
 from vyos_api import lease_timing, names
 from vyos_api.models.v1alpha1 import Spec, parse
 from vyos_api.schema.durations import parse_ms
@@ -110,3 +111,9 @@ def test_interval_table_matches_the_code() -> None:
             dead,
         )
         assert lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms) == int(lost), (keepalive, dead)
+
+
+def test_tutorial_installs_the_kubernetes_whose_api_server_is_tested() -> None:
+    (minor_version,) = re.findall(r"/stable-([\d.]+)\.txt", (ROOT / "docs/two-machines.md").read_text())
+    assert bins.NEWEST.startswith(f"v{minor_version}."), "update testbed/programs/kube-apiserver/go.mod"
+    assert bins.NEWEST.removeprefix("v") in (ROOT / "docs/install.md").read_text()

@@ -14,7 +14,7 @@ from testbed.programs import bins
 @pytest.mark.apiserver
 def test_api_server_has_the_selected_version(apiserver: ApiServer) -> None:
     versions = json.loads(apiserver.kubectl("version", "-ojson"))
-    assert (versions["serverVersion"]["gitVersion"], versions["clientVersion"]["gitVersion"]) == (bins.version(),) * 2
+    assert versions["serverVersion"]["gitVersion"] == bins.version()
 
 
 @pytest.mark.e2e
