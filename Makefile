@@ -31,7 +31,8 @@ setup: .venv/.ready ## create .venv with all dependencies (VERSIONS=lowest: the 
 .PHONY: demo
 demo: python ## show a failover in the most real form that this machine allows (ON=testbed, kind, lab or vm; KEEP=1: a shell)
 ifeq ($(ON),vm)
-	@$(PYTHON) -m testbed.vm.stock demo "make demo"
+	@$(MAKE) --no-print-directory setup
+	@$(RUN) testbed.vm.stock demo "make demo"
 else
 	@exec $(PYTHON) -m hack.demo $(call option,ON,on) $(call option,KEEP,keep)
 endif
@@ -180,8 +181,7 @@ else
 	@set -f; $(call choice,MATRIX,TABLE)
 endif
 TABLE = $(if $(PRODUCT),healthy,$(if $(ROWS),faults,both))
-MATRIX_faults = $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites) \
-  --results build/matrix/$$({ git rev-parse HEAD; git diff HEAD -- ':!docs' ':!*.md'; } | sha256sum | cut -c1-8)
+MATRIX_faults = $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites)
 MATRIX_healthy = $(RUN) testbed.matrix.healthy $(ROWS) $(call option,SITES,sites) $(call option,PRODUCT,product) \
   --results build/matrix/healthy-$$(date +%Y%m%d-%H%M%S)
 MATRIX_both = code=0; $(MATRIX_faults) || code=$$?; $(MATRIX_healthy); exit $$code

@@ -81,7 +81,7 @@ def _measure(options: argparse.Namespace) -> Results:
     packages = gateway_plan.PACKAGES * bool(gateways or side_by_side or takeovers)
     facts = machine.prepare(sorted({job.system for job in failovers + rests}), packages)
     if not facts["commit"]:
-        progress("the code has uncommitted changes, so the page will not be published")
+        progress("the code has uncommitted changes or is not in Git, so the page will not be published")
     results = Results(facts | {"complete": False, "failed": []})
 
     def take(kind: str, content: Any) -> None:

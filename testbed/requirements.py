@@ -20,6 +20,7 @@ DOCKER_S = 3
 _CAPABILITIES = {"CAP_NET_ADMIN": 12, "CAP_SYS_ADMIN": 21}  # linux/capability.h
 _ALL_USERS = ["0", "0", "4294967295"]  # /proc/self/uid_map outside of a user namespace
 _SOURCES = {
+    "git": "package git",
     "helm": "helm.sh/docs/intro/install",
     "ip": "package iproute2",
     "kind": "go install sigs.k8s.io/kind@v0.30.0",

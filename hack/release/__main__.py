@@ -11,6 +11,7 @@ from pathlib import Path
 from hack.release import archives, chart, checks, cluster, deb, oci, provenance
 from hack.release.images import MACHINES, Builder
 from hack.release.registry import Registry
+from testbed import commits
 from testbed.containers.images import LABEL, VERSION
 from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code, progress, run, step
@@ -85,7 +86,7 @@ def _publish(arguments: argparse.Namespace, work: Path) -> None:
 
 
 def _check_release(arguments: argparse.Namespace, *tools: str) -> None:
-    checks.tools("dh", "git", "helm", _base_tool(arguments), *tools)
+    checks.tools("dh", "helm", _base_tool(arguments), *tools)
     checks.version(arguments.version, VERSION)
     checks.clean_tree(REPO)
 
@@ -93,7 +94,7 @@ def _check_release(arguments: argparse.Namespace, *tools: str) -> None:
 def _build_release(arguments: argparse.Namespace, work: Path, registry: Registry | None) -> dict[str, Path]:
     """Write all files of a release, and return the OCI layout of each image."""
     dist = arguments.dist
-    commit, epoch = run("git", "-C", str(REPO), "log", "-1", "--format=%H %ct").split()
+    commit, epoch = commits.git("log", "-1", "--format=%H %ct").split()
     with step("wheel, sdist, SBOMs and chart"):
         make = ("make", "--old-file=.venv/.ready", "sbom", "chart", f"DIST={dist}")
         run(*make, env=os.environ | {"SOURCE_DATE_EPOCH": epoch})

@@ -6,14 +6,14 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from hack.release.images import MACHINES
-from testbed.shell import TestbedError, run
+from testbed import commits
+from testbed.shell import TestbedError
 
 # https://semver.org, without build metadata, which an image's tag cannot contain
 _SEMVER = re.compile(r"(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z.-]+)?")
 _VERSION_FILE = "api/src/vyos_api/__init__.py"
 _FIXES = {
     "dh": "apt-get install debhelper",
-    "git": "apt-get install git",
     "helm": "install Helm 3.14 or later",
     "kubectl": "install the version that fits your cluster",
     "mmdebstrap": "apt-get install mmdebstrap debian-archive-keyring, or set BASE_IMAGE=python:3.11-slim-bookworm",
@@ -36,7 +36,7 @@ def version(wanted: str, current: str) -> None:
 
 def clean_tree(repository: Path) -> None:
     """Raise TestbedError if the working tree differs from the commit that the release would name."""
-    changed = run("git", "-C", str(repository), "status", "--porcelain").splitlines()
+    changed = commits.git("status", "--porcelain", repository=repository).splitlines()
     if changed:
         raise TestbedError(
             f"the working tree has {len(changed)} uncommitted changes, for example {changed[0][3:]}; "

@@ -13,7 +13,7 @@ import resource
 import tempfile
 from pathlib import Path
 
-from testbed import debian
+from testbed import commits, debian
 from testbed.paths import HERE, REPO, cache, digest, locked
 from testbed.shell import CAGE, TestbedError, in_parallel, run, step
 
@@ -113,13 +113,8 @@ def copied(dockerfile: Path) -> list[Path]:
 
 def labels(repository: Path = REPO) -> list[str]:
     """Return options for labels that the Dockerfiles cannot set: the commit, if the working tree is clean."""
-    git = ("git", "-C", str(repository))
-    try:
-        commit = run(*git, "rev-parse", "HEAD").strip()
-        changed = run(*git, "status", "--porcelain")
-    except TestbedError:
-        return []  # not a Git repository, for example a source archive
-    return [] if changed else [f"{LABEL}.revision={commit}"]
+    commit = commits.revision(repository=repository)
+    return [f"{LABEL}.revision={commit}"] if commit else []
 
 
 def buildah(storage: Path) -> list[str]:

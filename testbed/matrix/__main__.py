@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from testbed import commits
+from testbed import commits, sources
 from testbed.matrix import faults, page
 from testbed.matrix.faults import Row
 from testbed.matrix.runner import run, select
@@ -58,7 +58,8 @@ def judge(system: str, row: Row, results: Path) -> Outcome | None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("rows", nargs="*", default=EVERYTHING, metavar="[SYSTEM,...=]ROWS")
-    parser.add_argument("--results", type=Path, required=True, help="a directory; rows that it has are not run again")
+    results = REPO / "build/matrix" / sources.code_digest()
+    parser.add_argument("--results", type=Path, default=results, help="a directory; rows that it has are not run again")
     parser.add_argument("--sites", type=int, default=SITES_PER_CPU * len(os.sched_getaffinity(0)))
     options = parser.parse_args()
     options.results.mkdir(parents=True, exist_ok=True)

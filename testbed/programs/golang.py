@@ -36,9 +36,10 @@ def build(module: Path, package: str, flags: str, out: Path, env: Mapping[str, s
     """Build one program with the versions in the module's go.mod and go.sum. Raises TestbedError if it fails."""
     program = go()
     with step(f"go build {out.name}"):
-        command = [program, "build", "-v", "-trimpath", f"-ldflags=-s -w {flags}".strip(), "-o", str(out), package]
+        options = ["-trimpath", "-buildvcs=false"]  # Go fails if Git cannot read a repository in a parent directory
+        command = [program, "build", "-v", *options, f"-ldflags=-s -w {flags}".strip(), "-o", str(out), package]
         # `-v` prints only packages that are not in Go's build cache, so count only those.
-        stale = [program, "list", "-deps", "-trimpath", "-f", "{{if .Stale}}{{.ImportPath}}{{end}}", package]
+        stale = [program, "list", "-deps", *options, "-f", "{{if .Stale}}{{.ImportPath}}{{end}}", package]
         listed = subprocess.run(stale, cwd=module, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         total = len(listed.stdout.splitlines())
         with subprocess.Popen(

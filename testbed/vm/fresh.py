@@ -7,7 +7,7 @@ its Debian package.
 import contextlib
 from pathlib import Path
 
-from testbed import debian
+from testbed import debian, sources
 from testbed.netns import ip
 from testbed.paths import REPO, digest
 from testbed.programs import packages
@@ -28,7 +28,6 @@ _FILES = {
     # The agent logs each poll for the result of a command
     "etc/systemd/system/qemu-guest-agent.service.d/quiet.conf": "[Service]\nLogLevelMax=warning\n",
 }
-_COPY = 'cd "$1" && mkdir "$2" && git ls-files -z | xargs -0 cp -a --parents -t "$2"'
 
 
 def build(folder: Path, commands: str) -> None:
@@ -40,7 +39,7 @@ def build(folder: Path, commands: str) -> None:
     for path, text in _FILES.items():
         (root / path).parent.mkdir(exist_ok=True)
         (root / path).write_text(text)
-    run("sh", "-c", _COPY, "sh", str(REPO), str(root / _CLONE))
+    sources.copy(root / _CLONE)
     packages.install(["debhelper"])
     run("make", f"--directory={REPO}", "deb", f"DIST={root / _CLONE}/dist")
     stock.pack(root, f"cd /{_CLONE}\n{commands}")

@@ -1,7 +1,7 @@
 """Runs a command in a virtual machine with a stock Debian: its own kernel, cgroup v2, systemd and no Go.
 
 Hardware virtualization is not used, so the machine is 10 to 20 times slower than the host. Therefore, the host prepares
-its disk: with a clone of the project, Debian and Python packages, and the testbed's build results.
+its disk: with a copy of the project, Debian and Python packages, and the testbed's build results.
 """
 
 import argparse
@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from testbed import debian
+from testbed import debian, sources
 from testbed.containers.images import images
 from testbed.containers.store import store
 from testbed.paths import HERE, REPO, cache, locked
@@ -43,15 +43,13 @@ def main() -> int:
     """Run the command in the machine. Return 0 if it succeeds."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("name", help="name of the machine; its output is also written to build/vm-NAME.log")
-    parser.add_argument("job", help="shell command to run in the clone of the project")
+    parser.add_argument("job", help="shell command to run in the copy of the project")
     arguments = parser.parse_args()
     return exit_code("vm", lambda: _run(arguments.name, arguments.job), "interrupted; the machine was removed")
 
 
 def _run(name: str, job: str) -> int:
     packages.install(packages.VM_PACKAGES)
-    if run("git", "-C", str(REPO), "status", "--porcelain"):
-        raise TestbedError("the machine gets a clone of this repository: commit your changes first")
     with locked(f"vm-stock-{name}"):
         folder = cache() / f"vm/stock-{name}"
         shutil.rmtree(folder, ignore_errors=True)  # also after a run that was killed
@@ -68,10 +66,10 @@ def _run(name: str, job: str) -> int:
 def _build(folder: Path, results: list[Path], job: str) -> None:
     """Create `vmlinuz`, `initrd` and `disk`."""
     root = folder / "root"
-    debian.bootstrap(root, ["git", *BASE_PACKAGES])
+    debian.bootstrap(root, BASE_PACKAGES)
     shutil.copytree(HERE / "vm/stock-files", root, dirs_exist_ok=True)
     (root / "root/job").write_text(job)
-    run("git", "clone", "-q", str(REPO), str(root / "root/vyos-cluster"))
+    sources.copy(root / "root/vyos-cluster")
     for result in results:
         copy = root / "root/.cache/vyos-cluster" / result.relative_to(cache())
         copy.parent.mkdir(parents=True, exist_ok=True)

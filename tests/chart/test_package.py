@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from chart.helm import CHART, NAME, RELEASE_NAMESPACE, ROOT, helm, template
+from testbed import sources
 from testbed.programs.bins import KUBERNETES
 from vyos_api import __version__
 
@@ -25,9 +26,9 @@ def archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_archive_has_exactly_the_charts_files(archive: Path) -> None:
-    listed = subprocess.run(["git", "ls-files", "."], cwd=CHART, capture_output=True, text=True, check=True).stdout
+    files = [ROOT / name for name in sources.files() if (ROOT / name).is_relative_to(CHART)]
     with tarfile.open(archive) as opened:
-        assert set(opened.getnames()) == {f"{NAME}/{name}" for name in listed.splitlines()}
+        assert set(opened.getnames()) == {f"{NAME}/{file.relative_to(CHART)}" for file in files}
         chart_file = opened.extractfile(f"{NAME}/Chart.yaml")
         assert chart_file is not None
         about = yaml.safe_load(chart_file.read())

@@ -17,6 +17,7 @@ from typer.testing import CliRunner
 from api import cases, objects
 from cli.conftest import Golden
 from cli.linting import CLEAN, CLUSTER, SECRET, run
+from documents import reading
 from sim.checks import bounds
 from vyos_agent.daemon.config import standalone_config
 from vyos_agent.daemon.config.configure_request import check_no_collision
@@ -402,7 +403,7 @@ def shipped() -> list[tuple[str, str]]:
     texts = [(p.name, p.read_text()) for p in sorted((ROOT / "examples").glob("*.yaml")) if p.name != "values.yaml"]
     notes = (ROOT / "charts/vyos-cluster/templates/NOTES.txt").read_text()
     texts.append(("NOTES.txt", notes.partition("<<END\n")[2].partition("   END\n")[0]))
-    for page in sorted(p for p in ROOT.rglob("*.md") if not {".venv", ".git"} & set(p.parts)):
+    for page in (ROOT / name for name in reading.pages()):
         blocks = re.findall(r"^```yaml\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
         texts += [(page.name, block) for block in blocks if "kind: VyosCluster" in block]
     return texts

@@ -26,9 +26,10 @@ from __future__ import annotations
 import dataclasses
 import functools
 import re
-import subprocess
 import textwrap
 from pathlib import Path
+
+from testbed import sources
 
 ROOT = Path(__file__).resolve().parents[2]
 FENCE = re.compile(r"^( *)```([a-z]*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
@@ -87,9 +88,7 @@ class Fence:
 @functools.cache
 def pages() -> tuple[str, ...]:
     """Return the paths of all documents of the repository, including new ones that are not yet in git."""
-    command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "*.md"]
-    listed = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
-    return tuple(sorted(p for p in listed.stdout.splitlines() if (ROOT / p).is_file()))
+    return tuple(name for name in sources.files() if name.endswith(".md"))
 
 
 @functools.cache

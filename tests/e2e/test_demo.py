@@ -13,7 +13,7 @@ import pytest
 
 from documents import reading
 from documents.running import marked
-from release.publishing import copy_sources
+from testbed import sources
 from testbed.shell import children, run, wait
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600), pytest.mark.root("a second user")]
@@ -26,7 +26,7 @@ WITHOUT_NFT = ("unshare", "--mount", "sh", "-ec", 'mount --bind /dev/null "$(com
 @pytest.fixture(scope="module")
 def home() -> Iterator[Path]:
     with tempfile.TemporaryDirectory() as folder:
-        copy_sources(Path(folder, "clone"))
+        sources.copy(Path(folder, "clone"))
         run("chown", "-R", f"{USER}:{USER}", folder)
         yield Path(folder)
 

@@ -2,7 +2,7 @@
 
 The mark of a block names its machines. The test differs from a reader only in this:
 
-* A block marked `online` uses this machine's network and certificates, instead of DHCP. It clones the last commit.
+* A block marked `online` uses this machine's network and certificates, instead of DHCP. It clones the working tree.
 * Instead of the block marked `substituted`, the nodes get the testbed's builds of the same programs and images.
   Their version of Kubernetes is older than the page's.
 * containerd does not lower OOM scores, for which a container may lack the capability.
@@ -28,7 +28,7 @@ from documents import reading
 from documents.reading import ROOT, Fence
 from documents.running import marked
 from e2e.booting import wait_for_boot, wait_for_success
-from testbed import gateway, layout, lifecycle
+from testbed import gateway, layout, lifecycle, sources
 from testbed.gateway import ROUTERS
 from testbed.kind.image import pod_images
 from testbed.machines import bare, network, nodes
@@ -88,7 +88,7 @@ class Reader:
 def install(node: str) -> None:
     bare.install(node)
     root = nodes.disk(node) / "upper"
-    run("git", "clone", "--bare", "--depth=1", ROOT.as_uri(), str(root / "srv/repository"))
+    sources.copy_as_repository(root / "srv/repository")
     shutil.copy("/etc/ssl/certs/ca-certificates.crt", root / "srv/ca.crt")
     shutil.copy("/etc/resolv.conf", root / "etc")
     drop_in = root / "etc/systemd/system/containerd.service.d/oom.conf"

@@ -10,9 +10,9 @@ import pytest
 import yaml
 
 from e2e.example_gateway import GREEN
-from e2e.upgrades import PREVIOUS, extract
+from e2e.upgrades import PREVIOUS
 from e2e.watch import Holders
-from testbed import gateway, layout
+from testbed import commits, gateway, layout
 from testbed.containers.images import IMAGES, VERSION, images_of
 from testbed.gateway import NAME, PUBLIC, ROUTERS
 from testbed.machines import network, nodes
@@ -36,7 +36,7 @@ def load_images(sources: Path, tag: str) -> None:
 @pytest.fixture
 def connections(product: Product, tmp_path: Path) -> Iterator[Connections]:
     """Run the previous release's gateway, and open 1,000 connections through it."""
-    extract(PREVIOUS, tmp_path)
+    commits.extract(PREVIOUS, tmp_path)
     load_images(tmp_path, PREVIOUS)
     product.uninstall()
     product.testbed.kubectl("delete", "crd", f"{names.PLURAL}.{names.GROUP}")

@@ -11,10 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from testbed import debian, layout
+from testbed import debian, layout, sources
 from testbed.api import Testbed
 from testbed.machines import daemons
-from testbed.paths import REPO
 from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product
 from testbed.programs import packages
 from testbed.programs.bins import bins
@@ -74,21 +73,12 @@ def _configure_nodes(testbed: Testbed, config: str) -> None:
         testbed.exec(node, "sh", "-c", f"cat >{_CONTAINERD} && systemctl restart containerd", stdin=config)
 
 
-def copy_sources(target: Path) -> None:
-    """Copy the working tree, without the files that git ignores."""
-    listed = run("git", "-C", str(REPO), "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-    for name in listed.split("\0"):
-        if (REPO / name).is_file():
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(REPO / name, target / name)
-
-
 class User:
     """The user nobody, with a clone, helm, kubectl and a kubeconfig in the directory `home`."""
 
     def __init__(self, home: Path, kubeconfig: str) -> None:
         self.clone = home / "clone"
-        copy_sources(self.clone)
+        sources.copy_as_repository(self.clone)
         for program in ("helm", "kubectl"):
             shutil.copy(bins() / program, home)
         (home / "kubeconfig").write_text(kubeconfig)
@@ -101,7 +91,6 @@ class User:
             "PATH": f"{home}:/usr/bin:/bin",
             "NO_PROXY": layout.API_ADDRESS,
         }
-        self.run("git init -q && git add . && git -c user.name=x -c user.email=x@example.org commit -qm release")
 
     def run(self, script: str, *, fails: bool = False) -> str:
         """Run a script in the clone, and return its output, or its error output if it is expected to fail."""

@@ -16,6 +16,7 @@ import pytest
 from hack import generate
 from hack.release import archives
 from release.project import PROGRAMS, ROOT, SCRIPTS, pinned
+from testbed import sources
 from vyos_api import __version__
 
 WHEEL = f"vyos_cluster-{__version__}-py3-none-any.whl"
@@ -81,11 +82,10 @@ def installed(request: pytest.FixtureRequest, dist: Path, tmp_path_factory: pyte
 class TestWheel:
     def test_content(self, dist: Path) -> None:
         """The wheel contains all modules, the type markers and the licence. It has no tests, charts or bytecode."""
-        tracked = run("git", "ls-files", *PACKAGES.values(), cwd=ROOT).splitlines()
         wanted = {
             f"{name}{path.removeprefix(folder)}"
             for name, folder in PACKAGES.items()
-            for path in tracked
+            for path in sources.files()
             if path.startswith(folder)
         }
         files = set(zipfile.ZipFile(dist / WHEEL).namelist())
@@ -107,11 +107,10 @@ class TestWheel:
 @pytest.mark.slow
 class TestSdist:
     def test_content(self, dist: Path) -> None:
-        """The sdist contains all files that are under version control."""
+        """The sdist contains all sources, including the tests."""
         with tarfile.open(dist / SDIST) as archive:
             files = {name.partition("/")[2] for name in archive.getnames()}
-        tracked = {name for name in run("git", "ls-files", cwd=ROOT).splitlines() if (ROOT / name).exists()}
-        assert files >= tracked | {"PKG-INFO"}
+        assert files >= {*sources.files(), "PKG-INFO"}
         junk = (".git/", ".venv/", "dist/", "build/", ".mypy_cache/", ".ruff_cache/", ".hypothesis/")
         assert not [name for name in files if name.startswith(junk) or "__pycache__" in name]
 

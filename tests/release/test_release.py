@@ -16,16 +16,11 @@ from hack.release import archives, bases, checks, oci
 from hack.release.images import last_stage
 from hack.release.registry import Registry
 from release.project import ROOT
+from testbed import requirements
 from testbed.containers import environment
 from testbed.containers.images import DOCKERFILES
 from testbed.programs import packages, wheels
-from testbed.shell import TestbedError, run
-
-
-def git(folder: Path, *arguments: str) -> str:
-    who = ("-c", "user.name=x", "-c", "user.email=x@example.org", "-c", "commit.gpgsign=false")
-    done = subprocess.run(["git", *who, *arguments], cwd=folder, capture_output=True, text=True, check=True)
-    return done.stdout.strip()
+from testbed.shell import TestbedError, Unavailable, run
 
 
 @pytest.mark.parametrize(
@@ -46,7 +41,9 @@ def test_wrong_version_is_refused(wanted: str, problem: str) -> None:
 
 
 def test_uncommitted_changes_are_refused(tmp_path: Path) -> None:
-    git(tmp_path, "init", "-q")
+    if reason := requirements.lacks_programs("git"):
+        raise Unavailable(reason)
+    run("git", "init", str(tmp_path))
     checks.clean_tree(tmp_path)
     (tmp_path / "stray").touch()
     with pytest.raises(TestbedError, match="1 uncommitted changes, for example stray"):

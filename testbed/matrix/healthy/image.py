@@ -7,6 +7,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from testbed import commits
 from testbed.machines import bare
 from testbed.paths import REPO, cache, digest, locked
 from testbed.shell import run, step
@@ -24,9 +25,7 @@ def build(directory: Path, commit: str | None) -> list[Path]:
     checkout = REPO
     if commit:
         checkout = directory / "checkout"
-        archive = directory / "checkout.tar"
-        run("git", "-C", str(REPO), "archive", f"--output={archive}", commit, *_SOURCES, *_LOCKS)
-        shutil.unpack_archive(archive, checkout)
+        commits.extract(commit, checkout)
     return [_product(checkout, directory / "product"), _dependencies(checkout), bare.tree(*_PACKAGES)]
 
 

@@ -16,7 +16,8 @@ from typing import NamedTuple
 import pytest
 
 from daemon.support import wire
-from e2e.upgrades import PREVIOUS, extract
+from e2e.upgrades import PREVIOUS
+from testbed import commits
 from testbed.lan import disturbances
 from testbed.lan.waiting import wait
 from testbed.matrix import faults, runner, trial
@@ -206,7 +207,7 @@ def test_deaf_standby_cedes_the_uplink_without_a_false_alarm(tmp_path: Path) -> 
 @pytest.mark.parametrize("old", faults.PAIR)
 @pytest.mark.parametrize("broken", faults.PAIR)
 def test_faults_beside_the_previous_release(tmp_path: Path, old: str, broken: str) -> None:
-    extract(PREVIOUS, sources := tmp_path / "previous")
+    commits.extract(PREVIOUS, sources := tmp_path / "previous")
 
     class Mixed(Recommended):
         def prepare(self) -> None:
