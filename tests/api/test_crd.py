@@ -56,7 +56,10 @@ def test_invalid_objects_are_refused(client: Client, with_status: dict[str, Any]
     with pytest.raises(Refused) as answer:
         send(case.object(good), dry=True)
     assert answer.value.code == 422
-    assert {"<nil>", *answer.value.fields} == {"<nil>", *(case.api_fields or case.fields)}  # anyOf names no field
+    # Some errors name only the root of what was validated: those of anyOf, and on 1.37 that of an integer's range
+    roots = {"<nil>", "status"} if case.about_status else {"<nil>"}
+    expected = set(case.api_fields or case.fields)
+    assert expected - {"<nil>"} <= set(answer.value.fields) <= expected | roots
     is_of_pattern = any("services[" in field for field in case.fields)  # these all have the same message
     assert not any("(?P<" in line for line in answer.value.lines)
     for _, message in case.model_errors() if case.same_message and not is_of_pattern else ():
