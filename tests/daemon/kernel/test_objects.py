@@ -96,3 +96,22 @@ def test_lower_ipv6_metric_counts_unless_ours_is_a_fallback_or_on_the_same_link(
     assert reconcile(route)
     ip("route", "add", "default", "via", via, "metric", "100", "proto", "ra")
     assert reconcile(route) == healthy
+
+
+@FAMILIES
+@TABLES
+def test_source_of_our_route_returns_with_its_address(
+    reconcile: Reconcile, to: str, host: str, table: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    source = host.format(1, 80)
+    address = (source, "dev", "wan1", "nodad") if ":" in to else (f"{source}/32", "dev", "wan1")
+    route = Route(to, host.format(1, 1), source=source, table=table, metric=1024)
+    ip("address", "add", *address)
+    assert reconcile(route)
+    ip("address", "del", *address)
+    ip("address", "add", *address)
+    assert reconcile(route)
+    assert f"src {source} " in shown(route)
+    caplog.clear()
+    with caplog.at_level("INFO"):
+        assert (reconcile(route), caplog.messages) == (True, []), "a correct route is not written again"

@@ -39,7 +39,7 @@ _NEITHER_DEFAULT_NOR_OURS = ((LD_B, PREFIX_AT), (JNE, 0), (LD_B, PROTOCOL_AT), (
 _KERNEL = rtnl.rt_proto["kernel"]
 _UNICAST = rtnl.rt_type["unicast"]
 _LOCAL = rtnl.rt_type["local"]
-_ATTRIBUTES = ("RTA_DST", "RTA_TABLE", "RTA_PRIORITY", "RTA_GATEWAY", "RTA_OIF", "RTA_MULTIPATH")
+_ATTRIBUTES = ("RTA_DST", "RTA_TABLE", "RTA_PRIORITY", "RTA_GATEWAY", "RTA_OIF", "RTA_MULTIPATH", "RTA_PREFSRC")
 RTM_F_LOOKUP_TABLE = 0x1000
 """With this flag, an IPv4 lookup names the table of the route (linux/rtnetlink.h)."""
 RTM_F_FIB_MATCH = 0x2000
@@ -85,6 +85,7 @@ class InstalledRoute(NamedTuple):
     link_index: int | None
     """The outgoing interface."""
     multipath: bool
+    source: str | None
 
     @property
     def route(self) -> Route:
@@ -156,7 +157,8 @@ def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
         return RouteState.OVERRIDDEN
     if index is None and route.via and (subnet := lookup(netlink, route.via)):
         index = subnet.link_index if subnet.protocol == _KERNEL else None
-    if ours.via != route.via or index not in (None, ours.link_index):
+    # When an IPv6 address is removed, the kernel keeps its routes, but clears their source (rt6_remove_prefsrc).
+    if ours.via != route.via or ours.source != route.source or index not in (None, ours.link_index):
         return RouteState.OUTDATED
 
     if used is None or not _is_foreign(used, route) or used.link_index == ours.link_index:
@@ -290,6 +292,7 @@ def decode(reply: bytes) -> InstalledRoute:
             protocol=message["proto"],
             link_index=index or None,
             multipath=bool(next_hops),
+            source=attributes.get("RTA_PREFSRC"),
         )
 
 
