@@ -12,6 +12,7 @@ from daemon.support.fakes import Clock, FakeKernel
 from testbed.lan.waiting import TIMEOUT_S, until
 from testbed.netns import ip, run, veth
 from vyos_agent.core.events import Held
+from vyos_agent.daemon.kernel.addresses import address_worker
 from vyos_agent.daemon.kernel.addresses.address_diff import Grant
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
@@ -67,6 +68,22 @@ async def test_add_renew_and_remove(desk: Desk, kernel: FakeKernel) -> None:
     assert await desk.held({OTHER: 0}) == Held(frozenset({OTHER}), {})
     assert [e.address for e in kernel.held] == [OTHER.ip]
     assert len(kernel.puts) == 2
+
+
+async def test_encoding_ahead_pauses_for_a_pass(
+    desk: Desk, kernel: FakeKernel, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    was_held: list[bool] = []
+
+    def take_over_while_encoding(_: KernelAddress) -> None:
+        if not was_held:
+            desk.hold({SHARED: 1000})
+        was_held.append(ENTRY in kernel.held)
+
+    monkeypatch.setattr(address_worker, "encode_ahead", take_over_while_encoding)
+    desk.hold({})
+    await until(lambda: len(was_held) == len(desk.slot.named))
+    assert was_held == [False, True, True]
 
 
 @pytest.mark.rule("LEASE-5")

@@ -38,6 +38,7 @@ A `Grant` is a lifetime that the core has given to an address. The kernel stores
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import dataclasses
 import enum
@@ -61,6 +62,7 @@ from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put,
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.process import GONE
+from vyos_agent.netlink.netlink_socket import CACHED_MAX
 from vyos_api.agent.node_config import Address, KernelObject, Macvlan
 from vyos_api.runtime.log_format import ClusterLogger
 
@@ -209,6 +211,8 @@ class AddressWorker(threading.Thread):
         self._scopes: list[AddressScope] = []
         self._dirty: dict[AddressScope, None] = {}
         """The clusters that wait for a pass, as an ordered set."""
+        self._unencoded: collections.deque[KernelAddress] = collections.deque(maxlen=CACHED_MAX)
+        """The entries that a takeover would add, and whose requests are not cached yet. Only the thread uses this."""
         self._stopping = False
         self.port = 0
         """The port ID in netlink events that this thread caused."""
@@ -342,6 +346,7 @@ class AddressWorker(threading.Thread):
                 while not self._stopping:
                     self._wakeups.get()
                     self.work(kernel)
+                    self._encode_while_idle()
                 self.work(kernel)
         except Exception as error:
             # Without this thread no address is renewed or removed, while the event loop would continue to claim groups.
@@ -351,6 +356,11 @@ class AddressWorker(threading.Thread):
         """Carry out all pending changes and renewals. Blocks."""
         while self._dirty:
             self._serve(kernel)
+
+    def _encode_while_idle(self) -> None:
+        """Encode requests until a pass is due. 1,024 IPv6 addresses can take longer than a renewal may wait."""
+        while self._unencoded and not (self._dirty or self._stopping):
+            encode_ahead(self._unencoded.popleft())
 
     def _undo_if_late(
         self, kernel: Kernel, scope: AddressScope, puts: Iterable[Put], at_ms: int, releases: int
@@ -441,12 +451,11 @@ class AddressWorker(threading.Thread):
         scope.macvlans.remove_unwanted(kernel)
 
     def _prepare_takeover(self, scope: AddressScope, named: frozenset[Address], snapshot: KernelSnapshot) -> None:
-        """Encode the requests for the configured addresses that the kernel lacks, once for each configuration."""
+        """Queue the configured addresses that the kernel lacks for encoding, once for each configuration."""
         configuration = (named, frozenset(snapshot.entries))
         if configuration != scope.encoded_for:
             scope.encoded_for = configuration
-            for entry in address_diff.place(named, named, scope.own, snapshot).absent.values():
-                encode_ahead(entry)
+            self._unencoded.extend(address_diff.place(named, named, scope.own, snapshot).absent.values())
 
     def _matches_baseline(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
