@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -98,7 +99,8 @@ def test_status_names_a_different_secret(tmp_path: Path, file: Path) -> None:
     with lan(tmp_path, "r1", "r2") as network:
 
         def blames_secret() -> bool:
-            return "secret" in CliRunner().invoke(app, ["status", f"--socket={network['r1'].socket}"]).stdout
+            status = CliRunner().invoke(app, ["status", "--output=json", f"--socket={network['r1'].socket}"])
+            return any(problem["kind"] == "Authentication" for problem in json.loads(status.stdout)["deviations"])
 
         network["r1"].start("--config", str(file))
         network.held_by("r1")

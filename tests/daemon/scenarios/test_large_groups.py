@@ -130,6 +130,7 @@ def test_vlan_that_the_switch_does_not_deliver_moves_the_group(tmp_path: Path) -
         routers.start_all()
         pinger = campus.pinger(routers, 100)
         time.sleep(15)  # until the standby has reached the owner in every LAN
-        hook = "type filter hook ingress device lan90 priority 0"
-        r1.exec("nft", f"table netdev switch {{ chain c {{ {hook}; policy drop; }}; }}")
+        # Drop by the VXLAN ID, on the trunk. On lan90, the daemon's socket for IPv6 would come before the filter.
+        hook = "type filter hook ingress device eth0 priority 0"
+        r1.exec("nft", f"table netdev switch {{ chain c {{ {hook}; udp dport 4789 @th,96,24 90 drop; }}; }}")
         wait(lambda: r2.state() == "Owner" and not pinger.unreachable(), "the move", 60)

@@ -191,7 +191,9 @@ def test_nothing_moves_while_a_router_with_strict_filters_lacks_its_own_address(
         router = routers.routers[who]
         router.ip("address", "del", routers.own_address(router), "dev", "eth0")
         time.sleep(2 * DEAD_S)
-        assert [state for kind, _, state in router.problems() if kind != "Peer"] == ["NoAddress"]
+        # A standby also reports that it claims nothing until it hears a member again.
+        expected = ["NoAddress", "PortUnverified"] if who else ["NoAddress"]
+        assert [state for kind, _, state in router.problems() if kind != "Peer"] == expected
         router.ip("address", "add", routers.own_address(router), "dev", "eth0")
         routers.settle(routers.routers[0])
         assert routers.claims(routers.routers[1]) == []
