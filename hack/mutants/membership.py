@@ -172,7 +172,7 @@ MEMBERSHIP = (
     Mutant(
         "earlier-incarnation-forgotten",
         "a member that restarted counts as the owner until the dead interval of its earlier incarnation is over",
-        "Peers._mark_alive",
+        "Peers._keep_old_claims",
         "entry.state in OWNING",
         "False",
         "sim/schedules/test_lease.py::test_no_second_holder_after_a_restart_at_any_time",

@@ -259,6 +259,14 @@ def test_standby_removes_a_leftover_address_that_an_edit_brings_back() -> None:
     assert episode.play(*episode.read(transcript)).broken is None
 
 
+def test_restart_of_the_only_member_that_heard_the_owner_does_not_shorten_the_dead_interval() -> None:
+    transcript = (
+        "scenario 395576230/3/any\n+2214 carrier a eth0 2104\n+1141 kill c 7882\n+1804 kill-forget b 1738\n"
+        "+2610 rename-group g0 52440\nquiet none\n+0 kill a 594\nquiet none\nquiet placed"
+    )
+    assert episode.play(*episode.read(transcript)).broken is None
+
+
 def test_standby_that_fails_a_required_check_is_not_ready() -> None:
     transcript = "scenario 705046435/0/ready/quorum/any\n+1000 check-fails b g0 1981\nquiet owner-dies"
     outcome = episode.play(*episode.read(transcript))

@@ -191,6 +191,26 @@ def test_rolled_back_machine_restarts_with_a_new_incarnation() -> None:
     assert len(moves(world)) == 1, transcript(world)
 
 
+@pytest.mark.rule("ELECT-3")
+@pytest.mark.parametrize("owner_dies", [False, True])
+def test_restart_of_the_relaying_member_neither_causes_nor_delays_a_takeover(owner_dies: bool) -> None:
+    """b knows the owner a only through c, which hears a again only some time after its restart."""
+    world = cluster("abc")
+    world.cut = {("a", "b"), ("b", "a")}
+    world.hosts["b"].power_off()
+    world.hosts["b"].start()
+    world.run(2 * D)
+    world.cut = {("a", "b"), ("b", "a"), ("a", "c")}
+    world.hosts["c"].power_off()
+    world.hosts["c"].start()
+    if owner_dies:
+        world.hosts["a"].power_off()
+    world.run(K)
+    world.cut = {("a", "b"), ("b", "a")}
+    world.run(D - K)
+    assert world.owners() == ({"b"} if owner_dies else {"a"}), transcript(world)
+
+
 def test_restart_with_a_one_way_connection_needs_a_third_member() -> None:
     """A restarted member cannot believe a member that does not hear it: docs/protocol.md section 24."""
     world = cluster("abc")

@@ -111,7 +111,7 @@ class Peer:
     newer_frames: dict[MemberId, RelayedFrame] = dataclasses.field(default_factory=dict)
     """The peer's reports about the members that it has heard more recently than this node has."""
     old_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
-    """Until when the peer may still have the addresses of each group that it owned before its restart."""
+    """Until when each group may still be held under a claim that the peer made or relayed before its restart."""
     links: dict[int, FrameStamp] = dataclasses.field(default_factory=dict)
     """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
     missed: dict[int, int] = dataclasses.field(default_factory=dict)

@@ -189,11 +189,8 @@ class Peers:
 
     def _mark_alive(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
         """Begin afresh with a peer that has just been verified, after its death or a restart."""
-        if peer.alive:  # the previous incarnation may have left its addresses behind
-            until_ms = peer.last_ms + peer.dead_ms
-            for group, entry in peer.groups.items():
-                if entry.state in OWNING:
-                    peer.old_claims[group] = until_ms
+        if peer.alive:
+            self._keep_old_claims(peer)
         self.changed = True
         peer.alive = True
         peer.was_alive = True
@@ -214,6 +211,21 @@ class Peers:
         peer.fit_since = 0
         peer.unproved.clear()
         peer.promises.forget()
+
+    def _keep_old_claims(self, peer: Peer) -> None:
+        """Remember the claims that a restarted peer has forgotten, until they would have expired ([ELECT-3]).
+
+        Its previous incarnation may have left its own addresses behind. It may also have relayed the claim of an owner
+        that this node does not hear, and the restart says nothing about that owner.
+        """
+        heard_directly = {other.id for other in self.living()}
+        for group, entry in peer.groups.items():
+            relay = peer.newer_frames.get(entry.claim_owner)
+            if entry.state in OWNING:
+                peer.old_claims[group] = peer.last_ms + peer.dead_ms
+            elif relay is not None and entry.claim_owner not in heard_directly:
+                last_heard_ms = relay.at_ms - relay.entry.age_ms
+                peer.old_claims[group] = last_heard_ms + peer.dead_ms
 
     def _accept(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
         """Record all that a fresh frame states, and flag the changes on which a decision can depend."""
