@@ -10,8 +10,9 @@ from e2e.watch import Holders
 from testbed import lifecycle
 from testbed.machines import daemons
 from testbed.paths import STATE
-from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
+from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product, group, manifest
 from testbed.shell import run
+from vyos_operator.kube.election import LEASE
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(400, func_only=True)]
 
@@ -33,11 +34,26 @@ def with_etcd_stopped(product: Product, script: str) -> None:
     product.testbed.wait(product.testbed.api.ready, 60, "the API server")
 
 
+def await_lease_renewal(product: Product) -> None:
+    """Wait until the operator's leader has renewed its Lease once more."""
+
+    def version() -> str:
+        lease = product.testbed.read(f"/apis/coordination.k8s.io/v1/namespaces/{NAMESPACE}/leases/{LEASE}")
+        return str(lease["metadata"]["resourceVersion"])
+
+    before = version()
+    product.testbed.wait(lambda: version() != before, 60, "a renewal of the operator's Lease")
+
+
 def test_restored_etcd_is_noticed(product: Product, holders: Holders) -> None:
     with product.cluster(CLUSTER) as name:
         with_etcd_stopped(product, "cp -a data snapshot")
         product.ask("node2", {"op": "force", "to": "Active"})
         product.testbed.wait(lambda: product.status(name).get("owners") == "g=node2", 60, "the move")
+        # The leader notices a restore when its Lease is older than at the last read, and it reads before each renewal.
+        # So the backup must be two renewals old, as any real one is. A younger one is left to the periodic audit.
+        await_lease_renewal(product)
+        await_lease_renewal(product)
         holders.watch(SHARED)
         with_etcd_stopped(product, "rm -r data && mv snapshot data")
         begun_s = time.monotonic()
