@@ -123,7 +123,7 @@ def _logs(kubectl: Kubectl, pod: dict[str, Any]) -> Iterator[Part]:
         words = ("logs", f"--namespace={meta['namespace']}", meta["name"], container["name"], f"--tail={LOG_LINES}")
         name = f"logs/{pod['spec']['nodeName']}/{meta['name']}/{container['name']}"
         yield f"{name}.log", functools.partial(kubectl.run, *words)
-        if container["restartCount"]:
+        if "terminated" in container.get("lastState", {}):  # the kubelet may have removed a restarted container
             yield f"{name}.previous.log", functools.partial(kubectl.run, *words, "--previous")
 
 
