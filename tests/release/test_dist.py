@@ -101,7 +101,7 @@ class TestWheel:
         metadata = HeaderParser().parsestr(text)
         assert (metadata["Name"], metadata["Version"]) == ("vyos-cluster", __version__)
         assert (metadata["License-Expression"], metadata["Requires-Python"]) == ("Apache-2.0", ">=3.11")
-        assert set(metadata.get_all("Provides-Extra") or ()) == {*EXTRAS, "dev"}
+        assert set(metadata.get_all("Provides-Extra") or ()) == {"dev"}
 
 
 @pytest.mark.slow
