@@ -227,6 +227,14 @@ def _served(api: ApiServer) -> str:
 
 
 def free_port() -> int:
+    """Return a TCP port that is reserved for a minute.
+
+    A closed connection leaves the port in TIME_WAIT. The kernel then picks it for no other socket, but a server with
+    SO_REUSEADDR can bind it.
+    """
     with socket.create_server(("127.0.0.1", 0)) as free:
         port: int = free.getsockname()[1]
+        with socket.create_connection(("127.0.0.1", port)):
+            accepted, _ = free.accept()
+            accepted.close()
         return port
