@@ -13,7 +13,6 @@ import http.client
 import json
 import os
 import shutil
-import socket
 import ssl
 import subprocess
 import tempfile
@@ -26,6 +25,7 @@ from typing import Any
 
 from testbed.control_plane import controlplane
 from testbed.control_plane.pki import Pki, control_plane_pki
+from testbed.ports import reserve_port
 from testbed.programs.bins import bins, etcd_program
 from testbed.shell import TestbedError, run, scaled, wait
 
@@ -153,7 +153,9 @@ def apiserver(*, controller_manager: bool = False) -> Iterator[ApiServer]:
     processes: list[subprocess.Popen[bytes]] = []
     try:
         (folder / "log").mkdir()
-        etcd_port, peer_port, port = free_ports(3)
+        etcd_port = reserve_port()
+        peer_port = reserve_port()
+        port = reserve_port()
         names = ("IP:127.0.0.1", f"IP:{controlplane.SERVICE_API}", "DNS:localhost", *controlplane.API_NAMES)
         pki = control_plane_pki(folder / "pki", names=names, url=f"https://127.0.0.1:{port}")
         api = ApiServer(f"https://127.0.0.1:{port}", pki, kubeconfig=pki.conf("admin"), logs=folder / "log")
@@ -200,12 +202,3 @@ def _wait_ready(api: ApiServer, processes: list[subprocess.Popen[bytes]]) -> Non
     except TestbedError as error:
         tails = "\n".join(f"--- {log.name}\n{log.read_text(errors='replace')[-1500:]}" for log in api.logs.iterdir())
         raise TestbedError(f"{error}\n{tails}") from None
-
-
-def free_ports(count: int) -> list[int]:
-    """Return TCP ports of the loopback interface that no process uses."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [s.getsockname()[1] for s in sockets]
-    for s in sockets:
-        s.close()
-    return ports

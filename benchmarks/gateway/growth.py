@@ -74,7 +74,7 @@ def growth(name: str, lans: int) -> Row:
         pinger = campus.pinger(system.routers, lans)
         wait(lambda: not pinger.unreachable(), "replies in all LANs")
         begun_s = time.monotonic()
-        time.sleep(MOVE_S)
+        time.sleep(MOVE_S)  # the control: as long as the move below is observed, but without a fault
         control_s = pinger.outage_s(begun_s)
 
         before, begun_s = cost.cpu_ns(daemons), time.monotonic()

@@ -14,8 +14,9 @@ from pathlib import Path
 from benchmarks.scale import machine
 from benchmarks.scale.fleet import Fleet
 from benchmarks.scale.http import Http, Json
-from testbed.apiserver import CLUSTERS, ApiServer, free_ports
+from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.paths import REPO
+from testbed.ports import reserve_port
 from testbed.shell import progress
 from vyos_operator.controllers.cluster.status.agent_pods import HEARTBEAT, KUBE_SYNC
 from vyos_operator.kube.resources import PODS
@@ -162,7 +163,7 @@ def operator(server: ApiServer, folder: Path) -> Iterator[subprocess.Popen[bytes
         "KUBECONFIG": str(server.kubeconfig),
         "OPERATOR_NAMESPACE": OPERATOR_NS,
         "AGENT_NAMESPACE": AGENT_NS,
-        "LIVENESS_PORT": str(free_ports(1)[0]),
+        "LIVENESS_PORT": str(reserve_port()),
         "POD_NAME": "scale-0",
     }
     with _process(folder / "operator.log", "vyos_operator", settings) as process:

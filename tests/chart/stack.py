@@ -11,7 +11,6 @@ import dataclasses
 import json
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import urllib.error
@@ -28,6 +27,7 @@ from chart.helm import AGENT_NAMESPACE, RELEASE_NAMESPACE
 from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
+from testbed.ports import reserve_port
 from testbed.programs import packages
 from vyos_api import names
 
@@ -137,7 +137,7 @@ def stack(api: ApiServer, folder: Path) -> Iterator[Stack]:
         tokens = running.enter_context(helm.agents(api, *ROUTERS))
         running.enter_context(cluster(api, CLUSTER, "of a test"))
         routers = running.enter_context(lan(folder, *ROUTERS))
-        agents = {name: free_port() for name in ROUTERS}
+        agents = {name: reserve_port() for name in ROUTERS}
         operator = running.enter_context(operator_process(api, folder / "operator.log"))
         for name, port in agents.items():
             routers[name].start()
@@ -164,7 +164,7 @@ def prometheus(stack: Stack, rules: Path, folder: Path) -> Iterator[Prometheus]:
     packages.install(["prometheus"])
     program = shutil.which("prometheus")
     assert program is not None
-    port = free_port()
+    port = reserve_port()
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
         "rule_files": [str(rules)],
@@ -187,7 +187,7 @@ def prometheus(stack: Stack, rules: Path, folder: Path) -> Iterator[Prometheus]:
 def operator_process(api: ApiServer, log: Path, **settings: str) -> Iterator[int]:
     """Run an operator with the permissions of the chart. Yield the port of its metrics page."""
     token = helm.token(api, namespace=RELEASE_NAMESPACE, account="vyos-cluster-operator")
-    port = free_port()
+    port = reserve_port()
     environment = {
         **settings,
         "KUBECONFIG": str(api.kubeconfig_with_token(token)),
@@ -224,17 +224,3 @@ def _served(api: ApiServer) -> str:
     """Return the owner in the cluster's status, or an empty string."""
     groups = api.get(f"{CLUSTERS}/{NAME}").get("status", {}).get("groups", [])
     return "".join(group["owner"] for group in groups)
-
-
-def free_port() -> int:
-    """Return a TCP port that is reserved for a minute.
-
-    A closed connection leaves the port in TIME_WAIT. The kernel then picks it for no other socket, but a server with
-    SO_REUSEADDR can bind it.
-    """
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port: int = free.getsockname()[1]
-        with socket.create_connection(("127.0.0.1", port)):
-            accepted, _ = free.accept()
-            accepted.close()
-        return port

@@ -18,6 +18,7 @@ from kube_sync.live import Agent, Operator
 from testbed.apiserver import ApiServer
 from testbed.fake_daemon import Daemon
 from testbed.lan.proxy import Proxy
+from testbed.ports import reserve_port
 
 
 @pytest.fixture(scope="module")
@@ -42,7 +43,7 @@ def operator(apiserver: ApiServer, agents: dict[str, Path]) -> Any:
 
 @pytest.fixture
 def node(
-    apiserver: ApiServer, agents: dict[str, Path], tmp_path: Path, unused_tcp_port_factory: Callable[[], int]
+    apiserver: ApiServer, agents: dict[str, Path], tmp_path: Path
 ) -> Callable[..., contextlib.AbstractAsyncContextManager[Agent]]:
     @contextlib.asynccontextmanager
     async def start(
@@ -62,7 +63,7 @@ def node(
             "NODE_NAME": name,
             "AGENT_NAMESPACE": AGENT_NAMESPACE,
             "CONTROL_SOCKET": str(daemon.path),
-            "HEALTH_PORT": str(unused_tcp_port_factory()),
+            "HEALTH_PORT": str(reserve_port()),
             "RELIST_SECONDS": str(relist_s),
             "LOG_LEVEL": "DEBUG",
         }

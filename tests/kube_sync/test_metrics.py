@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, cast
 
@@ -15,6 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from kube_sync.fakes import FakeApi, documented_metrics
 from testbed.fake_daemon import Daemon
 from testbed.lan.waiting import until
+from testbed.ports import reserve_port
 from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Api, Counts
 from vyos_agent.kube_sync.app import KubeSync
@@ -125,8 +126,9 @@ def test_exported_metrics_match_the_documentation() -> None:
     assert {s.name: s.text for s in series} == {s.name: texts[s.name] for s in series}
 
 
-async def test_metrics_are_served_on_both_addresses(tmp_path: Path, unused_tcp_port_factory: Callable[[], int]) -> None:
-    health, opened = unused_tcp_port_factory(), unused_tcp_port_factory()
+async def test_metrics_are_served_on_both_addresses(tmp_path: Path) -> None:
+    health = reserve_port()
+    opened = reserve_port()
     daemon = Daemon(tmp_path / "control.sock")
     settings = Settings("node1", "agents", str(daemon.path), health, metrics_address="127.0.0.2", metrics_port=opened)
 

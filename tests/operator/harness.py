@@ -8,7 +8,6 @@ import datetime
 import json
 import os
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -19,6 +18,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
+from testbed.ports import reserve_port
 from vyos_api import names
 from vyos_operator import metrics
 
@@ -367,8 +367,7 @@ def operator(
     kubeconfig: Path, folder: Path, program: tuple[str, ...] = ("-m", "vyos_operator"), **environment: str
 ) -> Iterator[Operator]:
     """Run the operator as the chart does while the context is active."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     log = folder / f"operator-{port}.log"
     settings = {
         "KUBECONFIG": str(kubeconfig),

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import socket
 import ssl
 import subprocess
 import urllib.error
@@ -18,6 +17,7 @@ from aiohttp.test_utils import TestServer
 from kubernetes.aio import client
 
 from testbed.lan.waiting import until
+from testbed.ports import reserve_port
 from vyos_operator import handlers
 from vyos_operator.__main__ import IDENTITY
 from vyos_operator.http_server import ProcessHealth
@@ -304,8 +304,7 @@ async def test_watches_that_end_at_once_are_not_repeated_without_a_delay(monkeyp
 
 async def test_probe_responses() -> None:
     liveness = ProcessHealth()
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
 
     def ask(path: str = "/healthz", address: str = "127.0.0.1") -> tuple[int, str]:
         try:

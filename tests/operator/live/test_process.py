@@ -18,6 +18,7 @@ import pytest
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.lan.proxy import Proxy, proxy
+from testbed.ports import reserve_port
 from vyos_operator.__main__ import POLL_S
 from vyos_operator.controllers.cluster.plan import REPORTED_S
 
@@ -292,8 +293,7 @@ def serve(server: ApiServer) -> None:
 
 
 def test_unreachable_api_server_is_reported(account: Path, tmp_path: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     unreachable = account.with_name("unreachable.conf")
     unreachable.write_text(re.sub(r"127\.0\.0\.1:\d+", f"127.0.0.1:{port}", account.read_text()))
     with harness.operator(unreachable, tmp_path) as operator:
@@ -313,8 +313,7 @@ runpy.run_module("vyos_operator", run_name="__main__")
 
 
 def test_startup_errors_are_reported_in_one_line(tmp_path: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     environment = {
         "PATH": os.environ["PATH"],
         "HOME": str(tmp_path),
