@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -14,6 +15,7 @@ from lightkube.config.models import Cluster, User
 
 from daemon.support.fakes import Clock
 from testbed.fake_daemon import Daemon
+from testbed.ports import reserve_port
 from vyos_agent.control_client import REPLY_MAX, AsyncSession, ControlError, Session
 from vyos_agent.kube_sync import http_server
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind
@@ -103,6 +105,27 @@ class TestProcess:
     ) -> None:
         command = [sys.executable, "-m", "vyos_agent.kube_sync", *arguments]
         done = subprocess.run(command, env=environ, capture_output=True, text=True, timeout=30)
+        assert done.returncode == code
+        assert text in done.stderr
+        assert "Traceback" not in done.stderr
+
+    @pytest.mark.parametrize(
+        ("user", "code", "text"),
+        [pytest.param("agent", 1, "HEALTH_PORT", id="port in use"), pytest.param(None, 2, "user", id="no user")],
+    )
+    def test_failed_start_is_reported(self, tmp_path: Path, user: str | None, code: int, text: str) -> None:
+        kubeconfig = {
+            "clusters": [{"name": "down", "cluster": {"server": "http://127.0.0.1:1"}}],
+            "contexts": [{"name": "down", "context": {"cluster": "down", "user": user}}],
+            "users": [{"name": "agent", "user": {}}],
+            "current-context": "down",
+        }
+        (tmp_path / "config").write_text(json.dumps(kubeconfig))
+        environ = NEEDED | {"KUBECONFIG": str(tmp_path / "config"), "CONTROL_SOCKET": str(tmp_path / "socket")}
+        command = [sys.executable, "-m", "vyos_agent.kube_sync"]
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            environ["HEALTH_PORT"] = str(listener.getsockname()[1])
+            done = subprocess.run(command, env=environ, capture_output=True, text=True, timeout=30)
         assert done.returncode == code
         assert text in done.stderr
         assert "Traceback" not in done.stderr
@@ -257,38 +280,38 @@ class TestHealth:
     def ready(self) -> list[bool]:
         return [False]
 
-    async def test_health_endpoints(
-        self, unused_tcp_port: int, ready: list[bool], monkeypatch: pytest.MonkeyPatch
-    ) -> None:
+    async def test_health_endpoints(self, ready: list[bool], monkeypatch: pytest.MonkeyPatch) -> None:
         clock = Clock()
         monkeypatch.setattr(http_server, "now_ms", clock)
         activity = LoopActivity()
         mark_active = activity.add("configure", 50)
-        server = asyncio.create_task(Server(probes(activity, lambda: ready[0])).serve(unused_tcp_port))
+        port = reserve_port()
+        server = asyncio.create_task(Server(probes(activity, lambda: ready[0])).serve(port))
         try:
-            await listens(unused_tcp_port)
+            await listens(port)
             get = b"GET /%s HTTP/1.1\r\nHost: x\r\n\r\n"
             mark_active()
-            assert (await ask(unused_tcp_port, get % b"healthz")).startswith("HTTP/1.1 200 OK\r\n")
+            assert (await ask(port, get % b"healthz")).startswith("HTTP/1.1 200 OK\r\n")
             clock.ms += 51
-            stuck = await ask(unused_tcp_port, get % b"healthz")
+            stuck = await ask(port, get % b"healthz")
             assert stuck.startswith("HTTP/1.1 503 ")
             assert stuck.endswith("stuck: configure\n")
-            assert (await ask(unused_tcp_port, get % b"readyz")).startswith("HTTP/1.1 503 ")
+            assert (await ask(port, get % b"readyz")).startswith("HTTP/1.1 503 ")
             ready[0] = True
-            assert (await ask(unused_tcp_port, get % b"readyz")).startswith("HTTP/1.1 200 OK\r\n")
-            assert (await ask(unused_tcp_port, get % b"metrics")).startswith("HTTP/1.1 404 ")
-            assert await ask(unused_tcp_port, b"\x16\x03\r\n\r\n") == ""
-            assert await ask(unused_tcp_port, b"x" * 20_000) == ""
+            assert (await ask(port, get % b"readyz")).startswith("HTTP/1.1 200 OK\r\n")
+            assert (await ask(port, get % b"metrics")).startswith("HTTP/1.1 404 ")
+            assert await ask(port, b"\x16\x03\r\n\r\n") == ""
+            assert await ask(port, b"x" * 20_000) == ""
         finally:
             server.cancel()
             await asyncio.gather(server, return_exceptions=True)
 
-    async def test_head_request_is_answered_without_a_body(self, unused_tcp_port: int) -> None:
-        server = asyncio.create_task(Server({}).serve(unused_tcp_port))
+    async def test_head_request_is_answered_without_a_body(self) -> None:
+        port = reserve_port()
+        server = asyncio.create_task(Server({}).serve(port))
         try:
-            await listens(unused_tcp_port)
-            sent = await ask(unused_tcp_port, b"HEAD /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
+            await listens(port)
+            sent = await ask(port, b"HEAD /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
         finally:
             server.cancel()
             await asyncio.gather(server, return_exceptions=True)

@@ -38,26 +38,30 @@ def main() -> None:
         config = lightkube.KubeConfig.from_env().get()
         if config is None:
             raise lightkube.ConfigError("the kubeconfig has no current context")
+        api = Api(config, settings.namespace, settings.node)
     except (SettingsError, lightkube.ConfigError) as error:
         print(f"vyos-cluster-kube-sync: {error}", file=sys.stderr)
         sys.exit(2)
     _set_up_logging(settings)
-    asyncio.run(_run(settings, config))
+    sys.exit(asyncio.run(_run(settings, api)))
 
 
-async def _run(settings: Settings, config: lightkube.SingleConfig) -> None:
+async def _run(settings: Settings, api: Api) -> int:
+    """Run kube-sync, and return the exit code."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGTERM, _stop, stop)
     loop.add_signal_handler(signal.SIGINT, _stop, stop)
     logger.info("kube-sync %s for node %s, namespace %s", __version__, settings.node, settings.namespace)
-    api = Api(config, settings.namespace, settings.node)
+    exit_code = 0
     try:
         await KubeSync(settings, api).run(stop)
     except* OSError as group:
-        sys.exit(f"vyos-cluster-kube-sync: HEALTH_PORT: {group.exceptions[0]}")
+        print(f"vyos-cluster-kube-sync: HEALTH_PORT: {group.exceptions[0]}", file=sys.stderr)
+        exit_code = 1  # Python 3.11.2 would wrap the SystemExit of sys.exit() in an exception group here
     finally:
         await api.close()
+    return exit_code
 
 
 def _stop(stop: asyncio.Event) -> None:
