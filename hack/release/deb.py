@@ -114,7 +114,8 @@ def _add_manuals(source: Path, programs: list[EntryPoint], epoch: int) -> None:
 
 
 def _add_metadata(debian: Path, epoch: int) -> None:
-    shutil.copytree(Path(__file__).with_name("debian"), debian)
+    # The copies get the current time, which dpkg lowers to `epoch`. It would keep the older times of a checkout.
+    shutil.copytree(Path(__file__).with_name("debian"), debian, copy_function=shutil.copy)
     options = ("--program=/usr/bin/vyos-cluster-heartbeat", "--", *monitoring.DAEMON_OPTIONS)
     unit = run(sys.executable, "-m", "vyos_cluster", "manifest", "systemd-unit", *options)
     _write(debian / "vyos-cluster.service", unit)
