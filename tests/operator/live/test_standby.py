@@ -182,8 +182,10 @@ def test_two_simultaneous_leaders_write_the_same_objects(api: Api, account: Path
     keys = [b for b in api.history(SECRETS, since[SECRETS]) if b["metadata"]["name"] == names.key_secret("edge")]
     assert [progress(body) for body in keys] == list(range(3, 3 + len(keys)))
     uid = api.cluster("edge")["metadata"]["uid"]  # the Events of other tests' clusters remain
-    moves = [e["note"] for e in api.events("edge") if e["reason"] == "PeerDead" and e["regarding"]["uid"] == uid]
-    assert len(moves) == len(set(moves)) == 5
+    moves = [e for e in api.events("edge") if e["reason"] == "PeerDead" and e["regarding"]["uid"] == uid]
+    assert len({move["note"] for move in moves}) == 5
+    # A leader knows only the Events from before its term, so each of the two may report a move once.
+    assert len({(move["reportingInstance"], move["note"]) for move in moves}) == len(moves)
 
 
 def progress(secret: Json | None) -> int:
