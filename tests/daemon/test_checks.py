@@ -288,6 +288,26 @@ async def test_repeat_of_a_failed_check_shows_whether_it_still_fails(desk: Desk)
     assert not await is_recovering_after_a_repeat()
 
 
+@pytest.mark.rule("CHECK-10")
+@pytest.mark.parametrize(
+    ("earlier_runs", "confirms"), [("+++", True), ("+--", False), ("+-++", False), ("+--+++", True)]
+)
+async def test_standby_confirms_only_a_check_that_has_not_just_failed_there(earlier_runs: str, confirms: bool) -> None:
+    results = ["" if run == "+" else "down" for run in f"{earlier_runs}+"]
+
+    async def probe() -> str | None:
+        return results.pop(0)
+
+    spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000, fall=3)
+    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
+    scheduled.start(spec, probe, 0)
+    for _ in earlier_runs:
+        await scheduled.recheck()
+    has_confirmed = await scheduled.confirm()
+    scheduled.stop()
+    assert (scheduled.passes, has_confirmed) == (True, confirms)
+
+
 @pytest.mark.parametrize(
     ("runs", "is_recovering"), [("--+", True), ("--+-", False), ("--++--++-", True), ("--++--++--", False)]
 )

@@ -7,7 +7,7 @@ standby repeats the number once its checks have passed a run that began after th
     owner      check fails, states 4711                        runs it again, moves the group
     standby                     runs its checks, states 4711
 
-A standby whose run fails states nothing. The owner then waits for the interval.
+A standby states nothing if this run or a recent one has failed. The owner then waits for the interval.
 
 A standby's run also passes if a backend of both members has just recovered. So the owner runs its own check once more,
 and keeps the group if that passes. This run must begin after the standby's: an earlier one could fall into the outage.

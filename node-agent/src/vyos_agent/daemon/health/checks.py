@@ -107,7 +107,10 @@ class ClusterChecks:
         self._checks.post(self._set_ownerless, groups)
 
     def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
-        """Run a standby's checks of a group now, except those that have failed. Call `on_passed` if all pass."""
+        """Run a standby's checks of a group now, except those that have failed.
+
+        Call `on_passed` if all pass, and none has had a recent failed run (`ScheduledCheck.confirm`).
+        """
         self._checks.post(self._start_recheck, group, functools.partial(self._recheck, group, on_passed))
 
     def repeat_failed(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
@@ -166,7 +169,7 @@ class ClusterChecks:
     async def _recheck(self, group: str, on_passed: Callable[[], None]) -> None:
         of_group = (check for (name, _), check in self._scheduled.items() if name == group)
         of_standby = (check for check in of_group if check.spec.when != "Owner" and not check.spec.of_service)
-        runs = [check.recheck() for check in of_standby if check.passes is not False]
+        runs = [check.confirm() for check in of_standby if check.passes is not False]
         if all(await asyncio.gather(*runs)):
             self._call_back(on_passed)
 

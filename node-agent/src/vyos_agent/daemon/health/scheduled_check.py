@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import Awaitable, Callable
 
 from vyos_agent.core.backoff import FailureBackoff
@@ -37,6 +38,7 @@ class ScheduledCheck:
         self.problem = ""
         """Why the check fails; "" if it does not."""
         self._latest_result = ""
+        self._runs_since_failure = math.inf
         self._log = ClusterLogger(logger, name)
         self._on_change = on_change
         self._is_systemd_busy = is_systemd_busy
@@ -100,6 +102,16 @@ class ScheduledCheck:
             self._next_run = asyncio.get_running_loop().create_future()
         self._is_due.set()
         return await asyncio.shield(self._next_run)
+
+    async def confirm(self) -> bool:
+        """Run a standby's check now. Return whether it has passed that run, and the `fall` runs before it.
+
+        The owner's check has failed during those runs. If this one has failed then too, it may only be the first to
+        recover. For example, each member checks its own HAProxy, and one of them notices a second earlier that their
+        backend is back.
+        """
+        has_passed = await self.recheck()
+        return has_passed and self._runs_since_failure > self.spec.fall
 
     def _relent(self) -> bool:
         """Let a flapping check pass if it keeps the group without an owner. Returns whether the verdict has changed."""
@@ -173,6 +185,7 @@ class ScheduledCheck:
         was_recovering = self.is_recovering
         repeated = problem == self._latest_result
         self._latest_result = problem
+        self._runs_since_failure = 0 if problem else self._runs_since_failure + 1
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
 
