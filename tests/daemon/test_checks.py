@@ -288,11 +288,11 @@ async def test_repeat_of_a_failed_check_shows_whether_it_still_fails(desk: Desk)
     assert not await is_recovering_after_a_repeat()
 
 
-@pytest.mark.rule("CHECK-10")
+@pytest.mark.rule("CHECK-12")
 @pytest.mark.parametrize(
-    ("earlier_runs", "confirms"), [("+++", True), ("+--", False), ("+-++", False), ("+--+++", True)]
+    ("earlier_runs", "is_recent"), [("+++", False), ("+--", True), ("+-++", True), ("+--+++", False)]
 )
-async def test_standby_confirms_only_a_check_that_has_not_just_failed_there(earlier_runs: str, confirms: bool) -> None:
+async def test_failed_run_is_recent_for_fall_runs(earlier_runs: str, is_recent: bool) -> None:
     results = ["" if run == "+" else "down" for run in f"{earlier_runs}+"]
 
     async def probe() -> str | None:
@@ -301,11 +301,10 @@ async def test_standby_confirms_only_a_check_that_has_not_just_failed_there(earl
     spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000, fall=3)
     scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
     scheduled.start(spec, probe, 0)
-    for _ in earlier_runs:
+    while results:
         await scheduled.recheck()
-    has_confirmed = await scheduled.confirm()
     scheduled.stop()
-    assert (scheduled.passes, has_confirmed) == (True, confirms)
+    assert (scheduled.passes, scheduled.has_failed_recently) == (True, is_recent)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 
 from vyos_agent.core import wire
 from vyos_agent.core.health import Health
-from vyos_agent.core.model import GroupId, Keyring, MemberId, Verdict
+from vyos_agent.core.model import GroupId, Keyring, MemberId, Obstacle, Verdict
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import Interface, Profile, RulesetDigest
 from vyos_agent.firewall_summary import Firewall
@@ -85,9 +85,12 @@ def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, ro
         ready=True,
         keeping=not is_owner,
         awaits_services=is_owner,
+        recheck=1,
+        recently_failed=0 if is_owner else 1,
+        obstacles=Obstacle(1),
         withheld=((1 << addresses) - 1) * is_owner,
         verdict=None if is_owner else Verdict(MemberId(1), 1, 1, 1),
-        health=Health(damage=1, favored=True),
+        health=Health(damage=1, minor_damage=1, favored=True, default_route_down=True, awaits_trial=not is_owner),
         profile=profile.Codec(group).encode(mine),
     )
     frame = wire.Frame(MemberId(1), 1, 1, 3_000, 500, 1, False, False, 0, (), (entry,))

@@ -60,7 +60,7 @@ def proxy(router: Router, fails: Callable[[], bool]) -> Iterator[None]:
             server.shutdown()
 
 
-@pytest.mark.rule("CHECK-10")
+@pytest.mark.rule("CHECK-12")
 @pytest.mark.parametrize("owner_recovers", [True, False])
 def test_group_moves_only_if_the_owner_does_not_recover_too(tmp_path: Path, owner_recovers: bool) -> None:
     outage = Outage(runs=CHECK.fall + 1 if owner_recovers else math.inf)

@@ -143,6 +143,8 @@ class Checks:
         """The groups with a check whose runs fail, but not yet `fall` times."""
         self.about_to_pass: tuple[str, ...] = ()
         """The names of the failed checks whose next run passes."""
+        self.recently_failed: frozenset[str] = frozenset()
+        """The names of the checks that pass, but have just had a failed run."""
         self._recovering: set[tuple[str, str]] = set()
 
     def open(self, cluster: str, answer: Callable[[Checked, Mapping[str, Mapping[str, str]]], None]) -> typing.Any:
@@ -184,9 +186,9 @@ class _OpenChecks:
     def set_ownerless(self, groups: object) -> None:
         """The simulated checks have no `rise`."""
 
-    def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
+    def recheck(self, group: str, on_passed: Callable[[frozenset[str]], None]) -> None:
         if group not in self._checks.about_to_fail:
-            asyncio.get_running_loop().call_later(self._checks.run_ms / 1000, on_passed)
+            asyncio.get_running_loop().call_later(self._checks.run_ms / 1000, on_passed, self._checks.recently_failed)
 
     def repeat_failed(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
         run_s = self._checks.run_ms / 1000

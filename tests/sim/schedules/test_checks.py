@@ -95,6 +95,26 @@ def test_first_secondary_whose_check_passes_takes_over_even_if_it_is_slower(
     assert world.holders() == {successor}, transcript(world)
 
 
+@pytest.mark.rule("CHECK-12")
+@pytest.mark.parametrize(
+    ("failed_on_a", "failed_on_b", "waits"),
+    [("web", "web", True), ("web", "db web", True), ("web", "db", False), ("db web", "web", False)],
+)
+def test_move_waits_only_if_a_standby_has_just_had_the_same_failure(
+    failed_on_a: str, failed_on_b: str, waits: bool
+) -> None:
+    world = cluster("abc", checks=[check(name, interval_ms=4 * D) for name in ("web", "db")])
+    agent = world.hosts["b"].agent
+    assert agent is not None
+    agent.checks.recently_failed = frozenset(failed_on_b.split())
+    for name in failed_on_a.split():
+        world.hosts["a"].check("g", name, passes=False)
+    world.run(3 * D)
+    assert world.holders() == {"a" if waits else "b"}, transcript(world)
+    world.run(4 * D)
+    assert world.holders() == {"b"}, transcript(world)
+
+
 @pytest.mark.rule("CHECK-10")
 def test_first_to_recover_from_a_common_failure_does_not_get_the_group() -> None:
     world = cluster("ab", checks=[check(interval_ms=20 * D)])

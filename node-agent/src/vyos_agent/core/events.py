@@ -173,6 +173,8 @@ class Rechecked:
 
     group: str
     number: int
+    recently_failed: frozenset[str] = frozenset()
+    """The names of a standby's checks that have failed one of the `fall` runs before the new one ([CHECK-12])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -101,6 +101,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
         withheld=_withheld(machine),
         keeping=any(moved.group == machine.group.name for moved in machine.relocated.values()),
         recheck=machine.move_policy.recheck.number if machine.state in OWNING else recheck.reply(snap),
+        recently_failed=0 if machine.state in OWNING else recheck.recently_failed(machine.group, snap),
         obstacles=obstacles.find(machine, snap),
         awaits_services=machine.awaits_services,
         verdict=machine.forwarding.verdict,

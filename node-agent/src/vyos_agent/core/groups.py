@@ -23,7 +23,7 @@ from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Recheck
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, Standing, view
-from vyos_agent.core.events import Forced, GatewayHealth, Hint
+from vyos_agent.core.events import Forced, GatewayHealth, Hint, Rechecked
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, Damage, MemberId, wire_id
 from vyos_agent.core.ownership import guards, recheck
@@ -277,7 +277,7 @@ class Groups:
             healthy=self._health.checks.healthy(machine.group),
             prepared=name not in self._health.unprepared,
             check_lag_ms=self._health.checks.lag_ms(machine.group),
-            rechecked=self._health.checks.rechecked.get(name, 0),
+            rechecked=self._health.checks.rechecked.get(name, Rechecked(name, 0)),
             down=self._health.down(machine.group),
             damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
             uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),

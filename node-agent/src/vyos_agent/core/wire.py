@@ -121,6 +121,7 @@ _DEFAULT_ROUTE_DOWN = 11
 _AWAITS_TRIAL = 12
 _OBSTACLES = 13
 _AWAITS_SERVICES = 14
+_RECENTLY_FAILED = 15
 
 _HEALTH_FLAGS = {_FAVORED: "favored", _DEFAULT_ROUTE_DOWN: "default_route_down", _AWAITS_TRIAL: "awaits_trial"}
 """The options without a value, each of which sets one field of `Health`."""
@@ -130,6 +131,7 @@ _GROUP_ID_BYTES = 4
 _EPOCH_BYTES = 7
 _DIGEST_BYTES = 4
 _RECHECK_BYTES = 4
+_RECENTLY_FAILED_BYTES = 2
 _VERDICT_VALUE = struct.Struct("!IQHH")
 _RECORD_VALUE = struct.Struct("!?B???")
 """`GroupEntry.forwards`, and `failures`, `not_last`, `suspect` and `unfit` of `Health`. A byte for `damage` follows.
@@ -243,6 +245,8 @@ class GroupEntry(msgspec.Struct, frozen=True, cache_hash=True):
     """For the peers' reports. Sent as an option."""
     awaits_services: bool = False
     """Whether the sender is the owner, and its host services do not run. Only reports use it. Sent as an option."""
+    recently_failed: int = 0
+    """With a standby's `recheck`, a bit for each check with a recent failed run ([CHECK-12]). Sent as an option."""
 
     @property
     def is_overridden(self) -> bool:
@@ -613,6 +617,8 @@ def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
         return msgspec.structs.replace(entry, keeping=True)
     if kind == _RECHECK and len(value) >= _RECHECK_BYTES:
         return msgspec.structs.replace(entry, recheck=int.from_bytes(value[:_RECHECK_BYTES], "big"))
+    if kind == _RECENTLY_FAILED and len(value) >= _RECENTLY_FAILED_BYTES:
+        return msgspec.structs.replace(entry, recently_failed=int.from_bytes(value[:_RECENTLY_FAILED_BYTES], "big"))
     if kind == _WITHHELD:
         return msgspec.structs.replace(entry, withheld=int.from_bytes(value, "big"))
     return entry
@@ -655,6 +661,8 @@ def _pack_options(entry: GroupEntry) -> list[bytes]:
         options.append((_KEEPING, b""))
     if entry.recheck:
         options.append((_RECHECK, entry.recheck.to_bytes(_RECHECK_BYTES, "big")))
+    if entry.recently_failed:
+        options.append((_RECENTLY_FAILED, entry.recently_failed.to_bytes(_RECENTLY_FAILED_BYTES, "big")))
     if entry.verdict is not None:
         options.append((_VERDICT, _VERDICT_VALUE.pack(*entry.verdict)))
     if entry.forwards or entry.health.has_handicap:

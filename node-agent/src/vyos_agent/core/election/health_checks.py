@@ -6,7 +6,7 @@ that pass more checks (`onFailure: Demote`), or excludes it from the candidates 
 
 from __future__ import annotations
 
-from vyos_agent.core.events import Checked, Results
+from vyos_agent.core.events import Checked, Rechecked, Results
 from vyos_api.agent.node_config import OBJECTS_CHECK, Group
 
 
@@ -16,8 +16,8 @@ class CheckResults:
     def __init__(self) -> None:
         self._results: Results = {}
         self._recovering: frozenset[tuple[str, str]] = frozenset()
-        self.rechecked: dict[str, int] = {}
-        """The number in the last `Rechecked` of each group."""
+        self.rechecked: dict[str, Rechecked] = {}
+        """The result of the last recheck of each group."""
         self.refused: frozenset[str] = frozenset()
         """The groups with a route, rule or macvlan that the kernel has rejected, which fails a check ([CHECK-8])."""
 

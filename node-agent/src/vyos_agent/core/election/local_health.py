@@ -82,8 +82,8 @@ class LocalHealth:
                 self.monitors = dict(reachable)
             case events.Checked():
                 self.checks.report(event)
-            case events.Rechecked(group, number):
-                self.checks.rechecked[group] = number
+            case events.Rechecked(group):
+                self.checks.rechecked[group] = event
             case events.Unprepared(groups):
                 self.unprepared = groups
             case events.ObjectsRejected(groups):

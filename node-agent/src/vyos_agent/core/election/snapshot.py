@@ -18,6 +18,7 @@ import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
+from vyos_agent.core.events import Rechecked
 from vyos_agent.core.membership.peer import Peer, RelayedFrame, ahead, is_newer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.sent_log import SentLog
@@ -117,8 +118,8 @@ class GroupSnapshot:
     """This node needs no more time before it can hold the addresses ([HAND-19])."""
     check_lag_ms: int | None
     """How much later the other members may notice the same check failures; None if only link checks have failed."""
-    rechecked: int
-    """The number in the last `Rechecked`."""
+    rechecked: Rechecked
+    """The result of the last recheck. Before the first one, its number is 0."""
     down: frozenset[str | None]
     """The interfaces of the group's addresses that have no carrier."""
     damaged: frozenset[str | None]

@@ -256,7 +256,7 @@ class MovePolicy:
         for candidate in ready:
             in_sync = candidate.in_sync or group.connection_sync is None
             better_since_ms = self._healthier.since_ms(candidate.member)
-            has_rechecked = self.recheck.is_confirmed(candidate.member, better_since_ms, snap)
+            has_rechecked = self.recheck.is_confirmed(candidate.member, better_since_ms, group, snap)
             advantage = _advantage(candidate, group, snap, has_rechecked=has_rechecked, is_best=candidate is ready[0])
             # A switch may still block the port of a member that is not heard on the LANs ([MOVE-13]).
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms

@@ -1,4 +1,4 @@
-"""When a check fails on the owner, find out whether the fault is its own ([CHECK-10], [CHECK-11]).
+"""When a check fails on the owner, find out whether the fault is its own ([CHECK-10] to [CHECK-12]).
 
 A standby's last result may be a whole interval old, so it may have the same failure and not know it yet. Waiting for
 its next run would cost the clients that interval again. The owner therefore states a number in its frames, and a
@@ -7,10 +7,13 @@ standby repeats the number once its checks have passed a run that began after th
     owner      check fails, states 4711                        runs it again, moves the group
     standby                     runs its checks, states 4711
 
-A standby states nothing if this run or a recent one has failed. The owner then waits for the interval.
+A standby whose run fails states nothing. The owner then waits for the interval.
 
 A standby's run also passes if a backend of both members has just recovered. So the owner runs its own check once more,
 and keeps the group if that passes. This run must begin after the standby's: an earlier one could fall into the outage.
+
+The owner may notice that recovery later, as when each member checks its own HAProxy. So a standby also states which of
+its checks have just had a failed run. If the owner's failed checks are among them, it waits for the interval, too.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from collections.abc import Collection
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
 from vyos_agent.core.wire import LOW_32
-from vyos_api.agent.node_config import Check
+from vyos_api.agent.node_config import Check, Group
 from vyos_api.states_and_reasons import State
 
 START_MS = 500
@@ -46,14 +49,26 @@ class RecheckRequest:
             self.number = _new_number(snap)
         self._failed = failed
 
-    def is_confirmed(self, member: MemberId, better_since_ms: int | None, snap: GroupSnapshot) -> bool:
+    def is_confirmed(self, member: MemberId, better_since_ms: int | None, group: Group, snap: GroupSnapshot) -> bool:
         """Whether a standby has passed its new run, and was better than this owner all the time.
 
         One that has become better since is only the first to recover from a failure that both have.
         """
         if not self.number or better_since_ms is None or better_since_ms > self._since_ms:
             return False
-        return snap.view.standings[member].entry.recheck == self.number
+        has_passed = snap.view.standings[member].entry.recheck == self.number
+        return has_passed and not self._is_common_failure(group, snap)
+
+    def _is_common_failure(self, group: Group, snap: GroupSnapshot) -> bool:
+        """Whether any standby has just had a failed run of each check that fails on this owner."""
+        failed_here = self._failed.difference(group.monitors)
+        for standing in snap.view.standings.values():
+            entry = standing.entry
+            if entry.recheck == self.number and entry.recently_failed:
+                failed_there = {name for name, bit in _bits(group).items() if entry.recently_failed & bit}
+                if failed_here <= failed_there:
+                    return True
+        return False
 
 
 class OwnRecheck:
@@ -74,7 +89,7 @@ class OwnRecheck:
 
     def has_ended(self, snap: GroupSnapshot) -> bool:
         """Whether the runs have ended, or should have."""
-        return snap.rechecked == self.number or snap.now >= self.limit_ms
+        return snap.rechecked.number == self.number or snap.now >= self.limit_ms
 
 
 def _new_number(snap: GroupSnapshot) -> int:
@@ -90,4 +105,18 @@ def requested(snap: GroupSnapshot) -> int:
 
 def reply(snap: GroupSnapshot) -> int:
     """Return the number that this standby states; 0 for none."""
-    return snap.rechecked if snap.rechecked and snap.rechecked == requested(snap) else 0
+    number = snap.rechecked.number
+    return number if number and number == requested(snap) else 0
+
+
+def recently_failed(group: Group, snap: GroupSnapshot) -> int:
+    """Return the bits that this standby states with its reply: one for each check that has just had a failed run."""
+    if not reply(snap):
+        return 0
+    return sum(bit for name, bit in _bits(group).items() if name in snap.rechecked.recently_failed)
+
+
+def _bits(group: Group) -> dict[str, int]:
+    """Return the bit of each check that all members run. While an edit shifts the bits, only a wait can be wrong."""
+    names = sorted(check.name for check in group.common_checks)
+    return {name: 1 << position for position, name in enumerate(names)}

@@ -63,7 +63,7 @@ class HealthComponent(Component):
                 number = effect.numbers.get(group.name)
                 if number is None or number == self._rechecks.get(group.name):
                     continue
-                report = functools.partial(self._member.turn, Rechecked(group.name, number))
+                report = functools.partial(self._rechecked, group.name, number)
                 if group.name in self._owned:
                     self._checks.repeat_failed(group.name, [check.name for check in group.common_checks], report)
                 else:
@@ -132,6 +132,9 @@ class HealthComponent(Component):
         if check.when == "Owner" and self._member.owns(group):
             return FailoverEffect.RISKS_OUTAGE
         return FailoverEffect.BLOCKS_TAKEOVER if check.on_failure == "Release" else FailoverEffect.RANKS_LOWER
+
+    def _rechecked(self, group: str, number: int, recently_failed: frozenset[str] = frozenset()) -> None:
+        self._member.turn(Rechecked(group, number, recently_failed))
 
     def _checked(self, periodic: Checked, problems: Problems) -> None:
         self._periodic = periodic

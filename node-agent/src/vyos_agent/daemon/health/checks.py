@@ -106,10 +106,10 @@ class ClusterChecks:
         """Record which groups have no owner."""
         self._checks.post(self._set_ownerless, groups)
 
-    def recheck(self, group: str, on_passed: Callable[[], None]) -> None:
+    def recheck(self, group: str, on_passed: Callable[[frozenset[str]], None]) -> None:
         """Run a standby's checks of a group now, except those that have failed.
 
-        Call `on_passed` if all pass, and none has had a recent failed run (`ScheduledCheck.confirm`).
+        If all pass, call `on_passed` with the names of the group's checks that have recently had a failed run.
         """
         self._checks.post(self._start_recheck, group, functools.partial(self._recheck, group, on_passed))
 
@@ -166,12 +166,13 @@ class ClusterChecks:
             self._rechecks[group].cancel()
         self._rechecks[group] = asyncio.get_running_loop().create_task(run())
 
-    async def _recheck(self, group: str, on_passed: Callable[[], None]) -> None:
-        of_group = (check for (name, _), check in self._scheduled.items() if name == group)
+    async def _recheck(self, group: str, on_passed: Callable[[frozenset[str]], None]) -> None:
+        of_group = [check for (name, _), check in self._scheduled.items() if name == group]
         of_standby = (check for check in of_group if check.spec.when != "Owner" and not check.spec.of_service)
-        runs = [check.confirm() for check in of_standby if check.passes is not False]
+        runs = [check.recheck() for check in of_standby if check.passes is not False]
         if all(await asyncio.gather(*runs)):
-            self._call_back(on_passed)
+            recently_failed = frozenset(check.spec.name for check in of_group if check.has_failed_recently)
+            self._call_back(on_passed, recently_failed)
 
     async def _repeat_failed(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
         named = [self._scheduled[group, name] for name in names if (group, name) in self._scheduled]

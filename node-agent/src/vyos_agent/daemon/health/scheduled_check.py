@@ -66,6 +66,11 @@ class ScheduledCheck:
         """Whether the check counts as failed, although its last run has passed, or only because `rise` is doubled."""
         return self.passes is False and (not self._latest_result or bool(self._undoubled.passes))
 
+    @property
+    def has_failed_recently(self) -> bool:
+        """Whether the last run has failed, or one of the `fall` runs before it."""
+        return self._runs_since_failure <= self.spec.fall
+
     def start(self, spec: Check, probe: Probe, first_s: float) -> None:
         """Run the check periodically, first after `first_s`. A check that has run before keeps its verdict."""
         self.stop()
@@ -102,16 +107,6 @@ class ScheduledCheck:
             self._next_run = asyncio.get_running_loop().create_future()
         self._is_due.set()
         return await asyncio.shield(self._next_run)
-
-    async def confirm(self) -> bool:
-        """Run a standby's check now. Return whether it has passed that run, and the `fall` runs before it.
-
-        The owner's check has failed during those runs. If this one has failed then too, it may only be the first to
-        recover. For example, each member checks its own HAProxy, and one of them notices a second earlier that their
-        backend is back.
-        """
-        has_passed = await self.recheck()
-        return has_passed and self._runs_since_failure > self.spec.fall
 
     def _relent(self) -> bool:
         """Let a flapping check pass if it keeps the group without an owner. Returns whether the verdict has changed."""
