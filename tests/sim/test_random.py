@@ -197,6 +197,16 @@ quiet none
 quiet placed
 """
 """a sees no change, and b holds a's address until it gets the second edit. The LAN must then learn a's MAC again."""
+NETWORK_SLOWER_THAN_FAST_TAKEOVER = """\
+scenario 632365894/6/pings/fast
++835 partition a,b 886
+quiet settled
++341 kill-forget a 1399
+quiet placed
++0 delay 33 2782
+quiet placed
+"""
+"""Nothing is lost, but no reply of b arrives within the timeout of 20 ms, so a takes over ([FAST-3])."""
 SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
 """The first result of a check takes longer than the dead interval ([CHECK-3])."""
 
@@ -217,6 +227,7 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
         pytest.param(SUCCESSOR_SKIPS_A_RENAME, id="target skips a rename"),
         pytest.param(OWNER_SKIPS_A_REVERTED_MOVE, id="owner skips a reverted move", marks=pytest.mark.e2e_long),
+        pytest.param(NETWORK_SLOWER_THAN_FAST_TAKEOVER, id="network slower than fast takeover"),
         pytest.param(SLOW_REQUIRED_CHECK, id="slow required check"),
     ],
 )

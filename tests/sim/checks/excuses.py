@@ -15,6 +15,7 @@ from sim.checks.bounds import Bounds
 from sim.checks.history import Down
 from sim.checks.quiet_times import NEVER
 from sim.machine.kernel import LATE_MS
+from vyos_agent.core.effects import Decided
 from vyos_agent.core.ownership.relocation import UNNUMBERED_MS
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import OWNING, Reason, State
@@ -27,6 +28,8 @@ GIVEN_MS = 2_000
 """How long an owner that has given the group away may still count its votes (docs/protocol.md [QUORUM-8])."""
 VOTES_MS = 1_000
 """How long a claim may wait for its quorum (docs/protocol.md [QUORUM-5])."""
+ASKING_SHARE = 7 / 12
+"""The part of fastTakeover.timeout in which the owner's frame must come: rounds 2 to 8 (docs/protocol.md [FAST-3])."""
 
 
 class Excuse(typing.NamedTuple):
@@ -54,6 +57,7 @@ def for_holders(world: World, address: Address, x: Host, y: Host, since: int) ->
         excuses += [_apart(world, x, y, after_ms), *(_back(world, host, since, after_ms) for host in (x, y))]
         excuses += [_simultaneous(world, name, x, y, limits) for name in names]
         excuses += [_settlement(world, name, host, limits) for name in names for host in (x, y)]
+        excuses += [_slow_network(world, name, host, limits) for name in names for host in (x, y)]
     return _longest(excuses, since)
 
 
@@ -62,6 +66,7 @@ def for_owners(world: World, group: str, x: Host, y: Host, since: int) -> Excuse
     limits = bounds.of(world)
     excuses: list[Excuse | None] = [_simultaneous(world, group, x, y, limits)]
     excuses += [_back(world, host, since, limits.contact_ms) for host in (x, y)]
+    excuses += [_slow_network(world, group, host, limits) for host in (x, y)]
     if (apart := _apart(world, x, y, limits.contact_ms)) is not None:
         # Members that have a common neighbor learn of each other's claims from it.
         relayed_ms = max(since, world.quiet.joined_ms + limits.settled_ms + world.replay_delay_ms) + limits.exchange_ms
@@ -102,6 +107,10 @@ def _longest(excuses: Iterable[Excuse | None], since: int) -> Excuse:
         (excuse for excuse in excuses if excuse is not None and excuse.until_ms >= since),
         default=Excuse(since - 1, "none"),
     )
+
+
+def _last_decision(host: Host, group: str) -> tuple[int, Decided | None]:
+    return next(((at_ms, d) for at_ms, d in reversed(host.decisions) if d.group == group), (0, None))
 
 
 # -- one function for each cause
@@ -162,10 +171,18 @@ def _simultaneous(world: World, group: str, x: Host, y: Host, limits: Bounds) ->
 
 def _settlement(world: World, group: str, host: Host, limits: Bounds) -> Excuse | None:
     """The winner of a settlement does not wait until the loser's kernel has removed the addresses."""
-    at_ms, last = next(((at_ms, d) for at_ms, d in reversed(host.decisions) if d.group == group), (0, None))
+    at_ms, last = _last_decision(host, group)
     if last is None or (last.after, last.reason) != (State.YIELDING, Reason.SETTLED):
         return None
     return Excuse(at_ms + 2 * limits.netlink_ms + limits.drift(0), "settlement")
+
+
+def _slow_network(world: World, group: str, host: Host, limits: Bounds) -> Excuse | None:
+    """A fast takeover from an owner whose replies were only late lasts until that owner receives the claim."""
+    at_ms, last = _last_decision(host, group)
+    if last is None or last.reason is not Reason.FAST_TAKEOVER or not replies_may_be_late(world, host, at_ms):
+        return None
+    return Excuse(at_ms + limits.exchange_ms + limits.netlink_ms, "slower than the fast takeover")
 
 
 def _apart(world: World, x: Host, y: Host, after_ms: int) -> Excuse | None:
@@ -287,6 +304,18 @@ def gives_up(world: World, host: Host, address: Address) -> bool:
 def was_unnamed(world: World, host: Host, address: Address) -> bool:
     """Return whether the host removes the address because a configuration just now had it in no group."""
     return _is_recent(world, host, world.history.unnamed_ms.get((address, host.name)))
+
+
+def replies_may_be_late(world: World, host: Host, at_ms: int) -> bool:
+    """Return whether the network was so slow that a living owner could miss the host's fastTakeover.timeout.
+
+    The kernel's echo replies must be late or lost, and the daemon's frame must be late too ([FAST-3]).
+    """
+    timeout_ms = host.config.fast_takeover_ms
+    network = world.network
+    echoes_may_fail = 2 * network.slow_ms >= timeout_ms or network.echo_lost_ms >= at_ms - timeout_ms
+    frame_may_be_late = 2 * bounds.of(world).delay_ms >= ASKING_SHARE * timeout_ms
+    return echoes_may_fail and frame_may_be_late
 
 
 def never_heard_old_owner(world: World, host: Host, group: str) -> bool:

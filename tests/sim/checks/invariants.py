@@ -277,6 +277,8 @@ class Invariants:
         world, peer = self._world, self._world.hosts.get(d.peer or "")
         if peer is None or not peer.runs:
             return
+        if d.reason is Reason.FAST_TAKEOVER and excuses.replies_may_be_late(world, host, world.now):
+            return
         window_ms = 2 * bounds.of(world).settled_ms
         steady = min(
             world.now - peer.up_ms, world.now - host.up_ms, world.now - world.network.lost_ms(peer.name, host.name)

@@ -10,6 +10,7 @@ import pytest
 
 from sim import episode
 from sim.build import SHARED, group
+from sim.checks import bounds
 from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
 from sim.scenario import PINGS, Scenario
 from sim.schedules import sampled
@@ -113,6 +114,29 @@ def test_healthy_owner_keeps_the_group(fault: str) -> None:
     inflict(world)
     world.run(2 * D)
     assert (moves(world, since), report(world).state) == ([], state), transcript(world)
+
+
+@pytest.mark.rule("FAST-3", "FAST-7")
+@pytest.mark.parametrize(
+    ("round_trip_ms", "drops_icmp", "owner"), [(110, False, "b"), (90, False, "a"), (70, True, "b"), (50, True, "a")]
+)
+def test_slow_network_moves_the_group_only_if_both_replies_are_late(
+    round_trip_ms: int, drops_icmp: bool, owner: str
+) -> None:
+    """An echo reply may take the whole timeout. The frame is requested later, and has only 58 ms of it."""
+    world = pair()
+    world.run(2 * bounds.of(world).settled_ms)  # from then on, the invariants reject a takeover without a cause
+    world.quiet.may_move(None)
+    network = world.network
+    network.slow_ms = round_trip_ms // 2
+    network.delay_ms = (network.slow_ms, network.slow_ms)
+    if drops_icmp:
+        network.dropping_icmp.add("a")
+    since = world.now
+    world.run(D)
+    assert world.owners() == world.holders() == {owner}, transcript(world)
+    assert world.without_holder_ms(since) == 0
+    assert (report(world).false_takeover is not None) == (owner == "b")
 
 
 def share_a_device(world: World) -> None:
