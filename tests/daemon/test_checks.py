@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import os
 import socket
@@ -289,21 +290,48 @@ async def test_repeat_of_a_failed_check_shows_whether_it_still_fails(desk: Desk)
 
 
 @pytest.mark.rule("CHECK-12")
-@pytest.mark.parametrize(
-    ("earlier_runs", "is_recent"), [("+++", False), ("+--", True), ("+-++", True), ("+--+++", False)]
-)
-async def test_failed_run_is_recent_for_fall_runs(earlier_runs: str, is_recent: bool) -> None:
-    results = ["" if run == "+" else "down" for run in f"{earlier_runs}+"]
+@pytest.mark.parametrize(("recovers", "named"), [(True, {"web"}), (False, set())])
+async def test_standby_names_a_check_only_if_it_has_recovered(desk: Desk, recovers: bool, named: set[str]) -> None:
+    async def recheck() -> frozenset[str]:
+        reply = asyncio.get_running_loop().create_future()
+        desk.watch.recheck("cluster", reply.set_result)
+        return frozenset(await reply)
+
+    with socket.socket() as backend:
+        backend.bind((LOCAL, 0))
+        _, port = backend.getsockname()
+        web = functools.partial(check, TcpProbe(LOCAL, port), interval_ms=60_000, timeout_ms=10_000, rise=1)
+        desk.set(web(fall=1))
+        await until(lambda: desk.passes() is False)
+        if recovers:
+            backend.listen()
+            desk.set(web(fall=3))  # an edit runs the check at once, and keeps its past
+            await until(lambda: desk.passes() is True)
+        assert await recheck() == named
+
+
+async def after_runs(runs: str, **settings: int) -> scheduled_module.ScheduledCheck:
+    """Return a stopped check that has had these runs: + for one that passed, and - for one that failed."""
+    results = ["" if run == "+" else "down" for run in runs]
 
     async def probe() -> str | None:
         return results.pop(0)
 
-    spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000, fall=3)
+    spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000, **settings)
     scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
     scheduled.start(spec, probe, 0)
     while results:
         await scheduled.recheck()
     scheduled.stop()
+    return scheduled
+
+
+@pytest.mark.rule("CHECK-12")
+@pytest.mark.parametrize(
+    ("earlier_runs", "is_recent"), [("+++", False), ("+--", True), ("+-++", True), ("+--+++", False)]
+)
+async def test_failed_run_is_recent_for_fall_runs(earlier_runs: str, is_recent: bool) -> None:
+    scheduled = await after_runs(f"{earlier_runs}+", fall=3)
     assert (scheduled.passes, scheduled.has_failed_recently) == (True, is_recent)
 
 
@@ -311,17 +339,7 @@ async def test_failed_run_is_recent_for_fall_runs(earlier_runs: str, is_recent: 
     ("runs", "is_recovering"), [("--+", True), ("--+-", False), ("--++--++-", True), ("--++--++--", False)]
 )
 async def test_one_passed_run_excuses_no_later_failure(runs: str, is_recovering: bool) -> None:
-    results = ["" if run == "+" else "down" for run in runs]
-
-    async def probe() -> str | None:
-        return results.pop(0)
-
-    spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000)
-    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
-    scheduled.start(spec, probe, 0)
-    while results:
-        await scheduled.recheck()
-    scheduled.stop()
+    scheduled = await after_runs(runs)
     assert (scheduled.passes, scheduled.is_recovering) == (False, is_recovering)
 
 

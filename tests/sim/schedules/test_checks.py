@@ -8,7 +8,7 @@ import pytest
 from sim.build import check, config, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.world import World
-from vyos_api.agent.node_config import Check
+from vyos_api.agent.node_config import Check, LinkProbe
 from vyos_api.states_and_reasons import Reason
 
 pytestmark = pytest.mark.essential
@@ -112,6 +112,42 @@ def test_move_waits_only_if_a_standby_has_just_had_the_same_failure(
     world.run(3 * D)
     assert world.holders() == {"a" if waits else "b"}, transcript(world)
     world.run(4 * D)
+    assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-12")
+@pytest.mark.parametrize(
+    "broken",
+    [check("broken", interval_ms=100 * D), msgspec.structs.replace(check("broken"), probe=LinkProbe("lte0"))],
+    ids=["rare check", "link check"],
+)
+def test_check_that_fails_on_all_members_does_not_change_the_time_to_recover(broken: Check) -> None:
+    world = cluster("ab", checks=[check("web", interval_ms=4 * D), broken])
+    agent = world.hosts["b"].agent
+    assert agent is not None
+    for name in "ba":
+        world.hosts[name].check("g", "broken", passes=False)
+    world.run(D)
+    agent.checks.recently_failed = frozenset({"web"})
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(3 * D)
+    assert world.holders() == {"a"}, transcript(world)
+    world.run(2 * D)
+    assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-12")
+def test_owner_that_has_also_lost_a_monitor_gets_no_time_to_recover() -> None:
+    world = cluster("ab", checks=[check("web", interval_ms=4 * D)], monitors=("192.0.2.1",))
+    agent = world.hosts["b"].agent
+    assert agent is not None
+    agent.checks.recently_failed = frozenset({"web"})
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(D)
+    assert world.holders() == {"a"}, transcript(world)
+    world.quiet.may_move(None)
+    world.hosts["a"].reaches({"192.0.2.1": False})
+    world.run(D)
     assert world.holders() == {"b"}, transcript(world)
 
 

@@ -174,7 +174,7 @@ class Rechecked:
     group: str
     number: int
     recently_failed: frozenset[str] = frozenset()
-    """The names of a standby's checks that have failed one of the `fall` runs before the new one ([CHECK-12])."""
+    """The names of a standby's checks that have passed the new run, but not all `fall` runs before ([CHECK-12])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -256,8 +256,10 @@ class MovePolicy:
         for candidate in ready:
             in_sync = candidate.in_sync or group.connection_sync is None
             better_since_ms = self._healthier.since_ms(candidate.member)
-            has_rechecked = self.recheck.is_confirmed(candidate.member, better_since_ms, group, snap)
-            advantage = _advantage(candidate, group, snap, has_rechecked=has_rechecked, is_best=candidate is ready[0])
+            has_rechecked = self.recheck.is_confirmed(candidate.member, better_since_ms, snap)
+            recovery_ms = self._recovery_ms(candidate, group, snap) if has_rechecked else 0
+            is_best = candidate is ready[0]
+            advantage = _advantage(candidate, group, snap, recovery_ms, has_rechecked=has_rechecked, is_best=is_best)
             # A switch may still block the port of a member that is not heard on the LANs ([MOVE-13]).
             doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
             waits = [(advantage.reason, self._healthier, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
@@ -271,6 +273,17 @@ class MovePolicy:
                     return ProposedMove(reason, candidate.member)
                 self._due_ms.append(since_ms + wait_ms)
         return None
+
+    def _recovery_ms(self, target: Candidate, group: Group, snap: GroupSnapshot) -> int:
+        """Return how long this owner may need to recover from an outage that a standby had too ([CHECK-12]).
+
+        It is 0 if there is no such outage, or if the target would be healthier even after that recovery.
+        """
+        checks = self.recheck.recovered_elsewhere(group, snap)
+        recovered = snap.mine.passing(len(checks) + len(snap.recovering_checks))
+        if target.is_healthier(recovered):
+            return 0
+        return max((check.interval_ms + check.timeout_ms for check in checks), default=0)
 
     def is_still_needed(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
         """Whether the reason for a move that has begun still holds, and no hard reason has replaced it."""
@@ -306,7 +319,7 @@ class _Advantage(NamedTuple):
 
 
 def _advantage(
-    candidate: Candidate, group: Group, snap: GroupSnapshot, *, has_rechecked: bool, is_best: bool
+    candidate: Candidate, group: Group, snap: GroupSnapshot, recovery_ms: int, *, has_rechecked: bool, is_best: bool
 ) -> _Advantage:
     """Return the reason for a move to a healthier member, by the criterion in which it is ahead of this owner."""
     mine = snap.mine
@@ -320,10 +333,10 @@ def _advantage(
             if not has_rechecked:
                 return _Advantage(Reason.CHECK_FAILED, frames_ms + snap.check_lag_ms)
             if is_best:
-                return _Advantage(Reason.CHECK_FAILED, 0)
+                return _Advantage(Reason.CHECK_FAILED, frames_ms + recovery_ms if recovery_ms else 0)
             # A better standby may still be running its check. The configured order decides, and not who is faster.
-            timeouts_ms = (check.timeout_ms for check in group.checks if check.name in snap.failed_checks)
-            return _Advantage(Reason.CHECK_FAILED, frames_ms + max(timeouts_ms, default=0))
+            timeouts_ms = [check.timeout_ms for check in group.checks if check.name in snap.failed_checks]
+            return _Advantage(Reason.CHECK_FAILED, frames_ms + max([recovery_ms, *timeouts_ms]))
         case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:
             return _Advantage(Reason.CHECK_FAILED, soon_ms)
         case Criterion.MONITORS:

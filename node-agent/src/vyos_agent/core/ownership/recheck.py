@@ -13,7 +13,8 @@ A standby's run also passes if a backend of both members has just recovered. So 
 and keeps the group if that passes. This run must begin after the standby's: an earlier one could fall into the outage.
 
 The owner may notice that recovery later, as when each member checks its own HAProxy. So a standby also states which of
-its checks have just had a failed run. If the owner's failed checks are among them, it waits for the interval, too.
+its checks pass now, but have just had a failed run. If the standby is ahead only by those checks, the owner gives them
+one more interval to recover.
 """
 
 from __future__ import annotations
@@ -49,26 +50,23 @@ class RecheckRequest:
             self.number = _new_number(snap)
         self._failed = failed
 
-    def is_confirmed(self, member: MemberId, better_since_ms: int | None, group: Group, snap: GroupSnapshot) -> bool:
+    def is_confirmed(self, member: MemberId, better_since_ms: int | None, snap: GroupSnapshot) -> bool:
         """Whether a standby has passed its new run, and was better than this owner all the time.
 
         One that has become better since is only the first to recover from a failure that both have.
         """
         if not self.number or better_since_ms is None or better_since_ms > self._since_ms:
             return False
-        has_passed = snap.view.standings[member].entry.recheck == self.number
-        return has_passed and not self._is_common_failure(group, snap)
+        return snap.view.standings[member].entry.recheck == self.number
 
-    def _is_common_failure(self, group: Group, snap: GroupSnapshot) -> bool:
-        """Whether any standby has just had a failed run of each check that fails on this owner."""
-        failed_here = self._failed.difference(group.monitors)
+    def recovered_elsewhere(self, group: Group, snap: GroupSnapshot) -> list[Check]:
+        """Return the checks that fail on this owner, and from which a standby has just recovered ([CHECK-12])."""
+        stated = 0
         for standing in snap.view.standings.values():
-            entry = standing.entry
-            if entry.recheck == self.number and entry.recently_failed:
-                failed_there = {name for name, bit in _bits(group).items() if entry.recently_failed & bit}
-                if failed_here <= failed_there:
-                    return True
-        return False
+            if standing.entry.recheck == self.number:
+                stated |= standing.entry.recently_failed
+        bits = _bits(group)
+        return [check for check in group.common_checks if check.name in self._failed and stated & bits[check.name]]
 
 
 class OwnRecheck:

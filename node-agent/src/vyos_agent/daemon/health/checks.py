@@ -109,7 +109,8 @@ class ClusterChecks:
     def recheck(self, group: str, on_passed: Callable[[frozenset[str]], None]) -> None:
         """Run a standby's checks of a group now, except those that have failed.
 
-        If all pass, call `on_passed` with the names of the group's checks that have recently had a failed run.
+        If all pass, call `on_passed` with the names of those that have recently had a failed run. A check that was not
+        run is not named: it may have failed for days, which says nothing about the owner's fault.
         """
         self._checks.post(self._start_recheck, group, functools.partial(self._recheck, group, on_passed))
 
@@ -167,11 +168,11 @@ class ClusterChecks:
         self._rechecks[group] = asyncio.get_running_loop().create_task(run())
 
     async def _recheck(self, group: str, on_passed: Callable[[frozenset[str]], None]) -> None:
-        of_group = [check for (name, _), check in self._scheduled.items() if name == group]
+        of_group = (check for (name, _), check in self._scheduled.items() if name == group)
         of_standby = (check for check in of_group if check.spec.when != "Owner" and not check.spec.of_service)
-        runs = [check.recheck() for check in of_standby if check.passes is not False]
-        if all(await asyncio.gather(*runs)):
-            recently_failed = frozenset(check.spec.name for check in of_group if check.has_failed_recently)
+        passing = [check for check in of_standby if check.passes is not False]
+        if all(await asyncio.gather(*(check.recheck() for check in passing))):
+            recently_failed = frozenset(check.spec.name for check in passing if check.has_failed_recently)
             self._call_back(on_passed, recently_failed)
 
     async def _repeat_failed(self, group: str, names: Collection[str], on_done: Callable[[], None]) -> None:
