@@ -137,6 +137,37 @@ def test_check_that_fails_on_all_members_does_not_change_the_time_to_recover(bro
 
 
 @pytest.mark.rule("CHECK-12")
+def test_failed_run_of_a_check_that_has_long_failed_on_the_owner_delays_no_move() -> None:
+    world = cluster("ab", checks=[check(name, interval_ms=4 * D) for name in ("web", "db", "dns")])
+    agent = world.hosts["b"].agent
+    assert agent is not None
+    world.hosts["b"].check("g", "dns", passes=False)
+    world.run(D)
+    world.hosts["a"].check("g", "db", passes=False)
+    world.run(D)
+    agent.checks.recently_failed = frozenset({"db"})
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-12")
+def test_standby_that_recovers_from_a_second_common_failure_does_not_end_the_wait() -> None:
+    world = cluster("ab", checks=[check(name, interval_ms=4 * D) for name in ("web", "db")])
+    agent = world.hosts["b"].agent
+    assert agent is not None
+    for name in "ba":
+        world.hosts[name].check("g", "db", passes=False)
+        world.run(K)
+    agent.checks.recently_failed = frozenset({"web"})
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(K)
+    world.hosts["b"].check("g", "db", passes=True)
+    world.run(3 * D)
+    assert world.holders() == {"a"}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-12")
 def test_owner_that_has_also_lost_a_monitor_gets_no_time_to_recover() -> None:
     world = cluster("ab", checks=[check("web", interval_ms=4 * D)], monitors=("192.0.2.1",))
     agent = world.hosts["b"].agent

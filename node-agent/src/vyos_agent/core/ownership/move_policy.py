@@ -257,7 +257,7 @@ class MovePolicy:
             in_sync = candidate.in_sync or group.connection_sync is None
             better_since_ms = self._healthier.since_ms(candidate.member)
             has_rechecked = self.recheck.is_confirmed(candidate.member, better_since_ms, snap)
-            recovery_ms = self._recovery_ms(candidate, group, snap) if has_rechecked else 0
+            recovery_ms = self.recheck.recovery_ms(better_since_ms, group, snap)
             is_best = candidate is ready[0]
             advantage = _advantage(candidate, group, snap, recovery_ms, has_rechecked=has_rechecked, is_best=is_best)
             # A switch may still block the port of a member that is not heard on the LANs ([MOVE-13]).
@@ -273,17 +273,6 @@ class MovePolicy:
                     return ProposedMove(reason, candidate.member)
                 self._due_ms.append(since_ms + wait_ms)
         return None
-
-    def _recovery_ms(self, target: Candidate, group: Group, snap: GroupSnapshot) -> int:
-        """Return how long this owner may need to recover from an outage that a standby had too ([CHECK-12]).
-
-        It is 0 if there is no such outage, or if the target would be healthier even after that recovery.
-        """
-        checks = self.recheck.recovered_elsewhere(group, snap)
-        recovered = snap.mine.passing(len(checks) + len(snap.recovering_checks))
-        if target.is_healthier(recovered):
-            return 0
-        return max((check.interval_ms + check.timeout_ms for check in checks), default=0)
 
     def is_still_needed(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
         """Whether the reason for a move that has begun still holds, and no hard reason has replaced it."""

@@ -13,8 +13,8 @@ A standby's run also passes if a backend of both members has just recovered. So 
 and keeps the group if that passes. This run must begin after the standby's: an earlier one could fall into the outage.
 
 The owner may notice that recovery later, as when each member checks its own HAProxy. So a standby also states which of
-its checks pass now, but have just had a failed run. If the standby is ahead only by those checks, the owner gives them
-one more interval to recover.
+its checks pass now, but have just had a failed run. If only those checks have put the standby ahead, the owner gives
+them one more interval to recover.
 """
 
 from __future__ import annotations
@@ -38,17 +38,18 @@ class RecheckRequest:
         self.number = 0
         """What the owner states; 0 without a request."""
         self._since_ms = 0
-        self._failed: frozenset[str] = frozenset()
+        self._failed_since_ms: dict[str, int] = {}
+        """When each check or monitor that fails on this owner began to fail."""
 
     def update(self, snap: GroupSnapshot) -> None:
         """Make a new request for each new failure, and end it when no periodic check fails any more."""
         failed = snap.failed_checks - snap.recovering_checks
         if not snap.check_lag_ms:
             self.number = 0
-        elif not failed <= self._failed:
+        elif not failed <= self._failed_since_ms.keys():
             self._since_ms = snap.now
             self.number = _new_number(snap)
-        self._failed = failed
+        self._failed_since_ms = {name: self._failed_since_ms.get(name, snap.now) for name in failed}
 
     def is_confirmed(self, member: MemberId, better_since_ms: int | None, snap: GroupSnapshot) -> bool:
         """Whether a standby has passed its new run, and was better than this owner all the time.
@@ -59,14 +60,26 @@ class RecheckRequest:
             return False
         return snap.view.standings[member].entry.recheck == self.number
 
-    def recovered_elsewhere(self, group: Group, snap: GroupSnapshot) -> list[Check]:
-        """Return the checks that fail on this owner, and from which a standby has just recovered ([CHECK-12])."""
+    def recovery_ms(self, better_since_ms: int | None, group: Group, snap: GroupSnapshot) -> int:
+        """Return how long this owner may need to recover from an outage that a standby had too; else 0 ([CHECK-12]).
+
+        Only the failures count that have put the target ahead, at `better_since_ms` or later. An older one, such as a
+        spare link that is down on all members, has nothing to do with this move.
+        """
+        if not self.number or better_since_ms is None:
+            return 0
+        causes = {name for name, since_ms in self._failed_since_ms.items() if since_ms >= better_since_ms}
+        if not causes <= self._recovered_on_standbys(group, snap):
+            return 0
+        return max((check.interval_ms + check.timeout_ms for check in group.checks if check.name in causes), default=0)
+
+    def _recovered_on_standbys(self, group: Group, snap: GroupSnapshot) -> set[str]:
+        """Return the names of the checks that pass on some standby, but have just had a failed run there."""
         stated = 0
         for standing in snap.view.standings.values():
             if standing.entry.recheck == self.number:
                 stated |= standing.entry.recently_failed
-        bits = _bits(group)
-        return [check for check in group.common_checks if check.name in self._failed and stated & bits[check.name]]
+        return {name for name, bit in _bits(group).items() if stated & bit}
 
 
 class OwnRecheck:
