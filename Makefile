@@ -195,7 +195,7 @@ SOAK_testbed = $(PYTEST) -q -s tests/e2e/test_soak.py
 SOAK_netns = $(PYTEST) -q -n 3 -m soak tests/daemon
 
 .PHONY: mutants
-mutants: setup ## remove each safeguard of the core, and check that a test fails
+mutants: setup ## remove each safeguard of the core, break each documented promise, and check that a test fails
 	$(RUN) hack.mutants --jobs $$(nproc)
 
 ##@ Measure

@@ -1,1 +1,1 @@
-"""Mutants of the core: each removes one safeguard, and a named test must then fail."""
+"""Mutants of the product: each removes one safeguard, and a named test must then fail."""

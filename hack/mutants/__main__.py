@@ -1,4 +1,4 @@
-"""Run the mutants: apply each one to a copy of the core, and run the test that must fail.
+"""Run the mutants: apply each one to a copy of the project, and run the test that must fail.
 
     python -m hack.mutants [--only NAME] [--check] [--jobs N]
 
@@ -25,31 +25,23 @@ from hack.mutants.fast_takeover import FAST_TAKEOVER
 from hack.mutants.first_use import FIRST_USE
 from hack.mutants.frame import FRAME
 from hack.mutants.guardian import GUARDIAN
-from hack.mutants.kinds import Mutant
+from hack.mutants.kinds import ROOT, BrokenPromise, Mutant
 from hack.mutants.lease import LEASE
 from hack.mutants.membership import MEMBERSHIP
 from hack.mutants.moves import MOVES
 from hack.mutants.ports import PORTS
+from hack.mutants.promises_daemon import DAEMON_PROMISES
+from hack.mutants.promises_host import HOST_PROMISES
+from hack.mutants.promises_kubernetes import KUBERNETES_PROMISES
 from hack.mutants.quorum import QUORUM
 from hack.mutants.skew import SKEW
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-PACKAGES = (ROOT / "node-agent/src/vyos_agent", ROOT / "api/src/vyos_api")
-PATTERNS = (
-    ("core/**/*.py", "conntrack/*.py", "guardian/*.py", "daemon/health/owner_pings.py", "kube_sync/witness.py"),
-    ("lease_timing.py",),
-)
-CORE = {
-    str(path.relative_to(package.parent)): path.read_text()
-    for package, patterns in zip(PACKAGES, PATTERNS, strict=True)
-    for pattern in patterns
-    for path in sorted(package.glob(pattern))
-}
-"""Sources of the core, the sync process, the guardian, the pings, the witness and the lease arithmetic, by path."""
+SOURCES = ("api/src", "cli/src", "node-agent/src", "operator/src")
+NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".*_cache", ".hypothesis", "__pycache__", "build", "dist")
 KEPT_MIN, SIMULATED_MIN = 30, 20
 LIMIT_S = 300
 """For each mutant's test. A mutant may cause an endless loop."""
-MUTANTS: tuple[Mutant, ...] = (
+MUTANTS: tuple[Mutant | BrokenPromise, ...] = (
     *FRAME,
     *LEASE,
     *MEMBERSHIP,
@@ -61,6 +53,9 @@ MUTANTS: tuple[Mutant, ...] = (
     *CONNECTIONS,
     *FAST_TAKEOVER,
     *PORTS,
+    *DAEMON_PROMISES,
+    *HOST_PROMISES,
+    *KUBERNETES_PROMISES,
 )
 
 
@@ -88,32 +83,31 @@ def main(argv: Sequence[str]) -> int:
     return 1 if alive or few else 0
 
 
-def _stale(mutant: Mutant) -> str | None:
+def _stale(mutant: Mutant | BrokenPromise) -> str | None:
     try:
-        mutant.apply(CORE)
+        mutant.apply()
     except LookupError as error:
         return f"{error}: adapt the mutant to the code, or delete it if the safeguard was removed"
     return None
 
 
-def _healthy(mutants: Sequence[Mutant]) -> bool:
+def _healthy(mutants: Sequence[Mutant | BrokenPromise]) -> bool:
     killers = sorted({m.killer for m in mutants})
-    done = _pytest(killers, PACKAGES[0].parent)
+    done = _pytest(killers, ROOT)
     if done.returncode:
         print(f"without any mutant:\n{done.stdout[-4000:]}\nthe tests must pass without a mutant")
     return done.returncode == 0
 
 
-def _is_detected(mutant: Mutant) -> bool:
+def _is_detected(mutant: Mutant | BrokenPromise) -> bool:
     """Run one mutant, print its result, and return whether its test failed."""
     with tempfile.TemporaryDirectory(prefix="mutant-") as scratch:
-        source = pathlib.Path(scratch)
-        for package in PACKAGES:
-            shutil.copytree(package, source / package.name, ignore=shutil.ignore_patterns("__pycache__"))
-        module, text = mutant.apply(CORE)
-        (source / module).write_text(text)
+        project = pathlib.Path(scratch)
+        shutil.copytree(ROOT, project, symlinks=True, ignore=NOT_COPIED, dirs_exist_ok=True)
+        path, text = mutant.apply()
+        (project / path).write_text(text)
         try:
-            done = _pytest([mutant.killer], source)
+            done = _pytest([mutant.killer], project)
             # Exit code 1 means that tests failed. Any other code, such as for a usage error, does not count.
             dead, how = done.returncode == 1, _first_failure(done.stdout)
         except subprocess.TimeoutExpired:
@@ -125,13 +119,13 @@ def _is_detected(mutant: Mutant) -> bool:
     return dead
 
 
-def _pytest(killers: Sequence[str], source: pathlib.Path) -> subprocess.CompletedProcess[str]:
+def _pytest(killers: Sequence[str], project: pathlib.Path) -> subprocess.CompletedProcess[str]:
     files, names = zip(*(killer.split("::") for killer in killers), strict=True)
     chosen = [*(f"tests/{f}" for f in dict.fromkeys(files)), "-k", " or ".join(dict.fromkeys(names))]
     command = [sys.executable, "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", *chosen]
-    env = {**os.environ, "PYTHONPATH": str(source), "PYTHONDONTWRITEBYTECODE": "1"}
+    env = {**os.environ, "PYTHONPATH": os.pathsep.join(str(project / source) for source in SOURCES)}
     limit_s = LIMIT_S * len(killers)
-    return subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, timeout=limit_s, check=False)
+    return subprocess.run(command, cwd=project, env=env, capture_output=True, text=True, timeout=limit_s, check=False)
 
 
 def _first_failure(output: str) -> str:

@@ -1,11 +1,23 @@
-"""The definition of a mutant: a change of the core's code, the removed safeguard, and the test that detects it."""
+"""The two kinds of mutants. Each has a change of the product, the removed safeguard, and the test that detects it."""
 
 from __future__ import annotations
 
 import ast
 import dataclasses
 import functools
-from collections.abc import Iterator, Mapping
+import pathlib
+from collections.abc import Iterator
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+CORE = (
+    "node-agent/src/vyos_agent/core/**/*.py",
+    "node-agent/src/vyos_agent/conntrack/*.py",
+    "node-agent/src/vyos_agent/guardian/*.py",
+    "node-agent/src/vyos_agent/daemon/health/owner_pings.py",
+    "node-agent/src/vyos_agent/kube_sync/witness.py",
+    "api/src/vyos_api/lease_timing.py",
+)
+"""The files in which a `Mutant` finds its scope."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -23,8 +35,9 @@ class Mutant:
     killer: str
     """`file::name`: a test in this file (below `tests/`) whose name contains `name` must fail."""
 
-    def apply(self, sources: Mapping[str, str]) -> tuple[str, str]:
-        """Return the path and the new text of the changed module. `sources` has the core's modules by path."""
+    def apply(self) -> tuple[str, str]:
+        """Return the path below ROOT and the new text of the changed file. Raises LookupError if it does not apply."""
+        sources = _core_sources()
         every = [(module, name) for module, text in sources.items() for name in _names(text)]
         same = [candidate for candidate in every if candidate[1] == self.scope]
         same = same or [candidate for candidate in every if candidate[1].endswith(f".{self.scope}")]
@@ -37,6 +50,40 @@ class Mutant:
         if edit.found != 1:
             raise LookupError(f"{self.name}: `{self.old}` occurs {edit.found} times in `{scope}` ({module})")
         return module, ast.unparse(ast.fix_missing_locations(tree))
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class BrokenPromise:
+    """A change of one line of any file, such as a template of the chart, that breaks a promise of the documents."""
+
+    name: str
+    defence: str
+    """The promise, after the name of its page: `security.md: the control socket has mode 0660`."""
+    path: str
+    """The file to change, below ROOT."""
+    old: str
+    """The text to replace. It must occur exactly once in the file."""
+    new: str
+    killer: str
+    """As for a `Mutant`."""
+
+    def apply(self) -> tuple[str, str]:
+        """Return the path below ROOT and the new text of the changed file. Raises LookupError if it does not apply."""
+        try:
+            text = (ROOT / self.path).read_text()
+        except FileNotFoundError:
+            raise LookupError(f"{self.name}: there is no {self.path}") from None
+        if text.count(self.old) != 1:
+            raise LookupError(f"{self.name}: `{self.old}` occurs {text.count(self.old)} times in {self.path}")
+        changed = text.replace(self.old, self.new)
+        if self.path.endswith(".py"):
+            ast.parse(changed, self.name)  # any test would detect a syntax error
+        return self.path, changed
+
+
+@functools.cache
+def _core_sources() -> dict[str, str]:
+    return {str(path.relative_to(ROOT)): path.read_text() for pattern in CORE for path in sorted(ROOT.glob(pattern))}
 
 
 @functools.cache
