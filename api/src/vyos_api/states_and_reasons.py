@@ -477,8 +477,6 @@ class ProblemKind(enum.StrEnum):
     """This member cannot add a shared address. The state is an AddressProblem."""
     ROUTING = "Routing"
     """This member cannot add a route, a rule or a virtual MAC address."""
-    DEFAULT_ROUTE = "DefaultRoute"
-    """The host's default route uses an interface without a carrier, on which the group has no address."""
     GATEWAY = "Gateway"
     """This member may not serve the clients of a group as the others do. The state is a FailoverReason."""
     CONNECTIONS = "Connections"

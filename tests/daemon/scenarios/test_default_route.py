@@ -2,42 +2,34 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from daemon.support import values
 from daemon.support.lan_pair import SHARED, D, K
-from testbed.lan.routers import lan
+from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
 from vyos_api.agent.node_config import Check, LinkProbe
 
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long
 
+LAN_ADDRESS = f"{SHARED}/24/eth0"
+BACKEND = Check("backend", LinkProbe("eth2"), interval_ms=1000, timeout_ms=1000, fall=1, rise=1)
 MOVE_S = 2
 """Ten times as long as a move for a link check waits."""
 
 
-@pytest.mark.rule("MOVE-15")
-@pytest.mark.parametrize(
-    ("has_shared_address", "is_route_removed", "cure"),
-    [
-        (False, True, "ip link set eth1 down"),
-        pytest.param(False, False, "sysctl -w net.ipv4.ip_forward=0", marks=long),
-        pytest.param(True, True, "ip route add default via 192.168.0.1", marks=long),
-    ],
-)
-def test_group_stays_away_from_a_default_route_without_a_carrier(
-    tmp_path: Path, has_shared_address: bool, is_route_removed: bool, cure: str
-) -> None:
-    addresses = [f"{SHARED}/24/eth0"]
-    if has_shared_address:
-        addresses.append("192.168.1.123/24/eth1")
-    check = Check("backend", LinkProbe("eth2"), interval_ms=1000, timeout_ms=1000, fall=1, rise=1)
-    group = values.group("cluster", *addresses, members=("r1", "r2"), checks=(check,))
-    with lan(tmp_path, "r1", "r2", links=3) as network:
+@contextlib.contextmanager
+def standby_without_uplink(directory: Path, *addresses: str, checks: tuple[Check, ...]) -> Iterator[Lan]:
+    """Run two routers whose default routes use eth1, and unplug that interface of the standby, r2."""
+    group = values.group("cluster", *addresses, members=("r1", "r2"), checks=checks)
+    with lan(directory, "r1", "r2", links=3) as network:
         for name, router in network.routers.items():
             router.ip("route", "add", "default", "via", "192.168.1.1")
             router.ip("route", "add", "default", "via", SHARED, "metric", "1000")
@@ -46,17 +38,49 @@ def test_group_stays_away_from_a_default_route_without_a_carrier(
             router.configure(values.entry(values.config(name, group, keepalive_ms=K, dead_ms=D)))
         network.held_by("r1")
         network.all_hear_all()
-        standby = network["r2"]
-
         network.cable("r2", plugged=False, link=1)
+        yield network
+
+
+def fail_the_owners_check(network: Lan) -> None:
+    network.cable("r1", plugged=False, link=2)
+    wait(lambda: network["r1"].reported("Check"), "the failed check")
+
+
+@pytest.mark.rule("MOVE-15")
+def test_default_route_on_an_interface_without_a_shared_address_is_ignored(tmp_path: Path) -> None:
+    """It may be a management port, or a tunnel that only the owner opens."""
+    with standby_without_uplink(tmp_path, LAN_ADDRESS, checks=(BACKEND,)) as network:
+        time.sleep(MOVE_S)
+        assert network["r2"].reported() == []
+        fail_the_owners_check(network)
+        network.held_by("r2")
+
+
+@long
+def test_link_check_keeps_the_group_from_a_standby_without_its_uplink(tmp_path: Path) -> None:
+    """docs/health-checks.md advises this check for an uplink that has no shared address."""
+    uplink = msgspec.structs.replace(BACKEND, name="uplink", probe=LinkProbe("eth1"))
+    with standby_without_uplink(tmp_path, LAN_ADDRESS, checks=(BACKEND, uplink)) as network:
+        wait(lambda: network["r2"].reported("Check"), "the lost carrier")
+        fail_the_owners_check(network)
+        time.sleep(MOVE_S)
+        assert network["r2"].state() == "Standby"
+        network.cable("r2", plugged=True, link=1)
+        network.held_by("r2")
+
+
+@long
+@pytest.mark.rule("MOVE-15")
+def test_group_stays_away_from_a_dead_port_that_had_the_default_route(tmp_path: Path) -> None:
+    with standby_without_uplink(tmp_path, LAN_ADDRESS, "192.168.1.123/24/eth1", checks=(BACKEND,)) as network:
+        standby = network["r2"]
         wait(lambda: standby.reported(state="Down"), "the lost carrier")
-        if is_route_removed:
-            standby.ip("route", "delete", "default")
-            standby.end()
-            standby.start()
-            network.all_hear_all()
-        network.cable("r1", plugged=False, link=2)
-        wait(lambda: network["r1"].reported("Check"), "the failed check")
+        standby.ip("route", "delete", "default")  # as NetworkManager does
+        standby.end()
+        standby.start()
+        network.all_hear_all()
+        fail_the_owners_check(network)
         time.sleep(MOVE_S)
         assert standby.state() == "Standby"
         status = network["r1"].ask("status")
@@ -64,5 +88,5 @@ def test_group_stays_away_from_a_default_route_without_a_carrier(
         (of_group,) = status["clusters"][0]["groups"]
         assert of_group["standbyProblems"]
 
-        standby.exec(*cure.split())
+        standby.ip("route", "add", "default", "via", "192.168.0.1")
         network.held_by("r2")

@@ -116,6 +116,26 @@ def test_move_waits_only_if_a_standby_has_just_had_the_same_failure(
 
 
 @pytest.mark.rule("CHECK-12")
+@pytest.mark.parametrize(("members", "failing_on_b", "successor"), [("ab", (), "b"), ("abc", ("g",), "c")])
+def test_time_to_recover_includes_no_keepalive_interval(
+    members: str, failing_on_b: tuple[str, ...], successor: str
+) -> None:
+    web = check("web", interval_ms=4 * D)
+    world = cluster(members, checks=[web])
+    first_standby = world.hosts["b"].agent
+    recovered = world.hosts[successor].agent
+    assert first_standby is not None
+    assert recovered is not None
+    first_standby.checks.about_to_fail = failing_on_b
+    recovered.checks.recently_failed = frozenset({"web"})
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(web.interval_ms + web.timeout_ms - K)
+    assert world.holders() == {"a"}, transcript(world)
+    world.run(2 * K)
+    assert world.holders() == {successor}, transcript(world)
+
+
+@pytest.mark.rule("CHECK-12")
 @pytest.mark.parametrize(
     "broken",
     [check("broken", interval_ms=100 * D), msgspec.structs.replace(check("broken"), probe=LinkProbe("lte0"))],

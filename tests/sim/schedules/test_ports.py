@@ -34,17 +34,15 @@ from vyos_api.states_and_reasons import Reason
 
 
 @pytest.mark.rule("MOVE-15")
-@pytest.mark.parametrize(
-    ("interface", "members", "owner"), [("eth2", "b", "a"), ("wan", "b", "a"), ("wan", "ab", "b"), ("wan", "", "b")]
-)
-def test_failed_check_does_not_cost_the_clients_their_default_route(interface: str, members: str, owner: str) -> None:
+@pytest.mark.parametrize(("has_default_route", "owner"), [(True, "a"), (False, "b")])
+def test_dead_port_with_the_default_route_outweighs_a_failed_check(has_default_route: bool, owner: str) -> None:
     world = with_guests(checks=[check("web")])
     world.hosts["b"].kernel.set_carrier("eth2", up=False)
-    for name in members:
-        agent = world.hosts[name].agent
+    if has_default_route:
+        agent = world.hosts["b"].agent
         assert agent is not None
         world.run(K)
-        agent.feed(DefaultRoutesDown({"g": interface}))
+        agent.feed(DefaultRoutesDown(frozenset({"g"})))
     world.run(LIMIT_MS)
     assert world.holders() == {"a"}, transcript(world)
     world.hosts["a"].check("g", "web", passes=False)

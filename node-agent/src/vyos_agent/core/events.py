@@ -80,9 +80,9 @@ class LinkChanged:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class DefaultRoutesDown:
-    """The interface without a carrier that a group's or the host's default route uses, by group ([MOVE-15])."""
+    """The groups with a port that has no carrier, and that their or the host's default route uses ([MOVE-15])."""
 
-    interfaces: Mapping[str, str]
+    groups: frozenset[str]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

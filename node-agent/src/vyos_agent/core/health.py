@@ -44,9 +44,6 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     """The sum of the `Damage` of all faults, at most `Damage.USELESS` ([PORT-4])."""
     minor_damage: int = 0
     """The part of `damage` from LANs other than the main one, and from ports that are only unstable ([PORT-10])."""
-    default_route_down: bool = False
-    """The member's default route uses an interface without a carrier. That may be a mere management port, so it is no
-    criterion, and moves no group away. It only prevents some moves to this member ([MOVE-15])."""
 
     # Forwarding. A failed forwarding check weighs less than damage, because it may be the provider's fault.
     failures: int = 0

@@ -74,8 +74,6 @@ class CoreGroupReport:
     """The addresses that this owner leaves to a peer that it does not hear."""
     wait: NoClaim | NoMove | None = None
     """Why this member leaves the group without an owner, or keeps it despite a fault."""
-    default_route_down: frozenset[str] = frozenset()
-    """The other members whose default route has no carrier."""
     obstacles: Mapping[str, Obstacle] = dataclasses.field(default_factory=dict)
     """What would prevent or delay a failover, for this member and each living peer."""
     unverified: frozenset[str] = frozenset()
@@ -218,7 +216,6 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
             address for address in machine.group.addresses if address in machine.ceded and machine.state in OWNING
         ),
         wait=machine.wait,
-        default_route_down=frozenset(name for name, entry in of_peers.items() if entry.health.default_route_down),
         obstacles={name: entry.obstacles for name, entry in of_peers.items()}
         | {machine.me: obstacles.find(machine, snap)},
         unverified=snap.unverified,

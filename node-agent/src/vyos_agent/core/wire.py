@@ -117,13 +117,13 @@ _MACS = 7
 _PORT = 8
 _DIGEST = 9
 _RECHECK = 10
-_DEFAULT_ROUTE_DOWN = 11
+# 11 is reserved: members of 0.5.0 send it, and would act on it.
 _AWAITS_TRIAL = 12
 _OBSTACLES = 13
 _AWAITS_SERVICES = 14
 _RECENTLY_FAILED = 15
 
-_HEALTH_FLAGS = {_FAVORED: "favored", _DEFAULT_ROUTE_DOWN: "default_route_down", _AWAITS_TRIAL: "awaits_trial"}
+_HEALTH_FLAGS = {_FAVORED: "favored", _AWAITS_TRIAL: "awaits_trial"}
 """The options without a value, each of which sets one field of `Health`."""
 
 _OF_NODE = GroupId(0)

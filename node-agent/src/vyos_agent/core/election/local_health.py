@@ -63,7 +63,7 @@ class LocalHealth:
         self.in_sync: frozenset[str] = frozenset()
         """Groups whose conntrack entries this node has."""
         self.monitors: Mapping[str, bool] = {}
-        self.default_routes_down: Mapping[str, str] = {}
+        self.default_routes_down: frozenset[str] = frozenset()
         """See `events.DefaultRoutesDown`."""
         self.checks = CheckResults()
         self.gateways: Mapping[str, GatewayHealth] = {}
@@ -76,8 +76,8 @@ class LocalHealth:
         match event:
             case events.Occupied(addresses):
                 self.occupied = addresses
-            case events.DefaultRoutesDown(interfaces):
-                self.default_routes_down = interfaces
+            case events.DefaultRoutesDown(groups):
+                self.default_routes_down = groups
             case events.Monitored(reachable):
                 self.monitors = dict(reachable)
             case events.Checked():
@@ -165,7 +165,7 @@ class LocalHealth:
         total = min(total, PORTS_DAMAGE_MAX)
         main_lan = lans[0] if lans else Damage.NONE
         major = sum(uplinks) + main_lan
-        if self.default_routes_down.get(group.name, "") in ports:
+        if group.name in self.default_routes_down:
             # This outweighs a failed check. It weighs less than a dead main LAN, whose clients may need no route.
             major += Damage.PARTIAL
         return PortDamage(total, minor=max(0, total - major))
@@ -203,7 +203,6 @@ class LocalHealth:
             monitors=len(reached),
             unserved=self.checks.unserved_count(group),
             favored=me in map(wire_id, group.favored),
-            default_route_down=group.name in self.default_routes_down,
         )
         check_names = (*self.checks.own(group), *(check.name for check in group.forwarding_checks))
         return Candidate(me, rank, health, list_hash(group.monitors, check_names), in_sync)

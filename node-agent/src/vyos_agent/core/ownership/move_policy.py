@@ -138,11 +138,7 @@ class MovePolicy:
 
         # Track since when each member has been better, even during a backoff.
         self.recheck.update(snap)
-        health_targets = [
-            target
-            for target in handover.health_targets(group, snap)
-            if not _would_lose_default_route(target, snap.mine)
-        ]
+        health_targets = handover.health_targets(group, snap)
         healthier = [candidate.member for candidate in health_targets if _is_worth_a_move(candidate, snap)]
         self._healthier.update(healthier, snap.now)
         self._outranking.update(_failback_targets(ready, health_targets, snap) if group.auto_failback else [], snap.now)
@@ -322,10 +318,10 @@ def _advantage(
             if not has_rechecked:
                 return _Advantage(Reason.CHECK_FAILED, frames_ms + snap.check_lag_ms)
             if is_best:
-                return _Advantage(Reason.CHECK_FAILED, frames_ms + recovery_ms if recovery_ms else 0)
+                return _Advantage(Reason.CHECK_FAILED, recovery_ms)
             # A better standby may still be running its check. The configured order decides, and not who is faster.
             timeouts_ms = [check.timeout_ms for check in group.checks if check.name in snap.failed_checks]
-            return _Advantage(Reason.CHECK_FAILED, frames_ms + max([recovery_ms, *timeouts_ms]))
+            return _Advantage(Reason.CHECK_FAILED, max(recovery_ms, frames_ms + max(timeouts_ms, default=0)))
         case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:
             return _Advantage(Reason.CHECK_FAILED, soon_ms)
         case Criterion.MONITORS:
@@ -349,11 +345,8 @@ def _why_none_is_worth_a_move(group: Group, snap: GroupSnapshot) -> NoMove:
         return NoMove.NO_STANDBY
     if not any(standby.is_healthier(snap.mine) for standby in standbys):
         return NoMove.OTHER_CHECKS if snap.with_other_checks else NoMove.NONE_HEALTHIER
-    ready = [target for target in handover.health_targets(group, snap) if target.is_healthier(snap.mine)]
-    if not ready:
+    if not any(target.is_healthier(snap.mine) for target in handover.health_targets(group, snap)):
         return NoMove.NOT_READY
-    if all(_would_lose_default_route(target, snap.mine) for target in ready):
-        return NoMove.DEFAULT_ROUTE
     return NoMove.RECOVERING if snap.recovering_checks else NoMove.CANNOT_FORWARD
 
 
@@ -372,13 +365,6 @@ def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], s
         if not any(other.is_healthier(candidate) for other in health_targets):
             targets.append(candidate.member)
     return targets
-
-
-def _would_lose_default_route(target: Candidate, mine: Candidate) -> bool:
-    """Whether a move would cost the clients their default route, only for a check or a failback ([MOVE-15])."""
-    if not target.health.default_route_down or mine.health.default_route_down:
-        return False
-    return target.first_difference(mine) in (Criterion.CHECKS, Criterion.SERVICES, None)
 
 
 def _is_worth_a_move(candidate: Candidate, snap: GroupSnapshot) -> bool:

@@ -27,7 +27,6 @@ class NoMove(enum.StrEnum):
     OTHER_CHECKS = "a standby has other monitors or checks, so the results cannot be compared"
     NONE_HEALTHIER = "no standby is healthier; each has the same fault, or one that weighs at least as much"
     NOT_READY = "the healthier standby is not ready for a move; it is starting, or is not a candidate"
-    DEFAULT_ROUTE = "the default route of the healthier standby has no carrier"
     RECOVERING = "the last run of the failed check has passed"
     CANNOT_FORWARD = "the standby is known not to forward"
     BACKING_OFF = "the healthier standby has just failed a handover, or has just been cut off"

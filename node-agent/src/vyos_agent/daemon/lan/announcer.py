@@ -122,7 +122,7 @@ def frames(address: str, link: Link, *, with_reply: bool = True) -> tuple[bytes,
         # Some neighbors accept only requests, others only replies (RFC 5227 section 3).
         request = gratuitous(ip, link.mac, ARP_REQUEST)
         return (request, gratuitous(ip, link.mac, ARP_REPLY)) if with_reply else (request,)
-    return (advertisement(ip, link.mac, router=forwards_ipv6(link.name)),)
+    return (advertisement(ip, link.mac, router=_forwards_ipv6(link.name)),)
 
 
 def arp(operation: int, *, sender_mac: bytes, sender_ip: bytes, target_mac: bytes, target_ip: bytes) -> bytes:
@@ -169,7 +169,7 @@ def checksum(data: bytes) -> int:
     return ~total & 0xFFFF
 
 
-def forwards_ipv6(interface: str) -> bool:
+def _forwards_ipv6(interface: str) -> bool:
     """Return whether the interface forwards IPv6. With a wrong router flag, hosts would drop their default routes."""
     # This does not block the event loop. The value is in memory, and the kernel takes the RTNL lock only to write it
     # (addrconf_sysctl_forward in net/ipv6/addrconf.c).

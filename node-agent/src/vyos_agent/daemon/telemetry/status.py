@@ -196,9 +196,6 @@ def _of_standbys(
         elif standby.worse_in in _FAULTS:
             message = f"{name} ranks lower, because {_FAULTS[standby.worse_in]}: {hint}"
             yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, message)
-        elif name in group.default_route_down:
-            message = f"the default route of {name} has no carrier, so no failed check moves the group there: {hint}"
-            yield problem(name, unhealthy, FailoverEffect.IMPAIRS_SERVICE, message)
         if danger := standby_rules.not_in_sync(in_sync=standby.in_sync, has_sync_problem=name in sync_problems):
             message = f"connection sync on {name}: {sync_problems.get(name, 'it is not in sync')}"
             yield problem(name, danger.reason, danger.effect, message)
