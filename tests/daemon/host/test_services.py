@@ -370,6 +370,15 @@ SHORT = {"dead_ms": 5000, "keepalive_ms": 500}
 SHORT_LIFE_S = service_lease.life_ms(**SHORT) / 1000
 
 
+async def assert_stops_in_time(desk: Desk, unit: str) -> None:
+    """End the renewals. The unit must run for most of its lease, and stop before a peer can take over."""
+    desk.alive = False
+    ended_s = time.monotonic()
+    await until(lambda: desk.host.active(unit) == "inactive")
+    ran_s = desk.host.stopped_s(unit) - ended_s
+    assert SHORT_LIFE_S / 2 < ran_s < (SHORT["dead_ms"] - SHORT["keepalive_ms"]) / 1000
+
+
 async def test_systemd_stops_services_whose_lease_is_not_renewed(host: Host) -> None:
     times = dataclasses.replace(TIMES, again_s=1000)  # the next try would begin with a new lease
     desk = Desk(host, "sleeper.service", "a.service", times=times, **SHORT)
@@ -378,13 +387,7 @@ async def test_systemd_stops_services_whose_lease_is_not_renewed(host: Host) -> 
         assert len(host.leases()) == 1
         await asyncio.sleep(1.5 * SHORT_LIFE_S)
         assert desk.state is Serving.RUNNING
-        desk.alive = False
-        at = time.monotonic()
-        await until(lambda: host.active("sleeper") != "active")
-        taken_ms = (host.stopped_s("sleeper") - at) * 1000
-        assert taken_ms < SHORT["dead_ms"] - SHORT["keepalive_ms"], (
-            "the service must stop before a peer's dead interval is over"
-        )
+        await assert_stops_in_time(desk, "sleeper.service")
         await until(lambda: host.active("a") == "inactive")
         await desk.until(Serving.FAILED)
         assert host.leases() == []
@@ -485,10 +488,36 @@ async def test_lease_works_on_a_bus_that_passes_no_sockets(tmp_path: Path, rule:
             assert host.ctl("show", "-P", "RuntimeMaxUSec", *host.leases()) != "infinity"
             await asyncio.sleep(1.5 * SHORT_LIFE_S)
             assert [report.state for report in desk.reports] == [Serving.STARTING, Serving.RUNNING]
-            desk.alive = False
-            await until(lambda: host.active(unit) == "inactive")
+            await assert_stops_in_time(desk, unit)
         finally:
             await desk.close()
+
+
+async def test_host_without_the_reader_gets_a_lease_with_a_timer(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service_lease, "READ", ["/no/such/program"])
+    host.ctl("start", "sleeper")  # as after a restart of the daemon
+    pid = host.ctl("show", "-P", "MainPID", "sleeper")
+    desk = Desk(host, "sleeper.service", times=dataclasses.replace(TIMES, again_s=1000), **SHORT)
+    try:
+        await desk.run("sleeper.service")
+        await asyncio.sleep(SHORT_LIFE_S + 0.5)
+        assert host.ctl("show", "-P", "MainPID", "sleeper") == pid
+        await assert_stops_in_time(desk, "sleeper.service")
+    finally:
+        await desk.close()
+
+
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_short_pause_of_the_lease_stops_no_service(desk: Desk, host: Host) -> None:
+    """A pause interrupts the read of the lease with EINTR, as when the node is a container that is frozen."""
+    await desk.run("sleeper.service")
+    (lease,) = host.leases()
+    assert host.ctl("show", "-P", "RuntimeMaxUSec", lease) == "infinity"
+    host.ctl("kill", "--signal=STOP", lease)
+    host.ctl("kill", "--signal=CONT", lease)
+    await asyncio.sleep(LOOKS_S)
+    assert host.leases() == [lease]
+    assert host.active("sleeper") == "active"
 
 
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)

@@ -68,7 +68,13 @@ class Host:
         return name
 
     def service(self, name: str, *lines: str) -> str:
-        return self.unit(f"{name}.service", "\n".join(["[Service]", *lines, ""]))
+        """Write a service, and keep it loaded: systemd forgets the times of a stopped unit to which none refers."""
+        unit = f"{name}.service"
+        keeper = f"keep-{name}.target"
+        (self.directory / "systemd/user" / keeper).write_text(f"[Unit]\nDefaultDependencies=no\nBefore={unit}\n")
+        self.unit(unit, "\n".join(["[Service]", *lines, ""]))
+        self.ctl("start", keeper)
+        return unit
 
     def ctl(self, *args: str) -> str:
         """Run systemctl in the host and return its output. The exit code is ignored."""
@@ -102,7 +108,10 @@ class Host:
         return self._changed_s(unit, "InactiveExit")
 
     def _changed_s(self, unit: str, change: str) -> float:
-        return int(self.ctl("show", "--value", f"--property={change}TimestampMonotonic", unit)) / 1_000_000
+        changed_us = int(self.ctl("show", "--value", f"--property={change}TimestampMonotonic", unit))
+        if not changed_us:
+            raise LookupError(f"systemd has recorded no {change} of {unit}")
+        return changed_us / 1_000_000
 
     def leases(self) -> list[str]:
         lines = self.ctl("list-units", "--plain", "--no-legend", "--state=active", "vyos-cluster-*").splitlines()

@@ -132,7 +132,8 @@ class Connection:
 
     async def state(self, unit: str, *, watch: bool = True) -> UnitState:
         systemd = self._systemd
-        active = "active" if unit in systemd.running else "failed" if unit in systemd.failed else "inactive"
+        is_running = unit in systemd.running or unit in systemd.leases
+        active = "active" if is_running else "failed" if unit in systemd.failed else "inactive"
         return UnitState(unit, "not-found" if unit in systemd.absent else "loaded", active, "", unit in systemd.jobs)
 
     def history(self, state: UnitState) -> RestartHistory:

@@ -6,8 +6,8 @@ which conflicts with the services, so systemd stops them first.
 A renewal must not pass through systemd, which reads no request during a `daemon-reload`, and handles its expired timers
 first afterwards. So the lease is a process that reads from a `Watchdog` socket, and fails when a read times out.
 
-A security policy such as SELinux may forbid passing that socket over D-Bus. The lease is then a sleeping process with
-`RuntimeMaxSec`, and restarting it renews it.
+A security policy such as SELinux may forbid passing that socket over D-Bus, and a host may lack the program that reads
+it. The lease is then a sleeping process with `RuntimeMaxSec`, and restarting it renews it.
 """
 
 from __future__ import annotations
@@ -33,13 +33,20 @@ STALL_MS = 600
 """How late a renewal may be on a busy machine."""
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
-READ = ["/bin/grep", "never"]
-"""Fails after a timeout, and at the end of its input. It must be a single process: with cgroup v1, systemd may miss the
-end of a shell's child, and then fail a lease that was only stopped."""
+READ = ["/bin/bash", "--norc", "-c", "while read -r renewal; do :; done; exit 1"]
+"""Fails at its first timeout, and at the end of its input. It must be a single process: with cgroup v1, systemd may miss
+the end of a shell's child, and then fail a lease that was only stopped.
+
+Few programs do that. grep waits for a second timeout. cmp and sed also fail when a short pause interrupts their read
+(EINTR). /bin/sh may be BusyBox, which waits in poll(2), where the socket's timeout does not apply. Without --norc,
+bash takes a socket for a remote login, and runs ~/.bashrc."""
 SLEEP = ["/bin/sleep", "2147483647"]
 NOTHING = ["/bin/true"]
 SOCKET_TRIES = 2
 """One failure to pass the socket may be a restart of systemd or of the bus."""
+START_POLL_S = 0.002
+START_POLLS = 500
+"""How often to ask whether systemd has started a lease. That takes a few milliseconds, unless the host is booting."""
 USEC_PER_MS = 1000
 STOPPER_PREFIX = "vyos-cluster-stop-"
 
@@ -158,17 +165,34 @@ class ServiceLease:
 
     async def _make(self, units: tuple[str, ...], life: int) -> str:
         """Start a lease, and return its unit. Raises SystemdUnreachable or SystemdError."""
-        name = f"{self._name}-{secrets.token_hex(4)}.service"
-        lease = f"vyos-cluster-lease-{name}"
-        stopper = f"{STOPPER_PREFIX}{name}"
-        auxiliary = [(stopper, self._stopper(units))]
+        lease = await self._start_reader(units, life)
+        if lease is None:
+            cause = f"cannot pass a socket to systemd ({self._socket_errors[-1]})"
+        elif await self._is_skipped(lease):
+            cause = f"this host has no {READ[0]}"
+        else:
+            return lease
+
+        lease, stopper = self._new_names()
+        properties = self._lease(SLEEP, stopper) | {"RuntimeMaxUSec": Variant("t", life * USEC_PER_MS)}
+        await self._systemd.start_transient(lease, properties, [(stopper, self._stopper(units))])
+        self._log.warning("%s: a slow daemon-reload may stop the host services", cause)
+        self._socket_errors.clear()  # the cause may have been temporary
+        return lease
+
+    async def _start_reader(self, units: tuple[str, ...], life: int) -> str | None:
+        """Queue the start of a lease with a socket. Returns its unit, or None if the socket cannot be passed."""
+        lease, stopper = self._new_names()
+        # Without the program, systemd must skip the lease. If the lease failed, it would stop services that are running.
+        condition = ["ConditionFileIsExecutable", False, False, READ[0]]  # neither triggering nor negated
+        properties = self._lease(READ, stopper) | {"Conditions": Variant("a(sbbs)", [condition])}
 
         while len(self._socket_errors) < SOCKET_TRIES:
             watchdog = self._systemd.watchdog(life)
             self._watchdogs[lease] = watchdog
             try:
                 with watchdog.reader as reader:
-                    await self._systemd.start_transient(lease, self._lease(READ, stopper), auxiliary, reader)
+                    await self._systemd.start_transient(lease, properties, [(stopper, self._stopper(units))], reader)
                 self._socket_errors.clear()
                 return lease
             except SystemdUnreachable as error:  # a bus may reject the socket by closing the connection
@@ -177,15 +201,21 @@ class ServiceLease:
             except SystemdError as error:
                 self._socket_errors.append(str(error))
                 self._watchdogs.pop(lease).close()
+        return None
 
-        timer = {"RuntimeMaxUSec": Variant("t", life * USEC_PER_MS)}
-        await self._systemd.start_transient(lease, self._lease(SLEEP, stopper) | timer, auxiliary)
-        self._log.warning(
-            "cannot pass a socket to systemd (%s): a slow daemon-reload may stop the host services",
-            self._socket_errors[-1],
-        )
-        self._socket_errors.clear()  # the cause may have been temporary
-        return lease
+    async def _is_skipped(self, lease: str) -> bool:
+        """Wait for the start job of a lease, and return whether it has ended without starting the lease."""
+        for _ in range(START_POLLS):
+            state = await self._systemd.state(lease, watch=False)
+            if not state.job:
+                return state.at_rest
+            await asyncio.sleep(START_POLL_S)
+        return False
+
+    def _new_names(self) -> tuple[str, str]:
+        """Return unused names for a lease and its stopper."""
+        name = f"{self._name}-{secrets.token_hex(4)}.service"
+        return f"vyos-cluster-lease-{name}", f"{STOPPER_PREFIX}{name}"
 
     async def _restart(self, lease: str, at_ms: int) -> None:
         try:
