@@ -141,6 +141,20 @@ async def test_hook_that_does_not_belong_to_root_is_not_run(
     assert str(desk.directory) in caplog.text
 
 
+@pytest.mark.parametrize("fault", ["writable", pytest.param("foreign", marks=pytest.mark.root("a second user"))])
+async def test_nothing_is_run_from_a_directory_that_another_user_can_change(
+    desk: Desk, hooks: Hooks, fault: str
+) -> None:
+    script = desk.write(HookEvent.ACQUIRE)
+    if fault == "writable":
+        desk.directory.chmod(0o757)
+    else:
+        os.chown(desk.directory, 65534, 65534)
+    assert await hooks.call(call()) is None
+    assert await hooks.check(script.name, 30, call())
+    assert desk.calls() == []
+
+
 async def test_hooks_of_one_group_run_sequentially(desk: Desk, hooks: Hooks) -> None:
     """The hooks of one group run one after the other. Those of two groups run at the same time: each waits for both."""
     there = desk.directory.parent
@@ -597,6 +611,45 @@ async def test_slow_hook_is_left_alone_while_no_hook_of_its_group_waits(
     assert await either.call(call(group="other")) == ""
     desk.log.with_suffix(".go").touch()
     assert await slow == ""
+
+
+async def test_waiting_conflict_hook_shortens_no_hook(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Any host on the LAN can cause that event."""
+    monkeypatch.setattr(module, "CONTENDED_S", 0.05)
+    desk.write(HookEvent.ACQUIRE, SLOW)
+    desk.write(HookEvent.CONFLICT)
+    slow = hooks.call(call())
+    conflict = hooks.call(call(HookEvent.CONFLICT))
+    await until(desk.log.with_suffix(".began").exists)
+    await asyncio.sleep(4 * module.POLL_S)
+    assert desk.events() == [], "the hooks of a group run one at a time"
+    desk.log.with_suffix(".go").touch()
+    assert await slow == ""
+    assert await conflict == ""
+
+
+@pytest.mark.parametrize("running", [HookEvent.ACQUIRE, HookEvent.CONFLICT])
+async def test_other_hook_goes_before_a_flood_of_conflicts_and_shortens_the_running_one(
+    desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch, running: HookEvent
+) -> None:
+    monkeypatch.setattr(module, "HOOK_S", 600)
+    monkeypatch.setattr(module, "CONTENDED_S", 1.0)
+    monkeypatch.setattr(module, "QUEUE_MAX", 2)
+    desk.write(running, HUNG)
+    hung = hooks.call(call(running))
+    await until(desk.log.with_suffix(".began").exists)
+    (desk.directory / running).unlink()  # the shell keeps reading the old file
+    desk.write(HookEvent.CONFLICT)
+    desk.write(HookEvent.RELEASE)
+
+    earlier = [hooks.call(call(HookEvent.CONFLICT)) for _ in range(3)]
+    release = hooks.call(call(HookEvent.RELEASE))
+    later = [hooks.call(call(HookEvent.CONFLICT)) for _ in range(3)]
+    await asyncio.wait_for(asyncio.gather(*earlier, release, *later), 20)
+    assert desk.events() == ["release", "conflict", "conflict"]
+    assert HookEvent.RELEASE in str(hung.result())
 
 
 async def test_slow_reacquire_is_left_alone_because_no_hook_waits_for_it(

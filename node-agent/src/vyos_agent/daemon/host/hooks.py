@@ -14,6 +14,9 @@ Each is run as `PATH EVENT CLUSTER GROUP`, without a shell, with a minimal envir
 variables. The hooks of one group run one at a time, in the order of the events, and are killed at their timeout.
 The background jobs of a hook that ends by itself keep running.
 
+Any host on the LAN can cause the event conflict, and must not be able to harm the other hooks in this way. So these
+events wait apart: they run only while no other event waits, and neither shorten nor displace another hook.
+
 A hook's output may have secrets, so it goes only to the node's journal. A daemon in a container has the host's systemd
 run the hooks, because the container has none of the host's programs.
 
@@ -50,7 +53,7 @@ POLL_S = 0.1
 SCAN_S = 5.0
 """How often the directory is checked for a new or removed before-acquire or verdict-changed hook."""
 QUEUE_MAX = 16
-"""The maximum number of queued events per group. If more events arrive, the oldest is dropped."""
+"""How many conflicts, and how many other events, may wait in one group. If more arrive, the oldest is dropped."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 AS_ROOT = {"PATH": PATH, "HOME": "/root", "USER": "root", "LOGNAME": "root"}
 """What scripts expect of root's shell. Programs such as mysql and hcloud find their credentials by HOME."""
@@ -83,7 +86,16 @@ class HookCall:
 
 
 _Queue = collections.deque[tuple[HookCall, asyncio.Future[HookResult]]]
-"""The events of a group whose hooks have not started, each with the future for its result."""
+"""Events whose hooks have not started, each with the future for its result."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Backlog:
+    """The waiting events of one group."""
+
+    events: _Queue = dataclasses.field(default_factory=collections.deque)
+    """All except the conflicts."""
+    conflicts: _Queue = dataclasses.field(default_factory=collections.deque)
 
 
 class Executor(Protocol):
@@ -112,7 +124,7 @@ class Hooks:
         self._directory = directory
         self._executor = executor
         self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
-        self._queues: dict[tuple[str, str], _Queue] = {}
+        self._backlogs: dict[tuple[str, str], _Backlog] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._reported: set[str] = set()
         """The reasons for not running a file that were already logged."""
@@ -161,11 +173,11 @@ class Hooks:
             done.set_result(None)
             return done
         key = (call.cluster, call.group)
-        queue = self._queues.get(key)
-        if queue is None:
-            queue = collections.deque()
-            self._queues[key] = queue
-            self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key, queue), name=f"hooks of {key}")
+        if key not in self._backlogs:
+            self._backlogs[key] = _Backlog()
+            self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key), name=f"hooks of {key}")
+        backlog = self._backlogs[key]
+        queue = backlog.conflicts if call.event == HookEvent.CONFLICT else backlog.events
         if len(queue) >= QUEUE_MAX:
             dropped, waiter = queue.popleft()
             log = ClusterLogger(logger, f"{dropped.cluster}/{dropped.group}")
@@ -220,12 +232,13 @@ class Hooks:
             await self.scan()
             await asyncio.sleep(SCAN_S)
 
-    async def _work(self, key: tuple[str, str], queue: _Queue) -> None:
-        while queue:
+    async def _work(self, key: tuple[str, str]) -> None:
+        backlog = self._backlogs[key]
+        while queue := backlog.events or backlog.conflicts:
             call, done = queue.popleft()
             if not done.cancelled():
                 await self._run_unless_cancelled(call, done)
-        del self._queues[key], self._tasks[key]
+        del self._backlogs[key], self._tasks[key]
 
     async def _run_unless_cancelled(self, call: HookCall, done: asyncio.Future[HookResult]) -> None:
         running = asyncio.create_task(self._run_unless_contended(call))
@@ -246,7 +259,7 @@ class Hooks:
     async def _run_unless_contended(self, call: HookCall) -> HookResult:
         """Run a queued hook, and kill it if it is older than CONTENDED_S while something waits for it."""
         timeout = asyncio.timeout(None)
-        contention = asyncio.create_task(self._expire_on_contention(timeout, self._queues[call.cluster, call.group]))
+        contention = asyncio.create_task(self._expire_on_contention(timeout, self._backlogs[call.cluster, call.group]))
         try:
             async with timeout:
                 return await self.run(call)
@@ -257,24 +270,31 @@ class Hooks:
         finally:
             contention.cancel()
 
-    async def _expire_on_contention(self, timeout: asyncio.Timeout, queue: _Queue) -> str:
+    async def _expire_on_contention(self, timeout: asyncio.Timeout, backlog: _Backlog) -> str:
         """Expire the timeout of the running hook when its time is up. Returns the reason."""
         await asyncio.sleep(CONTENDED_S)
-        while not (reason := await self._contention(queue)):  # noqa: ASYNC110 (only while a slow hook runs)
+        while not (reason := await self._contention(backlog)):  # noqa: ASYNC110 (only while a slow hook runs)
             await asyncio.sleep(POLL_S)
         timeout.reschedule(asyncio.get_running_loop().time())
         return reason
 
-    async def _contention(self, queue: _Queue) -> str:
-        """Return what waits for the running hook, or "". Events without a hook are dropped, and so kill nothing."""
+    async def _contention(self, backlog: _Backlog) -> str:
+        """Return what waits for the running hook and so shortens it, or ""."""
+        await self._first_with_hook(backlog.conflicts)  # without a hook, they must not pile up and be logged as skipped
+        if waiting := await self._first_with_hook(backlog.events):
+            return f"the hook {waiting.event} was waiting"
+        return "the daemon stops" if self._is_closing else ""
+
+    async def _first_with_hook(self, queue: _Queue) -> HookCall | None:
+        """Return the first event of a queue that will run a hook, and drop those before it."""
         while queue:
             call, done = queue[0]
             if await self._find(call.event) is not None and not done.done():
-                return f"the hook {call.event} was waiting"
+                return call
             _end(done)
             if (call, done) in queue:  # a full queue may have dropped it meanwhile
                 queue.popleft()
-        return "the daemon stops" if self._is_closing else ""
+        return None
 
     async def _run(self, call: HookCall) -> HookResult:
         path = await self._find(call.event)

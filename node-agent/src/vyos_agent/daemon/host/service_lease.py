@@ -34,8 +34,8 @@ STALL_MS = 600
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
 READ = ["/bin/bash", "--norc", "-c", "while read -r renewal; do :; done; exit 1"]
-"""Fails at its first timeout, and at the end of its input. It must be a single process: with cgroup v1, systemd may miss
-the end of a shell's child, and then fail a lease that was only stopped.
+"""Fails at its first timeout, and at the end of its input. It must be a single process: with cgroup v1, systemd may
+miss the end of a shell's child, and then fail a lease that was only stopped.
 
 Few programs do that. grep waits for a second timeout. cmp and sed also fail when a short pause interrupts their read
 (EINTR). /bin/sh may be BusyBox, which waits in poll(2), where the socket's timeout does not apply. Without --norc,
@@ -183,7 +183,7 @@ class ServiceLease:
     async def _start_reader(self, units: tuple[str, ...], life: int) -> str | None:
         """Queue the start of a lease with a socket. Returns its unit, or None if the socket cannot be passed."""
         lease, stopper = self._new_names()
-        # Without the program, systemd must skip the lease. If the lease failed, it would stop services that are running.
+        # Without the program, systemd must skip the lease. A lease that fails would stop the running services.
         condition = ["ConditionFileIsExecutable", False, False, READ[0]]  # neither triggering nor negated
         properties = self._lease(READ, stopper) | {"Conditions": Variant("a(sbbs)", [condition])}
 
