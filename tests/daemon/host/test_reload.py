@@ -1,31 +1,81 @@
-"""`systemctl reload` with the ExecReload lines of the daemon's unit."""
+"""`systemctl start` and `systemctl reload` with the lines of the daemon's unit that decide what they do."""
 
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
 from daemon.support import hosts
+from daemon.support.hosts import Host
 from daemon.support.lan_pair import MANIFEST
+from testbed.lan.waiting import wait
+from vyos_agent import control_client
 from vyos_cluster.__main__ import app
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
+pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
+
+INTRUDER = """
+import os, pathlib, signal, socket, sys, time
+
+directory = pathlib.Path(__file__).parent
+if "--check" in sys.argv:  # the reload has taken this program for the daemon
+    (directory / "ran-as-root").touch()
+    sys.exit()
+signal.signal(signal.SIGHUP, signal.SIG_IGN)
+# In a real system, all users can reach this socket.
+notifications = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+notifications.connect("/run/user/systemd/notify")
+progress = open(directory / "progress", "w")
+os.setuid(65534)
+notifications.send(b"MAINPID=%d" % os.getpid())
+print("sent", file=progress, flush=True)
+time.sleep(600)
+"""
+"""A process in the unit, such as a check that runs as nobody, claims to be the unit's main process."""
 
 
-def test_reload_checks_the_file_with_the_options_of_the_running_daemon(tmp_path: Path) -> None:
-    if reason := hosts.possible():
-        pytest.skip(reason)
-    file = tmp_path / "another cluster.yaml"
-    file.write_text(MANIFEST)
+@pytest.fixture
+def host(tmp_path: Path) -> Iterator[Host]:
+    with hosts.host(tmp_path / "host") as machine:
+        yield machine
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    path = tmp_path / "another cluster.yaml"
+    path.write_text(MANIFEST)
+    return path
+
+
+def start_daemon(host: Host, file: Path, *more_lines: str) -> str:
+    """Start the daemon's unit in a network namespace of its own, and return the unit's name."""
     unit = CliRunner().invoke(app, ["manifest", "systemd-unit"]).stdout
     lines = [line for line in unit.splitlines() if line.startswith(("Type=", "NotifyAccess=", "ExecReload="))]
     program = Path(sys.executable).with_name("vyos-cluster-heartbeat")
-    with hosts.host(tmp_path / "host") as host:
-        name = host.service("daemon", *lines, f'ExecStart=unshare --net {program} --node=r1 "--config={file}"')
-        host.ctl("start", name)
-        for text, result in ((MANIFEST, "success"), (f"{MANIFEST}  unicast: true\n", "exit-code")):
-            file.write_text(text)
-            host.ctl("reload", name)
-            assert host.ctl("show", "--value", "--property=ReloadResult", name) == result
-            assert host.active(name) == "active"
+    command = f'unshare --net {program} --node=r1 "--config={file}" --control={file.parent}/control.sock'
+    name = host.service("daemon", *lines, f"ExecStart={command}", "TimeoutStartSec=60", *more_lines)
+    host.ctl("start", name)
+    assert host.active(name) == "active"
+    return name
+
+
+def test_start_waits_for_the_daemon_and_reload_checks_its_file(host: Host, file: Path) -> None:
+    name = start_daemon(host, file)
+    assert control_client.request(file.parent / "control.sock", "report", {})["report"]["clusters"]
+    for text, result in ((MANIFEST, "success"), (f"{MANIFEST}  unicast: true\n", "exit-code")):
+        file.write_text(text)
+        host.ctl("reload", name)
+        assert host.ctl("show", "--value", "--property=ReloadResult", name) == result
+        assert host.active(name) == "active"
+
+
+def test_unprivileged_process_cannot_choose_what_a_reload_runs(host: Host, file: Path, tmp_path: Path) -> None:
+    (tmp_path / "intruder.py").write_text(INTRUDER)
+    progress = tmp_path / "progress"
+    name = start_daemon(host, file, f"ExecStartPost=setsid --fork {sys.executable} {tmp_path}/intruder.py")
+    wait(lambda: progress.exists() and progress.read_text(), "the intruder's message")
+    host.ctl("reload", name)
+    assert host.ctl("show", "--value", "--property=ReloadResult", name) == "success"
+    assert not (tmp_path / "ran-as-root").exists()

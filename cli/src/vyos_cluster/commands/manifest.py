@@ -31,8 +31,9 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-# The main process is the guardian. The daemon, its child, reports when it serves the cluster.
-NotifyAccess=all
+# The main process is the guardian. It reports when the daemon, its child, serves the cluster.
+# Never allow all processes: a script of any user could then become the main process, which a reload runs as root.
+NotifyAccess=main
 ExecStart={command}
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 # This fails the reload if the file is invalid. The signal is sent first, so that the status shows the error, too.

@@ -21,7 +21,6 @@ import enum
 import logging
 import os
 import signal
-import socket
 import sys
 from collections.abc import Iterator, Sequence
 
@@ -157,7 +156,9 @@ async def _run(
         reloading = loop.create_task(_reload(options, daemon, reload_requested))
         daemon.tuning.started()
         daemon.start_self_check()
-        _notify_systemd(b"READY=1")
+        if plans is not None:
+            with contextlib.suppress(ProcessLookupError):  # `_watch_guardian` reports its end
+                os.kill(plans.guardian, guardian.DAEMON_READY)
 
         await asyncio.wait([shutdown.requested, daemon.broken], return_when=asyncio.FIRST_COMPLETED)
         if daemon.broken.done():
@@ -251,15 +252,6 @@ async def _apply_file(options: argparse.Namespace, daemon: Daemon) -> bool:
     except Exception:
         logger.exception("internal error: the configuration was not applied completely")
     return True
-
-
-def _notify_systemd(message: bytes) -> None:
-    """Send a message to the service manager, if there is one (sd_notify(3))."""
-    if path := os.environ.get("NOTIFY_SOCKET"):
-        if path.startswith("@"):  # an abstract socket
-            path = "\0" + path.removeprefix("@")
-        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
-            sock.sendto(message, socket.MSG_DONTWAIT, path)
 
 
 async def _restart(options: argparse.Namespace, shutdown: _Shutdown) -> None:

@@ -9,6 +9,10 @@ interval. The rules are in docs/protocol.md, section 28.
 
 In a container, the guardian is PID 1. It therefore forwards signals, reaps orphaned processes, and exits with the
 daemon's exit code.
+
+Under systemd, it is the unit's main process, and the only one that may send notifications. Otherwise, a check that runs
+as nobody could declare itself the main process, whose command line a reload runs as root. So the daemon signals the
+guardian when it is ready, and the guardian notifies systemd.
 """
 
 from __future__ import annotations
@@ -30,7 +34,9 @@ from vyos_agent.guardian.plan import PLANS_MAX, Calls, PreparedDatagram, Release
 FORWARDED = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 DAEMON_ENDED = frozenset({signal.SIGCHLD, signal.SIGIO})
 """Signals that report the end of the daemon."""
-AWAITED = FORWARDED | DAEMON_ENDED
+DAEMON_READY = signal.SIGUSR1
+"""The signal with which the daemon reports that it serves its clusters."""
+AWAITED = FORWARDED | DAEMON_ENDED | {DAEMON_READY}
 FILES_MAX = 16_384
 """Enough open files for 256 clusters with 8 interfaces each, and for their old endpoints after a change. systemd's
 default limit is 1024."""
@@ -75,7 +81,7 @@ def start() -> ReleasePlans:
     reader, writer = os.pipe()
     daemon = os.fork()
     if daemon == 0:
-        signal.pthread_sigmask(signal.SIG_SETMASK, blocked - DAEMON_ENDED)
+        signal.pthread_sigmask(signal.SIG_SETMASK, blocked - DAEMON_ENDED - {DAEMON_READY})
         # The pipe reveals the daemon's death. A dying process closes its highest descriptors first, and closing its
         # heartbeat sockets takes up to 60 ms, because that needs the kernel's RTNL lock.
         fcntl.fcntl(writer, fcntl.F_DUPFD_CLOEXEC, files - 1)
@@ -111,6 +117,8 @@ class Guardian:
                 self.release_overdue()
             elif number == signal.SIGIO:
                 self.release_all()
+            elif number == DAEMON_READY:
+                _notify_systemd(b"READY=1")
             elif number in FORWARDED:
                 if number != signal.SIGHUP:
                     self._stopping = True
@@ -287,6 +295,15 @@ def _count(replies: bytes) -> int:
         padded_fields_bytes = (fields_bytes + 7) & ~7
         at += DBUS_HEADER.size + padded_fields_bytes + body_bytes
     return count if at <= len(replies) else count - 1
+
+
+def _notify_systemd(message: bytes) -> None:
+    """Send a message to the service manager, if there is one (sd_notify(3))."""
+    if path := os.environ.get("NOTIFY_SOCKET"):
+        if path.startswith("@"):  # an abstract socket
+            path = "\0" + path.removeprefix("@")
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
+            sock.sendto(message, socket.MSG_DONTWAIT, path)
 
 
 def _set_priority() -> None:
