@@ -13,19 +13,18 @@ import sys
 import threading
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 from dbus_fast.aio import MessageBus
 
 from daemon.support import hosts, values
+from daemon.support.hook_members import Cluster
 from daemon.support.hosts import Host
 from daemon.support.observing import calling_threads, instances
 from testbed.lan.waiting import until
 from vyos_agent import syscalls
-from vyos_agent.core.effects import Acquired, Decided, Offer, Prepare
+from vyos_agent.core.effects import Acquired, Offer, Prepare
 from vyos_agent.daemon.components.component import DuplicateAddress
-from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.host import acquire_repeats
 from vyos_agent.daemon.host import hooks as module
 from vyos_agent.daemon.host.child_process import ChildProcesses
@@ -291,32 +290,6 @@ async def test_new_hook_is_found(desk: Desk, hooks: Hooks, monkeypatch: pytest.M
 
 
 # -- hooks of group moves
-
-
-def decided(before: State, after: State, reason: Reason = Reason.PEER_DEAD) -> Decided:
-    return Decided("cluster", before, after, 7, reason, "r2")
-
-
-class Cluster:
-    """What the component needs of its cluster."""
-
-    def __init__(self, hooks: Hooks) -> None:
-        self.desired = values.desired()
-        self.node = SimpleNamespace(
-            state=lambda group: State.STANDBY, peers=tuple, members=SimpleNamespace(rivals=lambda group: frozenset())
-        )
-        self.moves = HookComponent(self, hooks)  # type: ignore[arg-type]
-        self.moves.configure()
-        self.preparation_changed()
-
-    def preparation_changed(self) -> None:
-        self.live = "cluster" not in self.moves.unprepared()
-
-    def problems_changed(self) -> None:
-        pass
-
-    def decided(self, *args: object, **changes: object) -> None:
-        self.moves.observe(decided(*args, **changes))  # type: ignore[arg-type]
 
 
 async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hooks) -> None:

@@ -1,4 +1,4 @@
-"""`systemctl start` and `systemctl reload` with the lines of the daemon's unit that decide what they do."""
+"""Lines of the daemon's unit under a real systemd: its start, its reload, and what it denies."""
 
 import sys
 from collections.abc import Iterator
@@ -49,10 +49,14 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
+def unit_lines(*prefixes: str) -> list[str]:
+    unit = CliRunner().invoke(app, ["manifest", "systemd-unit"]).stdout
+    return [line for line in unit.splitlines() if line.startswith(prefixes)]
+
+
 def start_daemon(host: Host, file: Path, *more_lines: str) -> str:
     """Start the daemon's unit in a network namespace of its own, and return the unit's name."""
-    unit = CliRunner().invoke(app, ["manifest", "systemd-unit"]).stdout
-    lines = [line for line in unit.splitlines() if line.startswith(("Type=", "NotifyAccess=", "ExecReload="))]
+    lines = unit_lines("Type=", "NotifyAccess=", "ExecReload=")
     program = Path(sys.executable).with_name("vyos-cluster-heartbeat")
     command = f'unshare --net {program} --node=r1 "--config={file}" --control={file.parent}/control.sock'
     name = host.service("daemon", *lines, f"ExecStart={command}", "TimeoutStartSec=60", *more_lines)
@@ -79,3 +83,17 @@ def test_unprivileged_process_cannot_choose_what_a_reload_runs(host: Host, file:
     host.ctl("reload", name)
     assert host.ctl("show", "--value", "--property=ReloadResult", name) == "success"
     assert not (tmp_path / "ran-as-root").exists()
+
+
+def test_scripts_can_neither_reboot_nor_change_apparmor(host: Host, tmp_path: Path) -> None:
+    def capabilities(name: str, *lines: str) -> set[str]:
+        output = tmp_path / name
+        script = ("Type=oneshot", "ExecStart=setpriv --dump", f"StandardOutput=file:{output}")
+        host.ctl("start", host.service(name, *script, *lines))
+        fields = dict(line.split(": ", 1) for line in output.read_text().splitlines())
+        return set(fields["Capability bounding set"].split(","))
+
+    denied = {"sys_boot", "mac_admin"}
+    if not denied <= capabilities("unlimited"):
+        pytest.skip("root lacks these capabilities on this machine")
+    assert denied.isdisjoint(capabilities("limited", *unit_lines("CapabilityBoundingSet=")))
