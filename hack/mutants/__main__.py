@@ -122,7 +122,8 @@ def _is_detected(mutant: Mutant | BrokenPromise) -> bool:
 def _pytest(killers: Sequence[str], project: pathlib.Path) -> subprocess.CompletedProcess[str]:
     files, names = zip(*(killer.split("::") for killer in killers), strict=True)
     chosen = [*(f"tests/{f}" for f in dict.fromkeys(files)), "-k", " or ".join(dict.fromkeys(names))]
-    command = [sys.executable, "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", *chosen]
+    # Only the message is needed. For a traceback, pytest parses the sources, which can crash CPython 3.11 (gh-106905).
+    command = [sys.executable, "-m", "pytest", "-x", "-q", "--tb=line", "-p", "no:cacheprovider", *chosen]
     env = {**os.environ, "PYTHONPATH": os.pathsep.join(str(project / source) for source in SOURCES)}
     limit_s = LIMIT_S * len(killers)
     return subprocess.run(command, cwd=project, env=env, capture_output=True, text=True, timeout=limit_s, check=False)

@@ -65,7 +65,7 @@ HOST_PROMISES = (
     ),
     BrokenPromise(
         "service-waits-for-a-hung-bus",
-        "host-services.md: a released service stops although D-Bus hangs",
+        "host-services.md: only the owner runs the unit, even while D-Bus hangs",
         _HOST + "units.py",
         "self._systemd.silence_s > STOP_REPLY_S / 2",
         "False",
