@@ -52,6 +52,11 @@ def test_common_scripts_need_no_executable(script: str, test: dict[str, Any]) ->
     assert group(done)["checks"] == [{"name": "s", **test, **times, "onFailure": "Release"}]
 
 
+@pytest.mark.parametrize(("script", "lacks_shell"), [("ss -l | grep -q :53", True), ("sh -c 'ss | grep :53'", False)])
+def test_pipe_without_a_shell_is_reported(script: str, lacks_shell: bool) -> None:
+    assert ("sh -c" in pair(tracked(script)).stderr) == lacks_shell
+
+
 def test_routers_keep_their_own_checks() -> None:
     assert [check["members"] for check in group(pair(instance(), tracked("/a")))["checks"]] == [["r2"]]
     checks = group(pair(tracked("/a"), tracked("/b")))["checks"]

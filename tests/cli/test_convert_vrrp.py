@@ -168,6 +168,8 @@ OPTIONS = [  # an option, and what the conversion says or does
     ("garp_master_refresh 0", "announcements.refresh"),
     ("preempt_delay 4.5", {"failbackDelay": "4500ms", "autoFailback": True}),
     ("nopreempt", {"autoFailback": False}),
+    ("nopreempt\npreempt", {"autoFailback": True}),
+    ("preempt\nnopreempt", {"autoFailback": False}),
     ("nopreempt\nstate MASTER", {"autoFailback": True}),
     ("state MASTER\nnopreempt", "nopreempt: "),
     ("state MASTER\npreempt_delay 5", "preempt_delay: "),

@@ -30,12 +30,19 @@ class Rank(enum.IntEnum):
     """Two routers may own a group at the same time."""
     OTHER_OWNER = enum.auto()
     """A group may be on another router than before the conversion."""
+    RUNS_AS_ROOT = enum.auto()
+    """Root may run a script that keepalived ran as another user, or did not run."""
     REQUIRED = enum.auto()
     """A group has no owner, or runs without its services or scripts."""
     DETAIL = enum.auto()
 
 
-_LABELS = {Rank.TWO_OWNERS: "[two owners] ", Rank.OTHER_OWNER: "[changes the owner] ", Rank.REQUIRED: "[required] "}
+_LABELS = {
+    Rank.TWO_OWNERS: "[two owners] ",
+    Rank.OTHER_OWNER: "[changes the owner] ",
+    Rank.RUNS_AS_ROOT: "[runs as root] ",
+    Rank.REQUIRED: "[required] ",
+}
 
 
 @dataclasses.dataclass(frozen=True, slots=True, order=True)

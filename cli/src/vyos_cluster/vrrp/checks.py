@@ -88,7 +88,8 @@ def checks(
         entries.append(entry)
         for node, use in uses:
             _compare_weight(group, node, use, report)
-            if "exec" in entry:
+            if "exec" in entry and use.command:
+                report.add_command_notes(use.at, use.command)
                 keepalived_stops.warn(use, report)
 
     weighted = [check for check in kept if check.weight]

@@ -16,6 +16,7 @@ _ACTION = re.compile(
     rf"|service (?P<unit>{_NAME}) (?P<late_verb>start|restart|stop)"
 )
 _CONNTRACKD = re.compile(r"conntrackd|conntrack[-_]?sync|primary[-_]backup\.sh")
+_SHELL_OPERATOR = re.compile(r"\|\|?|&&")
 _LAUNCHERS = ("sh", "bash", "sudo", "env")
 _NO_EFFECT = ("-q", "--quiet", "--no-block", "--no-pager")
 """Options of systemctl that change neither the unit nor the result."""
@@ -28,21 +29,29 @@ class Command:
     words: tuple[str, ...]
     user: tuple[str, ...] = ()
     """(), (USER,) or (USER, GROUP)."""
+    root_warnings: tuple[str, ...] = dataclasses.field(default=(), compare=False)
+    """The notes to print if a hook or a check runs this command, because it may gain the privileges of root."""
 
     @classmethod
-    def split(cls, text: str, user: tuple[str, ...] = ()) -> Command:
+    def split(cls, text: str) -> Command:
         """Split a command line as keepalived does. Quotes group words, but there is no shell expansion."""
         try:
             words = ["/bin/bash", "-c", text] if text.startswith("</") else shlex.split(text)
         except ValueError:
             words = text.split()
-        return cls(tuple(words), user)
+        return cls(tuple(words))
 
     @property
     def title(self) -> str:
-        """The program, for notes. It omits the arguments, which may be secret."""
+        """The program and its user, for notes. It omits the arguments, which may be secret."""
         program, *arguments = self.words
-        return f"{program} with its arguments from this line" if arguments else program
+        title = f"{program} with its arguments from this line" if arguments else program
+        return f"{title} as the user {':'.join(self.user)}" if self.user else title
+
+    @property
+    def needs_shell(self) -> bool:
+        """Whether an argument is an operator of the shell, such as |, which the program then gets as plain text."""
+        return any(map(_SHELL_OPERATOR.fullmatch, self.words[1:]))
 
     def line(self, *more: str) -> str:
         """Return the command for a shell script, with further arguments."""

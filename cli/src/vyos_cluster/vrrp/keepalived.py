@@ -16,6 +16,7 @@ from vyos_cluster.vrrp import keepalived_blocks, keepalived_files, keepalived_ro
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_text import Expander
+from vyos_cluster.vrrp.keepalived_users import ScriptUsers
 from vyos_cluster.vrrp.model import (
     OWNER_PRIORITY,
     ConversionReport,
@@ -44,11 +45,11 @@ _NOT_CONVERTED = {
     "accept": reasons.DEFAULT,
     "auth_hmac": "not converted: create a pre-shared secret, which authenticates heartbeats in the same way",
     "authentication": reasons.PASSWORD,
-    "enable_script_security": reasons.DEFAULT,
+    "enable_script_security": "not converted: the agent checks who can change a hook, but not the scripts it calls",
     "garp_interval": reasons.ARP_TIMES,
     "garp_master_delay": reasons.ARP_TIMES,
     "garp_master_refresh_repeat": reasons.ARP_TIMES,
-    "higher_prio_send_advert": reasons.DEFAULT,
+    "higher_prio_send_advert": "not converted: after a split brain, the remaining owner always announces its addresses",
     "down_timer_adverts": "not converted: set deadInterval to this number of keepalive intervals",
     "lvs_sync_daemon": "not converted, so a move ends the connections of LVS: run ipvsadm --start-daemon",
     "lvs_sync_daemon_interface": reasons.LVS,
@@ -61,7 +62,6 @@ _NOT_CONVERTED = {
     "notify_fifo": reasons.NOTIFY,
     "notify_fifo_script": reasons.NOTIFY,
     "notify_master_rx_lower_pri": reasons.NOTIFY,
-    "preempt": reasons.DEFAULT,
     "promote_secondaries": "not needed: removing a shared address does not remove others",
     "router_id": "not needed: members have the names of their Nodes",
     "smtp_alert": reasons.ALERT,
@@ -129,11 +129,11 @@ class _Reader(Reader):
     def __init__(self, router: Router, report: ConversionReport, statements: list[Statement]) -> None:
         super().__init__(router, report)
         self.version = Setting(2, router.at)
-        self.user: tuple[str, ...] = ()
-        """The default user and group of scripts."""
+        self.script_users = ScriptUsers(statements)
         self.vmac_prefix = "vrrp"
-        self.definitions = {(block.option.text, block.values[0].text): block for block in statements if block.values}
-        """The top-level blocks by kind and name, such as ("vrrp_script", "check_dns")."""
+        named_blocks = [block for block in statements if block.values]
+        self.definitions = {(block.option.text, block.values[0].text): block for block in reversed(named_blocks)}
+        """The top-level blocks by kind and name, such as ("vrrp_script", "check_dns"). The first of a name counts."""
         self.rule_priorities = dict.fromkeys((4, 6), keepalived_routing.FIRST_PRIORITY)
         """The default priority of the next rule, by IP version."""
         self.weighing: set[str] = set()
@@ -178,7 +178,7 @@ class _Reader(Reader):
                 case "vrrp_startup_delay":
                     self.router.startup_ms = self.seconds(statement.words, reader.DAY_S)
                 case "script_user":
-                    self.user = texts(statement.values[:2])
+                    pass  # `script_users` has read it
                 case "vmac_prefix":
                     if prefix := self.value(statement.words):
                         self.vmac_prefix = prefix.text
@@ -269,6 +269,8 @@ class _Reader(Reader):
         match statement.option.text:
             case "state" | "use_vmac":
                 pass  # they depend on other options; see _instance
+            case "preempt":
+                instance.preempt = Setting(True, statement.option.at)
             case option if option in _LISTS and statement.block is None:
                 text = f"not converted: its items must be inside `{option} {{ }}`; correct that, and convert again"
                 self.report.add_note(statement.option.at, f"{option}: {text}")
@@ -374,7 +376,9 @@ class _Reader(Reader):
         """Read an option that instances and sync groups have in common."""
         option = statement.option
         if option.text in _SCRIPTS:
-            if command := self._command(statement):
+            if any(script.option == option.text for script in tracking.scripts):
+                self.report.add_note(option.at, f"{option.text}: not converted: keepalived runs only the first one")
+            elif command := self._command(statement, user=statement.values[1:]):
                 tracking.scripts.append(Script(_SCRIPTS[option.text], option.text, command, option.at))
         elif option.text == "track_interface":
             for item in statement.inner:
@@ -387,11 +391,13 @@ class _Reader(Reader):
         else:
             self.not_converted(option)
 
-    def _command(self, statement: Statement) -> Command | None:
-        """Read `OPTION COMMAND [USER [GROUP]]`."""
-        text, *user = texts(statement.values[:3]) or ("",)
-        command = Command.split(text, tuple(user) or self.user)
-        return command if command.words else None
+    def _command(self, statement: Statement, user: Sequence[Word]) -> Command | None:
+        """Read `OPTION COMMAND`. `user` is the script's own `[USER [GROUP]]`."""
+        command = Command.split(statement.values[0].text if statement.values else "")
+        if not command.words:
+            return None
+        runs_as = texts(user[:2]) or self.script_users.default(statement)
+        return dataclasses.replace(command, user=runs_as, root_warnings=self.script_users.warnings(runs_as))
 
     def _weight(self, *sources: Sequence[Word], most: int = WEIGHT_MOST) -> tuple[int, bool]:
         """Read `weight N [reverse|noreverse]`. A later source overrides an earlier one.
@@ -450,10 +456,14 @@ class _Reader(Reader):
         rise = 1
         weight_words: Sequence[Word] = ()
         statements = block.inner if block else ()
+        users = [statement.values for statement in statements if statement.option.text == "user"]
         for statement in statements:
             match statement.option.text:
                 case "script":
-                    command = self._command(statement)
+                    command = self._command(statement, user=users[-1] if users else ())
+                    if len(statement.values) > 1:
+                        text = "keepalived ignores all words but the first; put quotes around a command with arguments"
+                        self.report.add_note(statement.values[1].at, f"script: {text}")
                 case "process":
                     words = texts(statement.values)
                     has_arguments = len(words) > 1
@@ -473,7 +483,7 @@ class _Reader(Reader):
                 case "weight":
                     weight_words = statement.words
                 case "user":
-                    pass  # read below, because it may follow the script
+                    pass  # read above, because it may follow the script
                 case _:
                     self.not_converted(statement.option)
 
@@ -482,9 +492,6 @@ class _Reader(Reader):
             self.report.add_note(name.at, f"{name.text}: {text}")
             return
 
-        for statement in statements:
-            if statement.option.text == "user":
-                command = dataclasses.replace(command, user=texts(statement.values[:2]))
         weight, reverse = self._weight(weight_words, item.values)
         check = VrrpCheck(
             name.text,

@@ -230,6 +230,14 @@ class ConversionReport:
         """Add a note."""
         self.notes.append(Note(at, text, rank=rank))
 
+    def add_command_notes(self, at: Place, command: Command) -> None:
+        """Add the notes about a command that a hook or the executable of a check will run."""
+        for warning in command.root_warnings:
+            self.add_note(at, warning, Rank.RUNS_AS_ROOT)
+        if command.needs_shell:
+            text = "no shell runs this command, as in keepalived, so its program gets |, || or && as an argument"
+            self.add_note(at, f"{text}; if you meant the operator, write sh -c '...', and convert again")
+
     def add_error(self, at: Place, text: str) -> None:
         """Add an error. With any error, nothing is converted."""
         self.errors.append((at, text))

@@ -107,6 +107,7 @@ def hooks(group: VrrpGroup, name: str, units: Sequence[str], files: HookFiles, r
         if script.event in (ScriptEvent.MASTER, ScriptEvent.ANY):
             text += "; if it calls conntrackd, use connectionSync instead"
         report.add_note(script.at, f"{script.option}: {text}; a hook is killed after 2m, or 10s if another waits")
+        report.add_command_notes(script.at, script.command)
         if script.event in _DIFFERENCES:
             report.add_note(script.at, f"{script.option}: {_DIFFERENCES[script.event]}")
 
