@@ -19,7 +19,7 @@ from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import LocalProfile, Profile, RulesetDigest
 from vyos_agent.firewall_summary import DIGEST_METHOD
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
-from vyos_api.agent.node_config import Address
+from vyos_api.agent.node_config import Address, Group
 
 pytestmark = pytest.mark.netns
 
@@ -131,3 +131,66 @@ def test_rules_for_the_group(script: str, has_nat: bool, misses_macvlan: bool) -
     mine = inspect(script)
     assert profile.has_nat(mine.firewall, GROUP) == has_nat
     assert bool(list(profile.own_problems(GROUP, "r1", mine, 694))) == misses_macvlan
+
+
+def dual_stack(parent: str) -> Group:
+    ipv4 = Address("203.0.113.2", 30, parent, mac="00:00:5e:00:01:07")
+    ipv6 = Address("2001:db8::2", 64, parent, mac="00:00:5e:00:02:07")
+    return msgspec.structs.replace(GROUP, addresses=(ipv4, ipv6))
+
+
+def advice(script: str, gateway: Group) -> list[str]:
+    return [problem.message for problem in profile.own_problems(gateway, "r1", inspect(script), 694)]
+
+
+@pytest.mark.parametrize(
+    ("parent", "macvlans"),
+    [("eth1", ["eth1v7v4", "eth1v7v6"]), ("enp1s0f0.1000", ["p1s0f0.1000v7v4", "p1s0f0.1000v7v6"])],
+)
+def test_advice_names_exactly_the_macvlans(parent: str, macvlans: list[str]) -> None:
+    (message,) = advice(rule(f'oifname "{parent}" drop'), dual_stack(parent))
+    assert re.findall(r'"(.*?)"', message) == macvlans
+    names = ", ".join(f'"{name}"' for name in (parent, *macvlans))
+    assert advice(rule(f"oifname {{ {names} }} drop"), dual_stack(parent)) == []
+
+
+@pytest.mark.parametrize(
+    ("pattern", "is_reported"), [("enp1s0f0.100*", True), ("enp*", True), ("enp2*", False), ("enp1s0f0.1000*", False)]
+)
+@pytest.mark.parametrize("match", ['"PATTERN"', '{ "PATTERN", "enp1s0f0.101", "wg*" }'])
+def test_wildcard_that_misses_a_shortened_name_is_reported(match: str, pattern: str, is_reported: bool) -> None:
+    script = rule(f"oifname {match.replace('PATTERN', pattern)} drop")
+    assert bool(advice(script, dual_stack("enp1s0f0.100"))) == is_reported
+
+
+@pytest.mark.parametrize(
+    ("script", "is_reported"),
+    [
+        (rule("oifname { eth1, eth1v7v4 } drop"), True),
+        (rule("oifname { eth1, eth1v7v4 } jump d", "chain d { drop; };"), True),
+        (rule("oifname != { eth1, eth1v7v4 } accept"), True),
+        (rule("oifname { eth1, eth1v7v4 } ip6 saddr fd00::/8 drop"), True),
+        (rule("oifname { eth1, eth1v7v4 } meta nfproto != ipv4 drop"), True),
+        (rule("oifname { eth1, eth1v7v6 } ip saddr 10.0.0.0/8 drop"), True),
+        (rule("oifname { eth1, eth1v7v4 } drop").replace("inet", "ip6"), True),
+        (rule("oifname { eth1, eth1v8v4, eth1v8v6 } drop"), True),
+        (rule("oifname { eth1, eth1v7v4 } drop").replace("inet", "ip"), False),
+        (rule("oifname { eth1, eth1v7v4 } ip saddr 10.0.0.0/8 drop"), False),
+        (rule("oifname { eth1, eth1v7v6 } meta nfproto ipv6 drop"), False),
+        (rule("oifname { eth1, eth1v7v4 } udp dport != 67 accept"), False),
+        (rule("oifname { eth1, eth1v7v4 } masquerade"), False),
+        (rule("accept", "chain d { iifname { eth1, eth1v7v4 } tcp dport 1 dnat ip to 10.0.0.1; };"), False),
+        (rule("oifname eth1 drop; oifname eth1v7v4 drop; oifname eth1v7v6 drop"), False),
+        (rule('oifname { eth1, "eth1v*" } drop'), False),
+        (rule('oifname { eth1, eth2, "wg*" } drop'), True),
+        (rule('oifname { "eth0*", eth1 } drop'), True),
+        (rule('oifname { "eth1*", eth2 } drop'), False),
+        (rule('oifname { "eth1*", "eth2*" } drop'), False),
+        (rule('oifname { "eth0*", lo } drop'), False),
+        (rule("oifgroup 7 drop"), False),
+        ("iptables-nft -A INPUT -i eth1 -j DROP; iptables-nft -A INPUT -i eth1v7v4 -j DROP", False),
+    ],
+    ids=itertools.count(),
+)
+def test_chain_needs_the_macvlan_of_each_ip_version_that_it_blocks(script: str, is_reported: bool) -> None:
+    assert bool(advice(script, dual_stack("eth1"))) == is_reported

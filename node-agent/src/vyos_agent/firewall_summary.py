@@ -26,6 +26,8 @@ class RuleSummary(msgspec.Struct, frozen=True):
     """The addresses, ports and other values that the rule compares or assigns."""
     source_nat: bool
     uses_conntrack: bool
+    blocked_versions: frozenset[int]
+    """The IP versions in which the rule may block packets of its interfaces. Empty if it only accepts or does NAT."""
 
 
 class Firewall(msgspec.Struct, frozen=True):

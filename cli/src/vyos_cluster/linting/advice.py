@@ -78,8 +78,8 @@ class Advice:
     text: str
 
 
-def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
-    """Yield advice on one cluster. `gap_ms` is the longest measured gap between heartbeats."""
+def of_spec(spec: Spec, cluster: str, gap_ms: int | None = None) -> Iterator[Advice]:
+    """Yield advice on the cluster of this name. `gap_ms` is the longest measured gap between heartbeats."""
     if len(spec.interfaces) == 1:
         text = (
             f"{spec.interfaces[0]} alone carries heartbeats: while it is cut, each side owns the groups; name a second"
@@ -99,7 +99,7 @@ def of_spec(spec: Spec, gap_ms: int | None = None) -> Iterator[Advice]:
     yield from _renewals(spec)
     yield from _missing_units(spec)
     for i, group in enumerate(spec.groups):
-        yield from _group(f"spec.groups[{i}]", group)
+        yield from _group(f"spec.groups[{i}]", group, cluster)
         yield from _owner_only(f"spec.groups[{i}]", group)
         yield from _uplinks(f"spec.groups[{i}]", group)
     yield from _next_hops(spec)
@@ -214,12 +214,13 @@ def _longer(least_ms: int) -> str:
     return f"as it must be less than {DEAD_UNDER_MS}, send more often (keepaliveInterval) or improve the network"
 
 
-def _group(at: str, group: Group) -> Iterator[Advice]:
-    macvlans = group.macvlans(cluster="")
-    truncated = {macvlan.interface for macvlan in macvlans if not macvlan.name.startswith(macvlan.interface)}
-    for interface in sorted(truncated):
-        text = f"the macvlan's name loses the beginning of {interface}, so firewall rules for {interface}* miss it"
-        yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; match the link group, or shorten the name")
+def _group(at: str, group: Group, cluster: str) -> Iterator[Advice]:
+    for macvlan in sorted(group.macvlans(cluster)):
+        parent = macvlan.interface
+        if not macvlan.name.startswith(parent):
+            text = f"the macvlan's name loses the beginning of {parent}, so firewall rules for {parent}* miss it"
+            hint = f'write "{macvlan.name}" into one set with {parent} in each rule'
+            yield Advice(f"{at}.virtualMAC", AdviceRule.MACVLAN_NAME, f"{text}; {hint}")
 
     has_default_route = any(route.rendered().to.endswith("/0") for route in group.routes)
     forwards = group.connection_sync or group.uplinks or has_default_route

@@ -103,7 +103,8 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         findings.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
 
     for item, cluster in clusters:
-        findings += [_finding(item, a.field, a.text, a.rule) for a in advice.of_spec(cluster.spec, gap_ms)]
+        of_spec = advice.of_spec(cluster.spec, cluster.metadata.name, gap_ms)
+        findings += [_finding(item, a.field, a.text, a.rule) for a in of_spec]
         findings += [_finding(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
         findings += _reference(item, cluster.spec, secrets)
         if os.path.dirname(os.path.abspath(item.file)) == str(options.DEFAULT_CONFIG.parent):

@@ -76,7 +76,7 @@ def _compare(group: VrrpGroup, instance: Instance, mac: VirtualMac, report: Conv
         name = f"a macvlan on {new.interface}" if mac == _GENERATED else new.name
         if new != _vrrp_macvlan(instance, address):
             what = f"{address.network.ip} gets another MAC address, and is on {name}: {group.name} has one virtualMAC"
-            fix = "by hand: change static ARP entries, and firewall rules that name the old interface"
+            fix = "by hand: change static ARP entries, and make firewall rules for the old interface match both"
             report.add_note(address.at, f"{what}; {fix}")
         elif instance.virtual_mac and instance.virtual_mac.interface != name:
             what = f"the interface {instance.virtual_mac.interface} is called {name} here"

@@ -41,6 +41,8 @@ ELEMENTS_MAX = 2_048
 _LARGE = Elements(b"large")
 _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
 """Matches the rules that network plugins and Docker add to the built-in chains of iptables."""
+_IP_VERSIONS = {"inet": frozenset([4, 6]), "ip": frozenset([4]), "ip6": frozenset([6])}
+"""The IP versions that a table sees, by its family."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 _DORMANT = 1
 """The flag of a table that is switched off."""
@@ -109,9 +111,16 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
     return firewall
 
 
-def _summary(rule: NftRule) -> RuleSummary:
+def _summary(rule: NftRule, versions_of_table: frozenset[int]) -> RuleSummary:
     uses_conntrack = any(name == "ct" for name, _ in rule.expressions)
-    return RuleSummary(frozenset(rule.interfaces), frozenset(rule.constants), rule.source_nat, uses_conntrack)
+    versions = frozenset([rule.version]) if rule.version else versions_of_table
+    return RuleSummary(
+        interfaces=frozenset(rule.interfaces),
+        constants=frozenset(rule.constants),
+        source_nat=rule.source_nat,
+        uses_conntrack=uses_conntrack,
+        blocked_versions=frozenset() if rule.only_admits else versions,
+    )
 
 
 def _content(rule: NftRule) -> list[tuple[str, list[tuple[int, bytes]]]]:
@@ -164,8 +173,9 @@ class _Table:
         earlier = firewall.digests.get(title)  # all anonymous chains of a table have the same title
         hook_policy_type = [chain.get(kind) for kind in (_CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE)]
         firewall.digests[title] = digest((title, earlier, hook_policy_type, [_content(rule) for rule in rules]))
-        if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
-            firewall.rules[title] = [_summary(rule) for rule in rules if rule.interfaces or rule.source_nat]
+        if versions := _IP_VERSIONS.get(_FAMILIES.get(self._family, "")):
+            summarized = (rule for rule in rules if rule.interfaces or rule.source_nat)
+            firewall.rules[title] = [_summary(rule, versions) for rule in summarized]
 
     def add_sets(self, firewall: Firewall) -> None:
         for name, kind in self._compared_sets.items():
@@ -212,17 +222,32 @@ class _Table:
         parts = _key_parts(key_type)
         total = 0  # a sum, because each kernel lists a hash table in another order
         interfaces = set()
+        interval_ends = []
         for element in (dict(nested(item)) for item in encoded):
             key = element.get(_ELEMENT_KEY, b"")[_ATTRIBUTE_HEADER_BYTES:]
             key_end = element.get(_ELEMENT_KEY_END)
             if _INTERFACE_INDEX in parts:
                 key = nft_rule.interface_name(key).encode() if len(parts) == 1 else b""
                 key_end = None
-            if key_type in (_INTERFACE_INDEX, _INTERFACE_NAME):
-                interfaces.add(text(key))
             ends_interval = any(element.get(_ELEMENT_FLAGS, b""))
-            if key_type == _INTERFACE_NAME and ends_interval and (end := text(key)):
-                interfaces.add(f"{end[:-1]}{chr(ord(end[-1]) - 1)}*")  # the interval for eth1* ends at eth2
+            if key_type == _INTERFACE_NAME and ends_interval:
+                interval_ends.append(key)
+            elif key_type in (_INTERFACE_INDEX, _INTERFACE_NAME):
+                interfaces.add(text(key))
             values = map(element.get, (_ELEMENT_DATA, _ELEMENT_FLAGS, _ELEMENT_OBJECT))
             total += int.from_bytes(digest((key, key_end, *values)))
+        if interval_ends:
+            interfaces = _interval_patterns(interfaces, interval_ends)
         return Elements(digest(total), frozenset(interfaces))
+
+
+def _interval_patterns(starts: set[str], ends: list[bytes]) -> set[str]:
+    """Return the names and wildcards of a set of interface names that the kernel stores as intervals.
+
+    An interval ends at the first key that it excludes. For eth1*, that is eth2. For eth1, it is eth1 with a 1 in the
+    last byte of its padding. Adjacent intervals may be merged, and then only the first and the last pattern are found.
+    """
+    names = {text(end[:-1]) for end in ends if end[-1]}
+    successors = [text(end) for end in ends if any(end) and not end[-1]]
+    prefixes = (starts - names) | {successor[:-1] + chr(ord(successor[-1]) - 1) for successor in successors}
+    return names | {f"{prefix}*" for prefix in prefixes}

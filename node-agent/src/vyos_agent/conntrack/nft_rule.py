@@ -29,6 +29,9 @@ from vyos_agent.netlink.nft_messages import pack, text
 
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
 """The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""
+_META_NFPROTO = (15).to_bytes(4)
+_IP_VERSIONS = {bytes([socket.AF_INET]): 4, bytes([socket.AF_INET6]): 6}
+"""The values of `meta nfproto`. In an inet table, nft adds that comparison to a match such as `ip saddr`."""
 _FIB_OIF = (1).to_bytes(4)
 _SNAT = bytes(4)
 _PORTS_SPECIFIED = 2
@@ -43,7 +46,9 @@ _EXPRESSION_NAME = 1
 _EXPRESSION_DATA = 2
 _META_KEY = 2
 _FIB_RESULT = 2
+_CMP_OPERATOR = 2
 _CMP_DATA = 3
+_LOOKUP_FLAGS = 5
 _NAT_TYPE = 1
 _IMMEDIATE_REGISTER = 1
 _IMMEDIATE_DATA = 2
@@ -59,6 +64,8 @@ _EXTENSION_NAME = 1
 _EXTENSION_INFO = 3
 _RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
 """The contents of the verdict NFT_RETURN."""
+_ACCEPT = pack({_DATA_VERDICT: {_VERDICT_CODE: 1}})[4:]
+"""The contents of the verdict NF_ACCEPT."""
 _IPSET_INDEX_BYTES = 2
 # struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h.
 _IPSET_REQUEST = struct.Struct("=II32s")
@@ -97,6 +104,18 @@ class NftRule:
     """The sets that the rule adds to."""
     ipsets: set[str] = dataclasses.field(default_factory=set)
     """The ipsets that the rule matches."""
+    version: int | None = None
+    """The IP version to which the rule is restricted, if any."""
+    excludes_interfaces: bool = False
+    """Whether the rule names the interfaces to which it does not apply, as in `iifname != eth1`."""
+
+    @property
+    def only_admits(self) -> bool:
+        """Whether the rule accepts or translates the packets of its interfaces, and so protects nothing from them."""
+        name, operands = self.expressions[-1]
+        accepts = name == "immediate" and operands[_IMMEDIATE_DATA].endswith(_ACCEPT)
+        does_nat = self.source_nat or name in ("nat", "redir")
+        return (accepts or does_nat) and not self.excludes_interfaces
 
     @property
     def only_returns(self) -> bool:
@@ -115,6 +134,8 @@ def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
         operands = dict(nested(fields.get(_EXPRESSION_DATA, b"")))
         if name in ("counter", "last") or (name == "match" and text(operands[_EXTENSION_NAME]) == "comment"):
             continue
+        if loaded and _is_negated(name, operands):
+            rule.excludes_interfaces = True
         if name == "cmp":
             _compare(rule, operands, loaded)
         elif name in _SET_NAME and _SET_NAME[name] in operands:
@@ -153,6 +174,17 @@ def _loaded_property(name: str, operands: dict[int, bytes]) -> str:
     return ""
 
 
+def _is_negated(name: str, operands: dict[int, bytes]) -> bool:
+    """Return whether an expression is a comparison or a set lookup with !=. For ==, the attribute is zero."""
+    attribute = {"cmp": _CMP_OPERATOR, "lookup": _LOOKUP_FLAGS}.get(name)
+    return attribute is not None and any(operands.get(attribute, b""))
+
+
+def _follows_nfproto(rule: NftRule) -> bool:
+    """Return whether the last expression so far loads the IP version."""
+    return any(name == "meta" and operands[_META_KEY] == _META_NFPROTO for name, operands in rule.expressions[-1:])
+
+
 def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
     """Normalize the operands of a comparison in place, and record its value in `rule`."""
     value = dict(nested(operands[_CMP_DATA]))[_DATA_VALUE]
@@ -163,6 +195,8 @@ def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
         rule.interfaces.add("*")
     elif loaded:  # a name without its NUL is a prefix
         rule.interfaces.add(text(value) if b"\0" in value else f"{text(value)}*")
+    elif _follows_nfproto(rule) and not _is_negated("cmp", operands):
+        rule.version = _IP_VERSIONS.get(value)
     rule.constants.add(value)
 
 

@@ -28,7 +28,7 @@ from typing import NamedTuple
 import msgspec
 
 from vyos_agent.daemon.kernel.rtnetlink import ip_address
-from vyos_agent.firewall_summary import Firewall, digest, ignoring_entry
+from vyos_agent.firewall_summary import Firewall, RuleSummary, digest, ignoring_entry
 from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Route
@@ -409,44 +409,61 @@ def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int)
 
 
 def _unmatched_macvlans(group: Group, me: str, mine: LocalProfile, heartbeat_port: int) -> Iterator[Problem]:
-    """Yield a problem for each interface that a chain of the firewall names without any of its macvlans.
+    """Yield a problem for each interface that a chain of the firewall matches without its macvlans.
 
-    With a virtual MAC address, the clients' packets arrive on a macvlan. A rule for "eth0" then no longer matches them,
-    but one for "eth0*" does.
+    With a virtual MAC address, the clients' packets arrive on a macvlan, and a rule for "eth0" no longer matches them.
+    The advice is to add exact names. "eth0*" would miss a macvlan whose name is shortened, and would extend an accept
+    rule to eth0.100. The names belong into one set, because two rules `iifname != NAME accept` accept everything.
     """
-    by_parent = _macvlan_names(group, mine.profile)
+    by_parent = _macvlan_versions(group, mine.profile)
     if not by_parent:
         return
 
-    named_in: dict[str, set[str]] = {}
-    for chain, rules in mine.firewall.rules.items():
-        # Rules for heartbeats are skipped, because heartbeats use the parent interface and not the macvlan.
-        for_clients = (rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants)
-        named_in[chain] = {name for rule in for_clients for name in rule.interfaces}
-
+    # Rules for heartbeats are skipped, because heartbeats use the parent interface and not the macvlan.
+    client_rules = {
+        chain: [rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants]
+        for chain, rules in mine.firewall.rules.items()
+    }
     for parent, macvlans in by_parent.items():
-        chains = [chain for chain, named in named_in.items() if parent in named and not _matches(macvlans, named)]
+        chains = [chain for chain, rules in client_rules.items() if _misses_macvlan(rules, parent, macvlans)]
         if chains:
-            hint = f'write "{parent}*" in {_listed(chains)}'
-            message = f"the firewall rules for {parent} do not match {macvlans[0]} on {me}: {hint}"
+            names = " and ".join(f'"{name}"' for name in sorted(macvlans))
+            hint = f"write {names} into one set with {parent} in each rule of {_listed(chains)}"
+            message = f"the firewall rules for {parent} miss a macvlan on {me}: {hint}"
             yield problem(FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, parent, message)
 
 
-def _macvlan_names(group: Group, mine: Profile) -> dict[str, list[str]]:
-    """Return the names of a group's macvlans, by parent interface. An uplink without Ethernet (ppp0) has none."""
-    with_mac = {number for number, link in mine.uplinks.items() if link.mac}
-    on_ethernet = {use.interface for number, use in uplinks(group).items() if number in with_mac}
-    by_parent: dict[str, list[str]] = {}
-    for macvlan in sorted(group.macvlans):
-        if not macvlan.of_uplink or macvlan.interface in on_ethernet:
-            by_parent.setdefault(macvlan.interface, []).append(macvlan.name)
+def _misses_macvlan(rules: list[RuleSummary], parent: str, macvlans: Mapping[str, set[int]]) -> bool:
+    """Return whether a chain matches an interface, but none of its macvlans, or not one on which it should block.
+
+    A chain that accepts DHCP or does NAT needs only the macvlan for IPv4. One that drops all packets needs both.
+    """
+    for_parent = [rule for rule in rules if _matches(parent, rule.interfaces)]
+    if not for_parent:
+        return False
+    missed = [name for name in macvlans if not any(_matches(name, rule.interfaces) for rule in rules)]
+    if len(missed) == len(macvlans):
+        return True
+    return any(macvlans[name] & rule.blocked_versions for name in missed for rule in for_parent)
+
+
+def _macvlan_versions(group: Group, mine: Profile) -> dict[str, dict[str, set[int]]]:
+    """Return the IP versions of a group's macvlans, by parent and by name. An uplink such as ppp0 has no macvlan."""
+    uses = [_use(address) for address in group.addresses]
+    on_ethernet = {number for number, link in mine.uplinks.items() if link.mac}
+    uses += [use for number, use in uplinks(group).items() if number in on_ethernet]
+    by_parent: dict[str, dict[str, set[int]]] = {}
+    for use in sorted(uses):
+        if use.device != use.interface:
+            macvlans = by_parent.setdefault(use.interface, {})
+            macvlans.setdefault(use.device, set()).add(use.version)
     return by_parent
 
 
-def _matches(names: list[str], patterns: set[str]) -> bool:
-    """Return whether any name matches any pattern. As in nftables, only a final * is a wildcard."""
+def _matches(name: str, patterns: frozenset[str]) -> bool:
+    """Return whether a name matches any pattern. As in nftables, only a final * is a wildcard."""
     prefixes = tuple(pattern[:-1] for pattern in patterns if pattern.endswith("*"))
-    return any(name in patterns or name.startswith(prefixes) for name in names)
+    return name in patterns or name.startswith(prefixes)
 
 
 def _listed(names: list[str]) -> str:
