@@ -25,13 +25,17 @@ from testbed.matrix.healthy.events import ROWS, EventRow
 from testbed.matrix.healthy.installations import INSTALLATIONS
 from testbed.matrix.healthy.switches import KINDS, Switches
 from testbed.matrix.healthy.witnesses import Observation, observe
+from testbed.matrix.status import NOT_READY
 from testbed.paths import REPO, cache
 from testbed.shell import TestbedError, exit_code
+from vyos_api.states_and_reasons import FailoverReason
 from vyos_cluster.output.diagnostics import CommandError
 
 SITES = 14
 STAGGER_S = 8
 """The shortest time between the starts of two sites. A start keeps a processor busy for some seconds."""
+_BLAME = (f"r1:{FailoverReason.FORWARDING_FAILED}(internet)", f"{NOT_READY}{FailoverReason.FORWARDING_FAILED}")
+"""What stays reported after r1 has failed the check `internet`, and its successor has passed it."""
 _starting = threading.Lock()
 
 
@@ -99,8 +103,9 @@ def main() -> int:
 def _is_expected(row: EventRow, observation: Observation | None) -> bool:
     if observation is None:
         return False
-    if row.may_move:
-        observation = msgspec.structs.replace(observation, moves=0, hook_runs=[])
+    if row.may_move and observation.moves == 1 and observation.hook_runs == ["release"]:
+        other_reports = [report for report in observation.still_reported if report not in _BLAME]
+        observation = msgspec.structs.replace(observation, moves=0, hook_runs=[], still_reported=other_reports)
     return not observation.harm()
 
 

@@ -37,7 +37,7 @@ class EventRow(NamedTuple):
 
     @property
     def may_move(self) -> bool:
-        """Whether a move is intended. The row is wrong nevertheless, but does not fail the run. The page says why."""
+        """Whether one move is intended. The row is wrong nevertheless, but does not fail the run. The page says why."""
         return self.action is target_down
 
     def __str__(self) -> str:
