@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import base64
+import gzip
 import json
+import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -131,6 +134,26 @@ def test_secret_in_the_spec_is_not_printed(edge: str) -> None:
     for form in ("text", "json"):
         for command in (("show", "status"), ("explain",)):
             assert "S3cr#t" not in run(*command, "-o", form).output
+
+
+def test_support_bundle_has_no_secret(edge: str, client: Client, tmp_path: Path) -> None:
+    """Tools that apply a manifest keep a copy of it in an annotation, each in its own format."""
+    applied = manifest([spec("r1", "r2")])
+    copies = {
+        "kubectl.kubernetes.io/last-applied-configuration": json.dumps(applied),
+        "objectset.rio.cattle.io/applied": base64.b64encode(gzip.compress(json.dumps(applied).encode())).decode(),
+        "example.org/manifest": yaml.safe_dump(applied),
+    }
+    client.merge(edge, {"metadata": {"annotations": copies | {"cluster.vyos.io/allow-uninstall": "true"}}})
+    assert run("support-bundle", f"--file={tmp_path}/bundle.tar.gz").exit_code == 0
+    with tarfile.open(tmp_path / "bundle.tar.gz") as archive:
+        files = {entry.name: file.read().decode() for entry in archive if (file := archive.extractfile(entry))}
+
+    clusters = json.loads(files["vyos-cluster/vyosclusters.json"])["items"]
+    (shown,) = (cluster for cluster in clusters if cluster["metadata"]["name"] == edge)
+    assert shown["metadata"]["annotations"]["cluster.vyos.io/allow-uninstall"] == "true"
+    for secret in (applied["spec"]["preSharedSecret"]["value"], copies["objectset.rio.cattle.io/applied"]):
+        assert [name for name, text in files.items() if secret in text] == []
 
 
 def test_group_without_an_owner_has_an_exit_code(client: Client) -> None:

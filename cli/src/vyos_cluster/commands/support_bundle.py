@@ -163,6 +163,8 @@ def _without_secrets(objects: dict[str, Any]) -> str:
     def cleaned(fields: dict[str, Any]) -> dict[str, Any]:
         if "value" in fields.get("preSharedSecret", ()):
             fields["preSharedSecret"] = {"value": "(hidden)"}
+        if fields.get("kind") == names.KIND and "metadata" in fields:
+            _hide_foreign_annotations(fields["metadata"].get("annotations", {}))
         with_json = {
             name for name, value in fields.items() if isinstance(value, str) and value.lstrip().startswith("{")
         }
@@ -171,6 +173,13 @@ def _without_secrets(objects: dict[str, Any]) -> str:
 
     # The JSON parser calls `cleaned` for each nested object.
     return json.dumps(json.loads(json.dumps(objects), object_hook=cleaned), indent=1)
+
+
+def _hide_foreign_annotations(annotations: dict[str, str]) -> None:
+    """Hide the values that other tools have written. Rancher's, for example, is a compressed copy of the manifest."""
+    for name in annotations:
+        if not name.startswith(f"{names.GROUP}/"):
+            annotations[name] = "(hidden)"
 
 
 def _add(archive: tarfile.TarFile, name: str, text: str) -> None:
