@@ -47,7 +47,7 @@ class Release:
     # -- the release
 
     def install(self, *more: str, chart: Path = CHART, tag: str = VERSION) -> str:
-        """Install a chart as the README describes, wait until everything runs, and return helm's output."""
+        """Install a chart, enforce "restricted" for the operator, wait until all runs, and return helm's output."""
         output = self._helm("install", chart, tag, "--create-namespace", *more)
         self._kubernetes.kubectl(
             "label", "namespace", NAMESPACE, "--overwrite", "pod-security.kubernetes.io/enforce=restricted"

@@ -112,7 +112,8 @@ agents:
   # use the host's network. It must differ from the release's namespace, which has the users' pre-shared secrets:
   # privileged pods there could read them.
   namespace: vyos-cluster-agents
-  # Create that namespace with the required labels. Helm never deletes it. If false, create and label it yourself.
+  # Create that namespace with the required labels. Helm never deletes it. If false, create and label one yourself, and
+  # run nothing else in it (docs/platforms.md#pod-security-admission).
   createNamespace: true
   image:
     # In a clone, the default is the name that `make images` uses. In a published chart, it is the published image.

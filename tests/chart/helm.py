@@ -50,10 +50,10 @@ def render(*arguments: str) -> list[Manifest]:
     return [manifest for manifest in _objects(*arguments) if HOOK not in manifest["metadata"].get("annotations", {})]
 
 
-def hooks(*arguments: str) -> list[Manifest]:
-    """Return the objects that helm creates for `helm test`."""
+def hooks(*arguments: str, event: str = "test") -> list[Manifest]:
+    """Return the objects that helm creates at an event, by default for `helm test`."""
     return [
-        manifest for manifest in _objects(*arguments) if manifest["metadata"].get("annotations", {}).get(HOOK) == "test"
+        manifest for manifest in _objects(*arguments) if manifest["metadata"].get("annotations", {}).get(HOOK) == event
     ]
 
 

@@ -1,11 +1,25 @@
 """Install, upgrade and uninstall the chart on a separate API server, and check that admission accepts its pods."""
 
 import json
+import shlex
 from collections.abc import Iterator
 
 import pytest
+import yaml
 
-from chart.helm import AGENT_NAMESPACE, CHART, NAME, RELEASE_NAMESPACE, VALUES, helm, one, release, render
+from chart.helm import (
+    AGENT_NAMESPACE,
+    CHART,
+    NAME,
+    RELEASE_NAMESPACE,
+    VALUES,
+    Manifest,
+    helm,
+    hooks,
+    one,
+    release,
+    render,
+)
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.programs import bins
@@ -49,15 +63,56 @@ def admit(api: ApiServer, kind: str, namespace: str) -> None:
 def test_commands_in_the_release_notes_work(api: ApiServer, notes: str) -> None:
     """Run the commands in the notes unchanged."""
     commands = [line.strip().split() for line in notes.splitlines() if line.strip().startswith("kubectl ")]
-    (label,) = (c for c in commands if "label" in c)
-    api.kubectl(*label[1:])
-    namespace = json.loads(api.kubectl("get", "namespace", RELEASE_NAMESPACE, "-o", "json"))
-    key, value = LABEL.split("=")
-    assert namespace["metadata"]["labels"][key] == value
     manifest = notes[notes.index("<<END") + len("<<END") :].split("   END\n")[0]
     indented = "\n".join(line[3:] for line in manifest.splitlines())
     api.kubectl("create", "--dry-run=server", "-f", "-", stdin=indented)
     api.kubectl(*next(c for c in commands if c[1:] == ["get", "vyosclusters"])[1:])
+
+
+def simulate(api: ApiServer, *arguments: str) -> Manifest:
+    """Return the release that `helm install` would create. Like Flux, it takes over objects that already exist."""
+    options = ("--dry-run=server", "--take-ownership", "--output=json", f"--kubeconfig={api.kubeconfig}")
+    return dict(json.loads(helm("install", "simulated", str(CHART), *options, *arguments)))
+
+
+def namespace_labels(api: ApiServer) -> dict[str, dict[str, str]]:
+    return {item["metadata"]["name"]: item["metadata"]["labels"] for item in api.get("/api/v1/namespaces")["items"]}
+
+
+@pytest.mark.usefixtures("notes")
+def test_notes_change_no_shared_namespace(api: ApiServer) -> None:
+    """With "restricted" in kube-system, for example, the next pod of kube-proxy would be rejected."""
+    shared = ("--namespace=kube-system", "--set=agents.namespace=default,agents.createNamespace=false")
+    lines = simulate(api, *shared)["info"]["notes"].splitlines()
+    commands = [shlex.split(line) for line in lines if line.strip().startswith("kubectl ")]
+    about_the_example = {"rollout", "apply", "wait", "describe", "show"}  # these need pods, or the VyosCluster
+    before = namespace_labels(api)
+    for command in commands:
+        if about_the_example.isdisjoint(command):
+            api.kubectl(*command[1:])
+    assert api.get("/api/v1/namespaces/kube-system/secrets/edge-psk"), "the commands must have run"
+    assert namespace_labels(api) == before
+
+
+@pytest.mark.usefixtures("notes")
+def test_existing_namespace_is_not_made_privileged(api: ApiServer) -> None:
+    api.kubectl("create", "namespace", "shared")
+    with pytest.raises(TestbedError, match=r"agents\.namespace"):
+        simulate(api, "--namespace=ops", "--set=agents.namespace=shared")
+
+
+@pytest.mark.usefixtures("notes")
+@pytest.mark.parametrize(
+    ("name", "metadata"),
+    [
+        ("kept", {"labels": {"app.kubernetes.io/part-of": "vyos-cluster"}}),
+        ("handed-over", {"annotations": {"meta.helm.sh/release-name": "simulated"}}),
+    ],
+)
+def test_namespace_that_is_meant_for_the_agents_is_adopted(api: ApiServer, name: str, metadata: Manifest) -> None:
+    api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name, **metadata}})
+    manifest = simulate(api, "--namespace=ops", f"--set=agents.namespace={name}")["manifest"]
+    assert one(list(yaml.load_all(manifest, yaml.CSafeLoader)), "Namespace")["metadata"]["name"] == name
 
 
 @pytest.mark.usefixtures("notes")
@@ -78,6 +133,12 @@ class TestPodSecurity:
     def test_operator_meets_the_restricted_pod_security_standard(self, api: ApiServer) -> None:
         api.kubectl("label", "namespace", RELEASE_NAMESPACE, "--overwrite", LABEL)
         admit(api, "Deployment", RELEASE_NAMESPACE)
+
+    def test_uninstall_job_meets_the_restricted_pod_security_standard(self, api: ApiServer) -> None:
+        api.kubectl("label", "namespace", RELEASE_NAMESPACE, "--overwrite", LABEL)
+        job = one(hooks("--set=uninstallHooks=true", event="post-delete"), "Job")
+        # Pod Security only warns of a Job whose pods it would reject.
+        api.kubectl("create", "--dry-run=server", "--warnings-as-errors", "-f", "-", stdin=json.dumps(job))
 
     def test_agents_are_admitted_in_their_namespace(self, api: ApiServer) -> None:
         admit(api, "DaemonSet", AGENT_NAMESPACE)

@@ -9,7 +9,7 @@ import yaml
 
 import vyos_operator.settings
 from benchmarks.scale.installation import MALLOC
-from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, one, render, template
+from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, hooks, one, render, template
 from testbed.programs.bins import KUBERNETES
 from testbed.shell import TestbedError
 from vyos_agent.daemon.config import command_line
@@ -183,6 +183,14 @@ def test_permissions(objects: list[dict[str, Any]]) -> None:
         ("operator", "", "namespaces"): read,
         ("operator", "", "services/status"): {"patch"},
         ("operator", "", "events"): {"create"},
+    }
+
+
+def test_permissions_of_the_uninstall_job() -> None:
+    assert rights(hooks("--set=uninstallHooks=true", event="post-delete")) == {
+        ("uninstall", "", "vyosclusters"): {"list"},
+        ("uninstall", "", "vyosclusters/status"): {"patch"},
+        ("uninstall", "", "deployments"): {"get"},
     }
 
 
@@ -368,6 +376,11 @@ class TestEnvironment:
         port = containers["operator"]["ports"][0]["containerPort"]
         assert settings.liveness_port == port
 
+    @pytest.mark.parametrize(("values", "protects"), [((), True), (VALUES["minimal"], False)])
+    def test_operator_protects_the_last_member(self, values: tuple[str, ...], protects: bool) -> None:
+        (container,) = one(render(*values), "Deployment")["spec"]["template"]["spec"]["containers"]
+        assert vyos_operator.settings.from_environment(self.environ(container)).protect_last_member == protects
+
     def test_heartbeat(self, containers: dict[str, Any]) -> None:
         environ = self.environ(containers["heartbeat"])
         arguments = [a.replace("$(NODE_NAME)", environ["NODE_NAME"]) for a in containers["heartbeat"]["args"]]
@@ -413,6 +426,12 @@ class TestNamespaces:
         assert namespace["labels"]["pod-security.kubernetes.io/enforce"] == "privileged"
         assert one(objects, "DaemonSet")["metadata"]["namespace"] == AGENT_NAMESPACE
         assert one(objects, "Deployment")["metadata"]["namespace"] == RELEASE_NAMESPACE
+
+    @pytest.mark.parametrize("name", ["default", "kube-system"])
+    def test_namespaces_of_kubernetes_are_not_labeled(self, name: str) -> None:
+        shared = render(f"--set=agents.namespace={name}")
+        assert one(shared, "DaemonSet")["metadata"]["namespace"] == name
+        assert "Namespace" not in {manifest["kind"] for manifest in shared}
 
     def test_agents_and_operator_need_different_namespaces(self) -> None:
         with pytest.raises(TestbedError, match=r"agents\.namespace"):
