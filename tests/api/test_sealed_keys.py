@@ -8,7 +8,7 @@ import json
 import pytest
 
 from vyos_api import limits
-from vyos_api.agent.node_config import KEY_BYTES, KEYS_MAX, Key, KeySet, from_json
+from vyos_api.agent.node_config import KEY_BYTES, KEYS_MAX, Key, KeySet, from_json, to_json
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.sealed_keys import SealedKeysError
 
@@ -31,8 +31,10 @@ def test_agent_decrypts_all_keys() -> None:
 
 
 def test_encrypted_text_does_not_contain_the_keys() -> None:
-    assert base64.b64encode(b"\7" * 30).decode() not in SEALED
-    assert b"\7" * 8 not in base64.b64decode(json.loads(SEALED)["ciphertext"])
+    key = base64.b64encode(KEYS.send.secret)
+    assert key in to_json(KEYS).encode(), "this is the form in which the key is encrypted"
+    assert key not in SEALED.encode()
+    assert key not in base64.b64decode(json.loads(SEALED)["ciphertext"])
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""What an agent may write to the API, tested with pod-bound tokens like those of real agents."""
+"""What the default policies admit. Agents are tested with pod-bound tokens like those of real agents."""
 
 import json
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from lightkube.types import PatchType
 from chart import helm
 from chart.api_requests import OPERATOR
 from chart.helm import AGENT, AGENT_NAMESPACE, RELEASE_NAMESPACE, token
-from testbed.apiserver import CLUSTERS, ApiServer
+from testbed.apiserver import CLUSTERS, ApiServer, Refused
 from testbed.shell import TestbedError, wait
 from vyos_agent.kube_sync.api.kube_client import VyosCluster
 from vyos_api import names
@@ -223,3 +223,24 @@ def test_other_subresources_are_refused(apiserver: ApiServer, account: str, deni
     assert "yes" in apiserver.kubectl(*can_i, *["patch", "vyosclusters.cluster.vyos.io", "--subresource=status"])
     with pytest.raises(TestbedError, match="exit code 1"):
         apiserver.kubectl(*can_i, *denied.split())
+
+
+@pytest.mark.usefixtures("edge")
+def test_service_may_not_intercept_connection_sync(apiserver: ApiServer) -> None:
+    def is_admitted(port: int, protocol: str, *external_ips: str) -> bool:
+        spec = {"ports": [{"port": port, "protocol": protocol}], "externalIPs": external_ips}
+        service = {"metadata": {"name": "tenant"}, "spec": spec}
+        try:
+            apiserver.request("POST", "/api/v1/namespaces/default/services?dryRun=All", service)
+        except Refused as error:
+            if "vyos-cluster-external-ips" not in str(error):
+                raise
+            return False
+        return True
+
+    router = "192.168.0.11"
+    # The policy applies once the API server's own watch shows the VyosCluster.
+    wait(lambda: not is_admitted(694, "TCP", router), 60, "the Service to be rejected")
+    assert is_admitted(694, "UDP", router)
+    assert is_admitted(695, "TCP", router)
+    assert is_admitted(694, "TCP")

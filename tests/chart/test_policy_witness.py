@@ -15,6 +15,8 @@ from testbed.shell import TestbedError, wait
 from vyos_api import names
 
 pytestmark = pytest.mark.apiserver
+MISSING_OWNER = {"apiVersion": "v1", "kind": "Node", "name": "gone", "uid": "1"}
+"""With this owner, the garbage collector would delete a Lease, and with it the record of who holds the vote."""
 
 
 @pytest.fixture
@@ -91,6 +93,18 @@ def test_only_the_holder_may_release_the_lease(agents: dict[str, Path]) -> None:
         ),
         pytest.param(
             "edge", held("node1") | {"metadata": {"labels": None}}, "may change only the spec", id="the labels"
+        ),
+        pytest.param(
+            "edge",
+            held("node1") | {"metadata": {"ownerReferences": [MISSING_OWNER]}},
+            "may change only the spec",
+            id="the owner",
+        ),
+        pytest.param(
+            "edge",
+            held("node1") | {"metadata": {"finalizers": ["example.org/keep"]}},
+            "may change only the spec",
+            id="the finalizers",
         ),
     ],
 )

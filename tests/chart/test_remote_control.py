@@ -125,6 +125,8 @@ def test_other_commands_are_refused(mover: AccountClient, apiserver: ApiServer, 
         api_requests.read("config maps", core(AGENT_NAMESPACE, "configmaps")),
         api_requests.delete("the pod", core(AGENT_NAMESPACE, "pods", POD)),
         run(*op("report"), namespace="kube-system"),
+        *api_requests.CLUSTER_ITSELF,
+        api_requests.OTHERS_STATUS[0],
     ],
     ids=lambda a: a.title,
 )

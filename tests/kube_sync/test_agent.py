@@ -46,8 +46,11 @@ def daemon(tmp_path: Path) -> Daemon:
 def no_secret_in_the_log(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     caplog.set_level(logging.DEBUG)
     yield
-    assert "BwcHBwcH" not in caplog.text  # the bytes 0x07 0x07 … in Base64
-    assert "\\x07" not in caplog.text
+    # `caplog.text` has only the current phase of the test, which is now the teardown.
+    log = "\n".join(caplog.handler.format(record) for record in caplog.get_records("call"))
+    assert log, "an empty log proves nothing"
+    for key in ("BwcHBwcH", "\\x07", "07070707"):  # the bytes 0x07 0x07 … in Base64, in a repr, and in hex
+        assert key not in log
 
 
 @contextlib.asynccontextmanager

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, cast
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from kube_sync.fakes import FakeApi, documented_metrics
@@ -151,6 +152,8 @@ async def test_metrics_are_served_on_both_addresses(tmp_path: Path) -> None:
             assert (await get("127.0.0.2", opened, "/healthz")).startswith("HTTP/1.1 404 "), (
                 "the health probe must not be reachable from the LAN"
             )
+            with pytest.raises(ConnectionRefusedError):
+                await get("127.0.0.2", health, "/readyz")
         finally:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
