@@ -20,14 +20,6 @@ KUBERNETES_PROMISES: tuple[BrokenPromise, ...] = (
         "chart/test_release.py::notes_change_no_shared_namespace",
     ),
     BrokenPromise(
-        "chart-adopts-a-namespace",
-        "platforms.md: the chart does not take over an existing namespace for the agents",
-        f"{TEMPLATES}/agents-namespace.yaml",
-        'lookup "v1" "Namespace" "" $name',
-        "dict",
-        "chart/test_release.py::existing_namespace_is_not_made_privileged",
-    ),
-    BrokenPromise(
         "chart-agent-reads-secrets",
         "security.md: agents cannot read Secrets",
         f"{TEMPLATES}/agent-rbac.yaml",

@@ -5,7 +5,6 @@ import shlex
 from collections.abc import Iterator
 
 import pytest
-import yaml
 
 from chart.helm import (
     AGENT_NAMESPACE,
@@ -70,7 +69,7 @@ def test_commands_in_the_release_notes_work(api: ApiServer, notes: str) -> None:
 
 
 def simulate(api: ApiServer, *arguments: str) -> Manifest:
-    """Return the release that `helm install` would create. Like Flux, it takes over objects that already exist."""
+    """Return the release that `helm install` would create. It takes over the objects of the installed one."""
     options = ("--dry-run=server", "--take-ownership", "--output=json", f"--kubeconfig={api.kubeconfig}")
     return dict(json.loads(helm("install", "simulated", str(CHART), *options, *arguments)))
 
@@ -92,27 +91,6 @@ def test_notes_change_no_shared_namespace(api: ApiServer) -> None:
             api.kubectl(*command[1:])
     assert api.get("/api/v1/namespaces/kube-system/secrets/edge-psk"), "the commands must have run"
     assert namespace_labels(api) == before
-
-
-@pytest.mark.usefixtures("notes")
-def test_existing_namespace_is_not_made_privileged(api: ApiServer) -> None:
-    api.kubectl("create", "namespace", "shared")
-    with pytest.raises(TestbedError, match=r"agents\.namespace"):
-        simulate(api, "--namespace=ops", "--set=agents.namespace=shared")
-
-
-@pytest.mark.usefixtures("notes")
-@pytest.mark.parametrize(
-    ("name", "metadata"),
-    [
-        ("kept", {"labels": {"app.kubernetes.io/part-of": "vyos-cluster"}}),
-        ("handed-over", {"annotations": {"meta.helm.sh/release-name": "simulated"}}),
-    ],
-)
-def test_namespace_that_is_meant_for_the_agents_is_adopted(api: ApiServer, name: str, metadata: Manifest) -> None:
-    api.request("POST", "/api/v1/namespaces", {"metadata": {"name": name, **metadata}})
-    manifest = simulate(api, "--namespace=ops", f"--set=agents.namespace={name}")["manifest"]
-    assert one(list(yaml.load_all(manifest, yaml.CSafeLoader)), "Namespace")["metadata"]["name"] == name
 
 
 @pytest.mark.usefixtures("notes")

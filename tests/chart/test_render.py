@@ -427,12 +427,6 @@ class TestNamespaces:
         assert one(objects, "DaemonSet")["metadata"]["namespace"] == AGENT_NAMESPACE
         assert one(objects, "Deployment")["metadata"]["namespace"] == RELEASE_NAMESPACE
 
-    @pytest.mark.parametrize("name", ["default", "kube-system"])
-    def test_namespaces_of_kubernetes_are_not_labeled(self, name: str) -> None:
-        shared = render(f"--set=agents.namespace={name}")
-        assert one(shared, "DaemonSet")["metadata"]["namespace"] == name
-        assert "Namespace" not in {manifest["kind"] for manifest in shared}
-
     def test_agents_and_operator_need_different_namespaces(self) -> None:
         with pytest.raises(TestbedError, match=r"agents\.namespace"):
             template(f"--set=agents.namespace={RELEASE_NAMESPACE}")

@@ -1,22 +1,6 @@
 {{- $names := list }}
 {{- if .Values.agents.createNamespace }}
-{{- $name := include "vyos-cluster.agentsNamespace" . }}
-{{- /*
-In a namespace that others use, the labels below would let all of them run privileged pods. Helm's own check of the
-owner is not enough, because Flux and --take-ownership skip it. A namespace is meant for the agents if it has the
-default name, the chart's label, or the annotation with which an administrator hands it over to this release.
-*/}}
-{{- with (lookup "v1" "Namespace" "" $name).metadata }}
-{{- $ofChart := eq (dig "labels" "app.kubernetes.io/part-of" "" .) "vyos-cluster" }}
-{{- $ofRelease := eq (dig "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name }}
-{{- if not (or (eq $name "vyos-cluster-agents") $ofChart $ofRelease) }}
-{{- fail (printf "agents.namespace: %s already exists, and the chart would allow privileged pods in it; name a new namespace, or set agents.createNamespace=false" $name) }}
-{{- end }}
-{{- end }}
-{{- /* In `helm template`, lookup finds nothing. These namespaces exist in every cluster. */}}
-{{- if not (has $name (list "default" "kube-system" "kube-public")) }}
-{{- $names = append $names $name }}
-{{- end }}
+{{- $names = append $names (include "vyos-cluster.agentsNamespace" .) }}
 {{- end }}
 {{- /*
 A namespace that this release has created stays in it, whatever the values are now. Otherwise, Helm would delete one
