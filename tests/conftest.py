@@ -53,6 +53,7 @@ EXTENDED = (
     "tests/chart/test_pipelines.py",
     "tests/chart/test_prometheus.py",
     "tests/chart/test_release.py",
+    "tests/chart/test_removed_owner.py",
     "tests/cli/test_lab.py",
     "tests/cli/test_member.py",
     "tests/daemon/scenarios/",

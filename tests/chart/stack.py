@@ -1,12 +1,13 @@
 """Run a release as local processes, for tests that need real metrics pages but no pods and no kubelet.
 
-There are an operator and two routers. Each router has a daemon in its own network namespace, and a kube-sync. All use
+There are an operator and some routers. Each router has a daemon in its own network namespace, and a kube-sync. All use
 one API server with the chart's service accounts and admission policy. A Prometheus scrapes them.
 """
 
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import json
 import os
@@ -16,7 +17,7 @@ import sys
 import urllib.error
 import urllib.parse
 import urllib.request
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +35,7 @@ from vyos_api import names
 ROUTERS = ("r1", "r2")
 NAME = "watched"
 KEEPALIVE_S, DEAD_S = 0.2, 3.0
-CLUSTER = {
+CLUSTER: dict[str, Any] = {
     "apiVersion": "cluster.vyos.io/v1alpha1",
     "kind": "VyosCluster",
     "metadata": {"name": NAME},
@@ -69,6 +70,7 @@ class Stack:
     lan: Lan
     agents: Mapping[str, int]
     operator: int
+    kube_syncs: Mapping[str, subprocess.Popen[bytes]]
 
     def pages(self) -> list[str]:
         return [get(f"http://127.0.0.1:{port}/metrics") for port in (*self.agents.values(), self.operator)]
@@ -131,17 +133,20 @@ def process(log: Path, *command: str, **environment: str) -> Iterator[subprocess
 
 
 @contextlib.contextmanager
-def stack(api: ApiServer, folder: Path) -> Iterator[Stack]:
-    """Run the stack with a cluster of both routers."""
+def stack(api: ApiServer, folder: Path, members: Sequence[str] = ROUTERS) -> Iterator[Stack]:
+    """Run the stack with a cluster of these routers. The first must be r1."""
+    manifest = copy.deepcopy(CLUSTER)
+    manifest["spec"]["groups"][0]["secondaries"] = list(members[1:])
     with contextlib.ExitStack() as running:
-        tokens = running.enter_context(helm.agents(api, *ROUTERS))
-        running.enter_context(cluster(api, CLUSTER, "of a test"))
-        routers = running.enter_context(lan(folder, *ROUTERS))
-        agents = {name: reserve_port() for name in ROUTERS}
+        tokens = running.enter_context(helm.agents(api, *members))
+        running.enter_context(cluster(api, manifest, "of a test"))
+        routers = running.enter_context(lan(folder, *members))
+        agents = {name: reserve_port() for name in members}
+        kube_syncs = {}
         operator = running.enter_context(operator_process(api, folder / "operator.log"))
         for name, port in agents.items():
             routers[name].start()
-            running.enter_context(
+            kube_syncs[name] = running.enter_context(
                 process(
                     folder / f"kube-sync-{name}.log",
                     *(sys.executable, "-m", "vyos_agent.kube_sync"),
@@ -155,7 +160,7 @@ def stack(api: ApiServer, folder: Path) -> Iterator[Stack]:
         # Stop the daemons before the kube-syncs: a kube-sync waits for the final status of its daemon.
         running.callback(lambda: [router.end() for router in routers.routers.values() if router.process])
         wait(lambda: "r1" in _served(api), "the cluster to have an owner in its status", START_S)
-        yield Stack(routers, agents, operator)
+        yield Stack(routers, agents, operator, kube_syncs)
 
 
 @contextlib.contextmanager

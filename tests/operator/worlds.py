@@ -9,6 +9,9 @@ import datetime
 from collections.abc import Callable
 from typing import Any
 
+from vyos_api.agent.node_config import KeySet, from_json
+from vyos_api.keys import sealed_keys
+from vyos_api.names import SEALED_KEYS_KEY, config_map
 from vyos_operator.controllers.cluster import manifests, plan
 from vyos_operator.controllers.cluster.observed import Plan, World
 from vyos_operator.controllers.cluster.spec import address_conflicts
@@ -21,6 +24,7 @@ NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
 UID = "11111111-2222-3333-4444-555555555555"
 CREATED = "2026-11-24T11:00:00Z"
 SECRET = "S3cr#t-never-to-be-shown"
+PRIVATE_KEYS = {node: sealed_keys.new_private_key() for node in ("node1", "node2", "node3")}
 
 
 def at(seconds: int) -> str:
@@ -173,6 +177,30 @@ def edited(before: World, body: Json) -> World:
     after["metadata"]["generation"] = before.cluster["metadata"]["generation"] + 1
     after["status"] = before.cluster.get("status") or {}
     return dataclasses.replace(before, cluster=after)
+
+
+def published(before: World, **keys: str) -> World:
+    """Return the world after these members have published public keys; by default, all of them."""
+    body = copy.deepcopy(dict(before.cluster))
+    entries = {entry["name"]: entry for entry in body.setdefault("status", {}).setdefault("nodes", [])}
+    for node, key in (keys or {n: sealed_keys.public_key(k) for n, k in PRIVATE_KEYS.items()}).items():
+        entries.setdefault(node, {"name": node})["publicKey"] = key
+    body["status"]["nodes"] = list(entries.values())
+    return dataclasses.replace(before, cluster=body)
+
+
+def stored(before: World, version: str = "1") -> World:
+    """Return the world with this resourceVersion of the key Secret."""
+    key_secret = copy.deepcopy(dict(before.key_secret or {}))
+    key_secret["metadata"]["resourceVersion"] = version
+    return dataclasses.replace(before, key_secret=key_secret)
+
+
+def opened(observed: World, node: str) -> KeySet | None:
+    """Return the keys that the agent of a node can read in its ConfigMap."""
+    data = next(b["data"] for b in observed.config_maps if b["metadata"]["name"] == config_map("edge", node))
+    text = data.get(SEALED_KEYS_KEY)
+    return text and from_json(KeySet, sealed_keys.unseal(text, UID, node, PRIVATE_KEYS[node]))
 
 
 def claim(name: str, wanted: str = "", held_: str = "", created: str = CREATED) -> AddressRequest:

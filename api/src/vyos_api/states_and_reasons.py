@@ -262,6 +262,7 @@ class DegradedReason(enum.StrEnum):
     DAEMON_OUTDATED = "DaemonOutdated"
     OVERRIDDEN = "Overridden"
     ROLLOUT_WAITING = "RolloutWaiting"
+    HANDOVER_OVERDUE = "HandoverOverdue"
     SPLIT_BRAIN = "SplitBrain"
     PEER_UNHEARD = "PeerUnheard"
     FOREIGN_EXTERNAL_IP = "ForeignExternalIP"

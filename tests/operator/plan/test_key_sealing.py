@@ -8,12 +8,10 @@ import dataclasses
 import pytest
 
 from vyos_api import names as shared
-from vyos_api.agent.node_config import KeySet, from_json
 from vyos_api.keys import sealed_keys
-from vyos_operator.controllers.cluster.observed import World
 
 from ..worlds import (
-    UID,
+    PRIVATE_KEYS,
     Golden,
     carried_out,
     cluster,
@@ -22,39 +20,17 @@ from ..worlds import (
     group,
     message,
     names,
+    opened,
     plan_for,
+    published,
     secret,
+    stored,
     working,
     world,
 )
 
-PRIVATE_KEYS = {node: sealed_keys.new_private_key() for node in ("node1", "node2", "node3")}
 ZERO = "A" * 43 + "="
 """A public key with which everyone knows the shared secret."""
-
-
-def published(before: World, **keys: str) -> World:
-    """Return the world after these members have published public keys; by default, all of them."""
-    body = copy.deepcopy(dict(before.cluster))
-    entries = {entry["name"]: entry for entry in body.setdefault("status", {}).setdefault("nodes", [])}
-    for node, key in (keys or {n: sealed_keys.public_key(k) for n, k in PRIVATE_KEYS.items()}).items():
-        entries.setdefault(node, {"name": node})["publicKey"] = key
-    body["status"]["nodes"] = list(entries.values())
-    return dataclasses.replace(before, cluster=body)
-
-
-def stored(before: World, version: str = "1") -> World:
-    """Return the world with this resourceVersion of the key Secret."""
-    key_secret = copy.deepcopy(dict(before.key_secret or {}))
-    key_secret["metadata"]["resourceVersion"] = version
-    return dataclasses.replace(before, key_secret=key_secret)
-
-
-def opened(found: World, node: str) -> KeySet | None:
-    """Return the keys that the agent of a node can read in its ConfigMap."""
-    data = next(b["data"] for b in found.config_maps if b["metadata"]["name"] == shared.config_map("edge", node))
-    text = data.get(shared.SEALED_KEYS_KEY)
-    return text and from_json(KeySet, sealed_keys.unseal(text, UID, node, PRIVATE_KEYS[node]))
 
 
 def test_member_gets_encrypted_keys_once_its_public_key_is_known() -> None:

@@ -59,20 +59,22 @@ def seal(keys: KeySet, node: str, recipient: str, secret_version: str) -> str:
 
 def is_current(text: str | None, recipient: str, secret_version: str) -> bool:
     """Return whether `text` was encrypted with this public key, from this version of the Secret."""
-    try:
-        sealed = msgspec.json.decode(text or "", type=SealedKeys)
-    except (msgspec.DecodeError, ValueError):
-        return False
-    return (sealed.public_key, sealed.secret_version) == (recipient, secret_version)
+    sealed = _read(text)
+    return sealed is not None and (sealed.public_key, sealed.secret_version) == (recipient, secret_version)
+
+
+def secret_version_of(text: str | None) -> str | None:
+    """Return the version of the Secret from which `text` was encrypted; None if it is missing or damaged."""
+    sealed = _read(text)
+    return sealed.secret_version if sealed is not None else None
 
 
 @functools.lru_cache(maxsize=CACHED)
 def unseal(text: str, uid: str, node: str, private_key: bytes) -> bytes:
     """Return the JSON of the KeySet for this cluster and node. Raises SealedKeysError."""
-    try:
-        sealed = msgspec.json.decode(text, type=SealedKeys)
-    except (msgspec.DecodeError, ValueError):
-        raise SealedKeysError("the encrypted heartbeat keys are damaged") from None
+    sealed = _read(text)
+    if sealed is None:
+        raise SealedKeysError("the encrypted heartbeat keys are damaged")
     try:
         return SUITE.decrypt(sealed.ciphertext, X25519PrivateKey.from_private_bytes(private_key), info=_info(uid, node))
     except InvalidTag:
@@ -81,6 +83,13 @@ def unseal(text: str, uid: str, node: str, private_key: bytes) -> bytes:
         else:
             message = "the encrypted heartbeat keys are damaged, or belong to another cluster or node"
         raise SealedKeysError(message) from None
+
+
+def _read(text: str | None) -> SealedKeys | None:
+    try:
+        return msgspec.json.decode(text or "", type=SealedKeys)
+    except (msgspec.DecodeError, ValueError):
+        return None
 
 
 def _info(uid: str, node: str) -> bytes:

@@ -10,7 +10,8 @@ continues with the same step, and another change of the secret waits until the c
     step 2      key 2       key 1           once all members report step 1
     step 3      key 2                       once all members report step 2
 
-Two members that are one step apart accept each other's heartbeats.
+Two members that are one step apart accept each other's heartbeats. A node that was removed from the spec takes no
+further step, so the members take none either while it hands over its groups (`departures`).
 
 No message contains the secret, a part of it or its digest.
 """
@@ -20,7 +21,7 @@ from __future__ import annotations
 import base64
 import binascii
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from vyos_api import limits, names
 from vyos_api.agent.node_config import KEY_ID_MAX, ConfigError, Key, KeySet, from_json
@@ -84,23 +85,28 @@ class Rotation:
     stage: str = ""
     """The current step, for messages; empty if no change is in progress."""
     awaited: tuple[str, ...] = ()
-    """Members that have not reported these keys yet."""
+    """Members that have not reported these keys yet, or removed nodes that have not handed over yet."""
 
 
 Entries = Mapping[str, NodeStatus | None]
 """The status entry of each member; None if it has not reported."""
 
 
-def rotate(secret: bytes, running: KeySet | None, cluster: str, uid: str, members: Entries) -> Rotation:
+def rotate(
+    secret: bytes, running: KeySet | None, cluster: str, uid: str, members: Entries, *, removed: Collection[str] = ()
+) -> Rotation:
     """Return the next step towards the key derived from `secret`. `members` are the members to wait for.
 
-    Do not include members whose heartbeats do not arrive: they get the new keys when they return.
+    Do not include members whose heartbeats do not arrive: they get the new keys when they return. No step is taken
+    while there are `removed` nodes to wait for.
     """
     wanted = heartbeat_key(secret, cluster)
     if running is None:
         return Rotation(KeySet(uid, (Key(_newest(members), "send", wanted),)))
     begins = len(running.keys) == 1  # accepting one more key is harmless, even before all members have read it
     keys = running if _missing(running, members) and not begins else _step(running, wanted)
+    if removed and keys != running:
+        return Rotation(running, "after the handover from a removed node", tuple(sorted(removed)))
     stage = _stage(keys, wanted)
     return Rotation(keys, stage, _missing(keys, members) if stage else ())
 

@@ -19,6 +19,8 @@ LABELED_GROUPS = f"{names.GROUP}/labeled-groups"
 """Annotation of a ConfigMap: the groups with labelOwner, separated by commas."""
 ON_CORDON = f"{names.GROUP}/on-cordon"
 """Annotation of a ConfigMap: the value of spec.onCordon."""
+REMOVED_AT = f"{names.GROUP}/removed-at"
+"""Annotation of a departing node's ConfigMap: when it first got a configuration that does not list the node."""
 EVENT_NOTE_BYTES = 1024
 """The API server's limit for the note of an Event."""
 
@@ -62,6 +64,18 @@ def with_spec_facts(config_map: Body, labeled: Collection[str], on_cordon: str) 
     if labeled:
         annotations[LABELED_GROUPS] = ",".join(labeled)
     return {**config_map, "metadata": {**meta, "annotations": annotations}}
+
+
+def removed_at(config_map: Body | None) -> str | None:
+    """Return the annotation REMOVED_AT of a ConfigMap; None if it has none."""
+    annotations: Mapping[str, str] = (config_map or {}).get("metadata", {}).get("annotations") or {}
+    return annotations.get(REMOVED_AT)
+
+
+def with_removed_at(config_map: Body, timestamp: str) -> Body:
+    """Annotate the ConfigMap of a departing node with the time of its removal."""
+    meta = config_map["metadata"]
+    return {**config_map, "metadata": {**meta, "annotations": {**meta["annotations"], REMOVED_AT: timestamp}}}
 
 
 def inherit(body: Body, cluster: Body) -> Body:

@@ -28,7 +28,7 @@ from vyos_api.states_and_reasons import (
     Liveness,
     State,
 )
-from vyos_operator.controllers.cluster import events, key_rotation, manifests
+from vyos_operator.controllers.cluster import departures, events, key_rotation, manifests
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
 from vyos_operator.controllers.cluster.key_sealing import Sealing
 from vyos_operator.controllers.cluster.observed import Plan, World
@@ -94,9 +94,13 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     if "deletionTimestamp" in meta:
         return Plan()
     holds = verdict.rendering.requested if verdict.rendering is not None else None
-    sealing = Sealing(world, status)
-    rotation = _rotation(world, verdict, status, assessment.health)
-    children = _children(assessment, rotation, sealing)
+    members = assessment.running.members if assessment.running is not None else ()
+    handovers_s = departures.seconds_left(world, members, status)
+    pending_handovers_s = {node: left_s for node, left_s in handovers_s.items() if left_s > 0}
+    overdue = [departures.overdue(node) for node in handovers_s if node not in pending_handovers_s]
+    sealing = Sealing(world, status, members)
+    rotation = _rotation(assessment, pending_handovers_s)
+    children = _children(assessment, rotation, sealing, pending_handovers_s)
     fields = conditions.fields(
         generation=meta.get("generation", 0),
         verdict=verdict,
@@ -106,7 +110,7 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
         health=assessment.health,
         status=status,
         spec=world.rendered().spec,
-        observed=[*observed, *_of_nodes(verdict)],
+        observed=[*observed, *_of_nodes(verdict), *overdue],
         denials=denials,
         now=conditions.timestamp(world.now),
     )
@@ -126,6 +130,7 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
         requeue_s = wait_s
     elif is_starting or _just_moved(world, status) or _just_left(world, status):
         requeue_s = REPORTED_S
+    requeue_s = min(filter(None, (requeue_s, *pending_handovers_s.values())), default=None)
 
     returned = _returned(world, state, status)
     down = world.were_down.union(state.dead).intersection(state.members) if state is not None else frozenset()
@@ -241,16 +246,23 @@ def _returned(world: World, state: ClusterHealth | None, status: Status) -> froz
     return world.were_down.intersection(state.living).difference(state.stale, state.unheard)
 
 
-def _rotation(world: World, verdict: ValidationResult, status: Status, state: ClusterHealth | None) -> Rotation | None:
+def _rotation(assessment: Assessment, handing_over: Collection[str]) -> Rotation | None:
     """Return the keys that the members should use now; None while the spec is not applied."""
+    world = assessment.world
+    verdict = assessment.verdict
+    state = assessment.health
     if not verdict.applied or state is None:
         return None
     name = world.cluster["metadata"]["name"]
     uid = world.cluster["metadata"]["uid"]
-    entries = {entry.name: entry for entry in status.nodes}
+    entries = {entry.name: entry for entry in assessment.status.nodes}
     # Wait also for a member that only Kubernetes reports as missing: its peers may still receive its heartbeats
     members = {member: entries.get(member) for member in state.members if member not in state.unheard}
-    return rotate(verdict.secret, key_rotation.running(world, uid), name, uid, members)
+    # If the spec is paused or rejected later, the ConfigMaps say who gets keys. So they must show a removal first.
+    written = _running(world)
+    still_listed = set(written.members).difference(state.members) if written is not None else set()
+    removed = still_listed.union(handing_over)
+    return rotate(verdict.secret, key_rotation.running(world, uid), name, uid, members, removed=removed)
 
 
 class _Child(NamedTuple):
@@ -258,7 +270,9 @@ class _Child(NamedTuple):
     existing: Body | None
 
 
-def _children(assessment: Assessment, rotation: Rotation | None, sealing: Sealing) -> list[_Child]:
+def _children(
+    assessment: Assessment, rotation: Rotation | None, sealing: Sealing, handing_over: Collection[str]
+) -> list[_Child]:
     """Return pairs of desired and existing object, in the order in which the objects must be written.
 
     The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it.
@@ -272,7 +286,9 @@ def _children(assessment: Assessment, rotation: Rotation | None, sealing: Sealin
     children = []
     if verdict.configs and verdict.configs[0].quorum == "Witness":
         children.append(_Child(manifests.witness_lease(verdict.configs[0], world.agent_namespace), world.witness))
-    if rotation is not None:
+    # Even a new label would give the Secret a version that a restarted agent on a departing node does not get.
+    keeps_secret = handing_over and key_rotation.running(world, world.cluster["metadata"]["uid"]) is not None
+    if rotation is not None and not keeps_secret:
         secret = manifests.key_secret(assessment.name, rotation.keys, world.agent_namespace)
         children.append(_Child(secret, world.key_secret))
 
@@ -283,6 +299,8 @@ def _children(assessment: Assessment, rotation: Rotation | None, sealing: Sealin
             cached_maps[config.node] = manifests.config_map(config, world.agent_namespace)
         body = manifests.with_spec_facts(cached_maps[config.node], assessment.labeled, verdict.rendering.spec.on_cordon)
         existing = existing_maps.get(body["metadata"]["name"])
+        if config.node not in verdict.rendering.members:
+            body = manifests.with_removed_at(body, manifests.removed_at(existing) or conditions.timestamp(world.now))
         children.append(_Child(sealing.add(body, existing), existing))
     return [_Child(manifests.inherit(child.wanted, world.cluster), child.existing) for child in children]
 
@@ -301,6 +319,8 @@ def _kept_config_maps(assessment: Assessment, sealing: Sealing) -> list[_Child]:
     for existing in world.config_maps:
         if _is_managed(existing):
             wanted = updated.get(existing["metadata"]["name"], existing)
+            if removed_at := manifests.removed_at(existing):
+                wanted = manifests.with_removed_at(wanted, removed_at)
             children.append(_Child(sealing.add(wanted, existing), existing))
     return children
 
