@@ -32,6 +32,7 @@ from hack.mutants.moves import MOVES
 from hack.mutants.ports import PORTS
 from hack.mutants.promises_daemon import DAEMON_PROMISES
 from hack.mutants.promises_host import HOST_PROMISES
+from hack.mutants.promises_keys import KEY_PROMISES
 from hack.mutants.promises_kubernetes import KUBERNETES_PROMISES
 from hack.mutants.quorum import QUORUM
 from hack.mutants.skew import SKEW
@@ -56,6 +57,7 @@ MUTANTS: tuple[Mutant | BrokenPromise, ...] = (
     *DAEMON_PROMISES,
     *HOST_PROMISES,
     *KUBERNETES_PROMISES,
+    *KEY_PROMISES,
 )
 
 
