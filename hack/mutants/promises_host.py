@@ -133,7 +133,7 @@ HOST_PROMISES = (
         _HOST + "child_process.py",
         "in _family(process.pid)",
         "in [process.pid]",
-        _HOOKS + "test_hook_is_killed_with_its_child_processes",
+        _HOOKS + "test_slow_hook_is_killed_with_its_children",
     ),
     BrokenPromise(
         "hook-output-in-the-status",

@@ -508,13 +508,20 @@ async def test_host_without_the_reader_gets_a_lease_with_a_timer(host: Host, mon
 
 
 @pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
-async def test_short_pause_of_the_lease_stops_no_service(desk: Desk, host: Host) -> None:
-    """A pause interrupts the read of the lease with EINTR, as when the node is a container that is frozen."""
+@pytest.mark.parametrize(
+    "commands",
+    [("kill --signal=STOP {lease}", "kill --signal=CONT {lease}"), ("daemon-reload", "restart {lease}")],
+    ids=["pause", "restart"],
+)
+async def test_pause_or_restart_of_the_lease_stops_no_service(
+    desk: Desk, host: Host, commands: tuple[str, ...]
+) -> None:
+    """A frozen container's read is interrupted with EINTR. needrestart restarts the lease after an upgrade of bash."""
     await desk.run("sleeper.service")
     (lease,) = host.leases()
     assert host.ctl("show", "-P", "RuntimeMaxUSec", lease) == "infinity"
-    host.ctl("kill", "--signal=STOP", lease)
-    host.ctl("kill", "--signal=CONT", lease)
+    for command in commands:
+        host.ctl(*command.format(lease=lease).split())
     await asyncio.sleep(LOOKS_S)
     assert host.leases() == [lease]
     assert host.active("sleeper") == "active"

@@ -33,13 +33,14 @@ STALL_MS = 600
 """How late a renewal may be on a busy machine."""
 WARNING = 4
 """Syslog level from which systemd's own messages about the lease are logged."""
-READ = ["/bin/bash", "--norc", "-c", "while read -r renewal; do :; done; exit 1"]
+READ = ["/bin/bash", "--norc", "-c", "while read -r renewal\ndo :\ndone\nexit 1"]
 """Fails at its first timeout, and at the end of its input. It must be a single process: with cgroup v1, systemd may
 miss the end of a shell's child, and then fail a lease that was only stopped.
 
 Few programs do that. grep waits for a second timeout. cmp and sed also fail when a short pause interrupts their read
 (EINTR). /bin/sh may be BusyBox, which waits in poll(2), where the socket's timeout does not apply. Without --norc,
-bash takes a socket for a remote login, and runs ~/.bashrc."""
+bash takes a socket for a remote login, and runs ~/.bashrc. The script has no semicolon, because systemd 252 escapes
+that in a transient unit, and keeps the backslash after a `daemon-reload`."""
 SLEEP = ["/bin/sleep", "2147483647"]
 NOTHING = ["/bin/true"]
 SOCKET_TRIES = 2
