@@ -23,6 +23,7 @@ from typing import Self
 
 from testbed.instruments.sockets import arrival_ns, be_prompt, set_receive_buffer, socket_in, stamp_packets
 from testbed.layout import netns
+from testbed.shell import TestbedError
 
 _ECHO = {4: 8, 6: 128}
 _ECHO_REPLY = {4: 0, 6: 129}
@@ -100,14 +101,19 @@ class Probe:
 
     @property
     def lost(self) -> int:
-        """Number of probes without a reply so far."""
+        """Number of probes without a reply so far. Raises TestbedError if none was sent."""
+        if not self.samples:
+            raise TestbedError(f"no probe was sent to {self.address}")
         return len(self.samples) - self.answered
 
     def gaps_ms(self) -> list[int]:
         """Return the times without a reply, each from the first probe that waited to the next reply to any probe.
 
         This does not include times without probes, because this process may wait for a processor for half a second.
+        Raises TestbedError if there was no reply at all, because the length of that gap is unknown.
         """
+        if not self.answered:
+            raise TestbedError(repr(self))
         samples = [*self.samples]
         # Use the arrival times: probes that waited in the client's ARP queue are answered late, but are not lost
         replies = sorted(sample.answered_s for sample in samples if sample.answered_s is not None)
@@ -125,10 +131,8 @@ class Probe:
         return max(self.gaps_ms(), default=0)
 
     def __repr__(self) -> str:
-        return (
-            f"{self.address}: {self.answered} of {len(self.samples)} probes answered "
-            f"(one per {self.interval_ms} ms), longest gap {self.longest_gap_ms} ms"
-        )
+        text = f"{self.address}: {self.answered} of {len(self.samples)} probes answered (one per {self.interval_ms} ms)"
+        return f"{text}, longest gap {self.longest_gap_ms} ms" if self.answered else text
 
     def _send(self) -> None:
         be_prompt()

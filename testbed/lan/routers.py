@@ -114,7 +114,7 @@ class Router:
         return str((self.cluster().get("fastTakeover") or {}).get("state", ""))
 
     def false_takeovers(self) -> int:
-        return int((self.cluster().get("fastTakeover") or {}).get("falseTakeovers", 0))
+        return int(self.cluster()["fastTakeover"]["falseTakeovers"])
 
     def problems(self) -> list[tuple[str, str, str]]:
         """Return the kind, the name and the state of each problem."""

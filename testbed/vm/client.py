@@ -17,6 +17,7 @@ from typing import Self
 
 from testbed.instruments.probe import checksum
 from testbed.instruments.sockets import be_prompt
+from testbed.shell import TestbedError
 
 MAC = "52:54:00:00:00:99"
 _MAC = bytes.fromhex(MAC.replace(":", ""))
@@ -87,9 +88,11 @@ class Client:
         return {reply.mac for reply in [*self.answers] if since_s <= reply.at_s < until_s}
 
     def outage_ms(self, since_s: float) -> int:
-        """Return the longest time between two answers."""
+        """Return the longest time between two answers. Raises TestbedError if there was no answer."""
         times = [since_s, *(reply.at_s for reply in [*self.answers] if reply.at_s > since_s)]
-        return round(1000 * max((b - a for a, b in itertools.pairwise(times)), default=0))
+        if len(times) == 1:
+            raise TestbedError(f"{self._address} has not answered, so the length of the outage is unknown")
+        return round(1000 * max(b - a for a, b in itertools.pairwise(times)))
 
     def first_s(self, mac: str, since_s: float) -> float | None:
         """Return when this machine first answered after a time."""

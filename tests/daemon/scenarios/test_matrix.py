@@ -125,6 +125,7 @@ def arp_rates(built: RealSite, for_s: int) -> dict[str, ArpRate]:
                 sent[port] += [
                     (at_s, frame) for at_s, frame in tap.frames() if frame[6:ETHERNET] == mac + ETH_P_ARP.to_bytes(2)
                 ]
+    assert any(sent.values()), "the taps have seen no ARP packet"
     rates = {}
     for port, frames in sent.items():
         budgeted_s = [at_s for at_s, frame in frames if is_budgeted(frame)]
