@@ -29,11 +29,15 @@ class AddressEvent(NamedTuple):
 
 
 class AddressListener(threading.Thread, abc.ABC):
-    """A thread that reads the address events of several routers. `places` has the namespace of each."""
+    """A thread that reads the address events of several routers."""
 
-    def __init__(self, places: Mapping[str, str]) -> None:
+    def __init__(self, places: Mapping[str, str | None]) -> None:
+        """`places` has the namespace of each router. None stands for that of the calling thread."""
         super().__init__(daemon=True)
-        self._sockets = {netns.within(place, _address_events): name for name, place in places.items()}
+        self._sockets = {
+            _address_events() if place is None else netns.within(place, _address_events): name
+            for name, place in places.items()
+        }
         self._stopping = threading.Event()
 
     @abc.abstractmethod
@@ -49,6 +53,7 @@ class AddressListener(threading.Thread, abc.ABC):
     def stop(self) -> None:
         self._stopping.set()
         self.join()
+        self.record(self._queued())
         for sock in self._sockets:
             sock.close()
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import socket
-import threading
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from unittest import mock
 
 import pytest
@@ -15,6 +14,7 @@ import pytest
 from daemon.support.address_worker import Desk, at_work
 from daemon.support.fakes import FakeKernel
 from testbed.instruments.sockets import be_prompt
+from testbed.lan.watcher import AddressEvent, AddressListener
 from testbed.netns import ip
 from vyos_agent.core.events import Held
 from vyos_agent.daemon.kernel.rtnetlink import Egress, Kernel, KernelAddress
@@ -31,39 +31,41 @@ The kernel accepts no second prefix, so one message removes the address and the 
 """
 
 
-class Watch(threading.Thread):
-    """Poll for an address in this namespace, and record the longest time for which it was missing."""
+class Watch(AddressListener):
+    """Records when an address is missing in this namespace. The kernel's events show gaps that polling would miss."""
 
     def __init__(self, address: str) -> None:
-        super().__init__(daemon=True)
+        super().__init__({"router": None})
+        self.gaps_ms: list[float] = []
+        self.removed_s: float | None = None
+        """When the last form of the address was removed; None while it has one, and before it was first added."""
         self._address = address
-        self._over = threading.Event()
-        self.missing_ms = 0.0
+        self._forms: set[tuple[int, int]] = set()
 
-    def run(self) -> None:
-        with closing(Kernel()) as kernel:
-            gone: float | None = None
-            while not self._over.is_set():
-                at = time.monotonic()
-                if any(e.address == self._address for e in kernel.addresses()):
-                    gone = None
-                else:
-                    gone = at if gone is None else gone  # not earlier: this thread may have waited for a processor
-                    self.missing_ms = max(self.missing_ms, (time.monotonic() - gone) * 1000)
-
-    def stop(self) -> None:
-        self._over.set()
-        self.join()
+    def record(self, events: Iterator[AddressEvent]) -> None:
+        for event in events:
+            if event.address != self._address:
+                continue
+            form = (event.interface_index, event.prefix)
+            if event.added:
+                self._forms.add(form)
+            else:
+                self._forms.discard(form)
+            if self.removed_s is not None:
+                self.gaps_ms.append((time.monotonic() - self.removed_s) * 1000)
+            self.removed_s = None if self._forms else time.monotonic()
 
 
 @contextmanager
 def watching(address: str) -> Iterator[Watch]:
+    """Watch an address during a `with` block, which must add it and finally remove it."""
     watch = Watch(address)
     watch.start()
     try:
         yield watch
     finally:
         watch.stop()
+    assert watch.removed_s is not None, f"the watch has not seen the removal of {address}"
 
 
 def prompt_kernel() -> Kernel:
@@ -108,18 +110,22 @@ async def test_new_form_replaces_the_former_one(
     for name in ("eth1", "peer1"):
         ip("link", "set", name, "up")
     edited = dataclasses.replace(old, **new)  # type: ignore[arg-type]
-    desk.worker.rescope(desk.slot, frozenset({old}))
-    assert await desk.held({old: LIFE_MS}) == Held(frozenset({old}), {})
-    desk.worker.rescope(desk.slot, frozenset({edited}))
     with watching(old.ip) as watch:
+        desk.worker.rescope(desk.slot, frozenset({old}))
+        assert await desk.held({old: LIFE_MS}) == Held(frozenset({old}), {})
+        desk.worker.rescope(desk.slot, frozenset({edited}))
         assert await desk.held({edited: 0}) == Held(frozenset({edited}), {}), (
             "the new form keeps the remaining lifetime"
         )
         assert await desk.held({edited: LIFE_MS}) == Held(frozenset({edited}), {})
-    assert [line.strip() for line in shown(old.ip)] == [expected]
-    assert watch.missing_ms <= (GAP_MS if old is V6 and "prefix" in new else 0)
-    assert await desk.held({}) == Held(frozenset(), {})
+        assert [line.strip() for line in shown(old.ip)] == [expected]
+        assert await desk.held({}) == Held(frozenset(), {})
     assert shown(old.ip) == []
+    if old is V6 and "prefix" in new:
+        (gap_ms,) = watch.gaps_ms
+        assert gap_ms <= GAP_MS
+    else:
+        assert watch.gaps_ms == []
 
 
 @pytest.mark.netns
