@@ -138,6 +138,17 @@ async def test_invalid_line_is_answered_and_the_connection_stays(
         assert await c.answer() == {"ok": True, "echo": "still here"}
 
 
+async def test_internal_error_does_not_log_the_request(
+    server: ControlServer, path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A `configure` request contains keys."""
+    async with connect(path) as connection:
+        await connection.send(b'{"op": "fail", "times": 918273645}\n')
+        await connection.answer()
+    assert ZeroDivisionError.__name__ in caplog.text
+    assert "918273645" not in caplog.text
+
+
 async def test_random_lines_never_end_the_server(server: ControlServer, path: Path) -> None:
     rng = random.Random(694)
     async with connect(path) as c:

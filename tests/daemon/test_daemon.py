@@ -33,9 +33,12 @@ from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
+from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
+from vyos_agent.guardian.plan import ReleasePlans
+from vyos_agent.guardian.process import Guardian, SystemCalls
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import Address, NodeConfig, Route, RoutingRule
 from vyos_api.states_and_reasons import Serving
@@ -100,6 +103,24 @@ async def test_fence_is_renewed_between_renewals_of_the_addresses(desk: Desk) ->
     ):
         assert await desk.configure(first(fence="Nftables", dead_ms=300)) == []
         await until(lambda: fence_renewals.call_count > holds.call_count + 2)
+
+
+@pytest.mark.rule("GUARD-6")
+async def test_address_worker_has_no_authority_after_the_guardians_release(
+    tmp_path: Path, started: list[Cluster], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The worker's thread may run before the event loop has noticed the release, while the lease is still valid."""
+    ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+    created_plans = instances(monkeypatch, ReleasePlans)
+    async with at_work(tmp_path) as desk:
+        await desk.configure(first(dead_ms=2000))
+        await desk.owns("edge")
+        (cluster,) = started
+        (plans,) = created_plans
+        at_ms = now()
+        assert cluster.may_hold(at_ms)
+        Guardian(os.getpid(), plans, SystemCalls()).release([0])
+        assert not cluster.may_hold(at_ms)
 
 
 async def test_refused_configuration_keeps_the_previous_one(desk: Desk) -> None:

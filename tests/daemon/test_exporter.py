@@ -1,8 +1,10 @@
 """The daemon's metrics socket, and the page that the exporter builds from it."""
 
 import asyncio
+import json
 import socket
 import stat
+import time
 from pathlib import Path
 
 import pytest
@@ -30,6 +32,35 @@ async def test_metrics_socket_rejects_every_other_request(tmp_path: Path) -> Non
     assert metrics["ok"]
     assert not unknown["ok"]
     assert others == [unknown] * len(ops)
+
+
+async def test_metrics_socket_rejects_a_long_request(tmp_path: Path) -> None:
+    path = tmp_path / "metrics.sock"
+    async with at_work(tmp_path / "state") as desk:
+        server = await metrics_socket.start(path, None, desk.handlers)
+        assert server is not None
+        short = await asyncio.to_thread(control_client.request, path, "metrics", {"padding": "x" * 200})
+        long = await asyncio.to_thread(control_client.request, path, "metrics", {"padding": "x" * 256})
+        await server.stop()
+    assert short["ok"]
+    assert not long["ok"]
+
+
+async def test_metrics_socket_slows_a_stream_of_requests(tmp_path: Path) -> None:
+    """Each reply waits for 0.2 s, even if the client has already sent its next request on the same connection."""
+    path = tmp_path / "metrics.sock"
+    async with at_work(tmp_path / "state") as desk:
+        server = await metrics_socket.start(path, None, desk.handlers)
+        assert server is not None
+        reader, writer = await asyncio.open_unix_connection(path)
+        sent_s = time.monotonic()
+        writer.write(b'{"op": "metrics"}\n' * 3)
+        replies = [json.loads(await reader.readline()) for _ in range(3)]
+        elapsed_s = time.monotonic() - sent_s
+        writer.close()
+        await server.stop()
+    assert all(reply["ok"] for reply in replies)
+    assert elapsed_s > 0.5
 
 
 async def test_page_follows_a_daemon_that_stops_and_returns(tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -22,17 +23,18 @@ import msgspec
 import pytest
 
 from daemon.support import values, wire
+from daemon.support.in_process_daemon import at_work
 from testbed import netns
 from testbed.lan.waiting import until
 from testbed.netns import ip
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.components import fence as module
 from vyos_agent.daemon.components.fence import NftablesFence, life_ms
-from vyos_agent.daemon.health.icmp import ECHO_REPLY, ECHO_REQUEST
+from vyos_agent.daemon.health.icmp import ECHO_REPLY, ECHO_REPLY_V6, ECHO_REQUEST, ECHO_REQUEST_V6
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.kernel.nftables import fence_rules
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
 from vyos_api.agent.node_config import Address
 
 pytestmark = [
@@ -45,8 +47,8 @@ K, D = 100, 300
 LIFE_MS = 200
 EXACT_MS = 15
 """Longer than one tick of the kernel's clock (10 ms at 100 Hz)."""
-ICMP, IPV4 = 34, b"\x08\x00"
-"""Offset of the ICMP header in an Ethernet frame with IPv4."""
+ICMP_OFFSETS = {b"\x08\x00": 34, b"\x86\xdd": 54}
+"""Where the ICMP header begins in an Ethernet frame, by the EtherType of IPv4 and IPv6."""
 
 
 LONG_MS = 20_000
@@ -173,22 +175,30 @@ async def test_link_local_address_is_fenced_on_one_interface_only(desk: Desk) ->
     assert await desk.answers("fe80::1%eth0"), "another cluster may have it on eth0"
 
 
-async def test_fence_closes_on_time(desk: Desk) -> None:
+@pytest.mark.parametrize(
+    ("address", "request_type", "reply_type"),
+    [(SHARED, ECHO_REQUEST, ECHO_REPLY), (SHARED6, ECHO_REQUEST_V6, ECHO_REPLY_V6)],
+    ids=["IPv4", "IPv6"],
+)
+async def test_fence_closes_on_time(desk: Desk, address: Address, request_type: int, reply_type: int) -> None:
     """A fence closes on time. A neighbour pings every 2 ms, and the kernel's time stamps show the last answer."""
     await desk.up()
-    command = ["ip", "netns", "exec", desk.far, "ping", "-q", "-n", "-i0.002", SHARED.ip]
+    command = ["ip", "netns", "exec", desk.far, "ping", "-q", "-n", "-i0.002", address.ip]
     for _ in range(3):
-        assert await desk.answers(SHARED.ip, SHARED)  # from now on, the neighbour knows its MAC
+        assert await desk.answers(address.ip, address)  # from now on, the neighbour knows its MAC
         sent: dict[int, float] = {}
         answered: set[int] = set()
 
         def hear(tap: wire.Wire, sent: dict[int, float], answered: set[int]) -> float:
             """Read the frames, and return when the last ping was sent."""
             for at, frame in tap.frames():
-                kind, sequence = frame[ICMP], int.from_bytes(frame[ICMP + 6 : ICMP + 8])
-                if frame[12:14] == IPV4 and kind == ECHO_REQUEST:
+                if frame[12:14] not in ICMP_OFFSETS:
+                    continue
+                icmp = frame[ICMP_OFFSETS[frame[12:14]] :]
+                sequence = int.from_bytes(icmp[6:8])
+                if icmp[0] == request_type:
                     sent[sequence] = at
-                elif frame[12:14] == IPV4 and kind == ECHO_REPLY:
+                elif icmp[0] == reply_type:
                     answered.add(sequence)
             return max(sent.values(), default=0)
 
@@ -196,7 +206,7 @@ async def test_fence_closes_on_time(desk: Desk) -> None:
             process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.DEVNULL)
             await until(lambda t=tap, s=sent, a=answered: hear(t, s, a))  # type: ignore[misc]
             before = time.time()
-            desk.fence.renew([SHARED])
+            desk.fence.renew([address])
             after = time.time()
             end = after + 2 * LIFE_MS / 1000
             await until(lambda t=tap, s=sent, a=answered, end=end: hear(t, s, a) > end)  # type: ignore[misc]
@@ -237,6 +247,22 @@ async def test_fence_that_is_left_to_the_next_incarnation_still_closes(desk: Des
     await desk.up()
     await desk.fence.close(keep=True)
     assert await desk.silent(SHARED.ip)
+
+
+async def test_fence_stays_closed_for_the_address_of_an_earlier_run(desk: Desk, tmp_path: Path) -> None:
+    """A restarted daemon leaves the address in the kernel while it listens, but a peer may own it by now."""
+    ip("addr", "del", f"{SHARED.ip}/{SHARED.prefix}", "dev", "eth0")
+    with contextlib.closing(Kernel()) as kernel:
+        leftover = KernelAddress(socket.if_nametoindex("eth0"), SHARED.ip, 32)
+        assert kernel.put([Put(leftover, life_s=60, new=True)]) == [None]
+    assert await desk.answers(SHARED.ip)
+    group = values.group("cluster", SHARED.text)
+    config = values.config("r1", group, fence="Nftables", dead_ms=LONG_MS, init_dead_ms=values.UNTIL_ALL_ARE_HEARD_MS)
+    async with at_work(tmp_path / "state", hooks=tmp_path) as daemon:
+        assert await daemon.configure(values.entry(config)) == []
+        await until(applied)
+        assert await desk.silent(SHARED.ip, forget=True)
+        assert SHARED.ip in ip("addr")
 
 
 async def test_renewal_packets_do_not_leave_the_node(desk: Desk) -> None:

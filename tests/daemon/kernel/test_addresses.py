@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import threading
 from collections.abc import AsyncIterator
 
@@ -15,8 +16,9 @@ from vyos_agent.core.events import Held
 from vyos_agent.daemon.kernel.addresses import address_worker
 from vyos_agent.daemon.kernel.addresses.address_diff import Grant
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, removal
 from vyos_agent.daemon.process.clock import now
+from vyos_agent.guardian.plan import Plan
 from vyos_api.agent.node_config import Address
 
 ENTRY = KernelAddress(2, "192.168.0.123", 24, broadcast="192.168.0.255")
@@ -68,6 +70,18 @@ async def test_add_renew_and_remove(desk: Desk, kernel: FakeKernel) -> None:
     assert await desk.held({OTHER: 0}) == Held(frozenset({OTHER}), {})
     assert [e.address for e in kernel.held] == [OTHER.ip]
     assert len(kernel.puts) == 2
+
+
+async def test_guardian_can_remove_an_address_before_the_kernel_has_it(desk: Desk, kernel: FakeKernel) -> None:
+    """The daemon may die during the call. The guardian would then notify the peers, and leave the address behind."""
+    plans_before_put: list[Plan | None] = []
+    kernel.before_put = lambda: plans_before_put.append(desk.plans.read(0))
+    desk.release.prepare([(int(socket.AF_INET), 694, ("192.0.2.1", 694), (), b"leave frame")], kept=())
+    await desk.held({SHARED: 8000})
+    (plan,) = plans_before_put
+    assert plan is not None
+    removals, _, _ = plan
+    assert removals == (removal(ENTRY),)
 
 
 async def test_encoding_ahead_pauses_for_a_pass(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import gc
+import json
 import os
 import socket
 from collections.abc import Iterator
@@ -51,6 +52,13 @@ def test_link_is_found_by_each_of_its_names(kernel: Kernel) -> None:
     assert not down.up
 
 
+def lifetime_s(entry: KernelAddress) -> int:
+    """Return the remaining lifetime of an address of eth0, as `ip` shows it."""
+    (link,) = json.loads(ip("-json", "addr", "show", "dev", "eth0"))
+    (shown,) = (address for address in link["addr_info"] if address["local"] == entry.address)
+    return int(shown["valid_life_time"])
+
+
 def test_addresses_are_marked_and_have_a_lifetime(kernel: Kernel) -> None:
     eth0 = index(kernel)
     four, six = KernelAddress(eth0, "10.0.0.1", 24), KernelAddress(eth0, "fd00::1", 128)
@@ -63,6 +71,8 @@ def test_addresses_are_marked_and_have_a_lifetime(kernel: Kernel) -> None:
     shown = ip("-o", "addr", "show", "dev", "eth0")
     assert "10.0.0.1/24 brd 10.0.0.255 scope global dynamic" in shown
     assert "fd00::1/128 scope global nodad deprecated dynamic noprefixroute" in shown
+    for address in (four, six):
+        assert 50 < lifetime_s(address) <= 60
 
 
 def test_addresses_are_marked_with_ifa_proto(kernel: Kernel) -> None:
@@ -87,7 +97,7 @@ def test_existing_address_can_be_renewed_but_not_added(kernel: Kernel) -> None:
     assert second is not None
     assert second.errno == errno.EEXIST
     assert third is None
-    assert "valid_lft 9" in ip("addr", "show", "dev", "eth0")
+    assert 890 < lifetime_s(entry) <= 900
 
 
 def test_refusals_have_the_order_of_the_requests(kernel: Kernel) -> None:

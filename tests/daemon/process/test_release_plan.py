@@ -5,16 +5,18 @@ from __future__ import annotations
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
+from testbed.netns import ip
 from vyos_agent.daemon.kernel import rtnetlink
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.rtnetlink import KernelAddress
 from vyos_agent.guardian import plan as release_plan
 from vyos_agent.guardian import process as guardian
-from vyos_agent.guardian.plan import Plan, ReleasePlans
+from vyos_agent.guardian.plan import Plan, PreparedDatagram, ReleasePlans
 from vyos_api.agent.node_config import Address
 
 FRAME = (2, 694, ("192.0.2.1", 694), (), b"frame")
@@ -187,5 +189,32 @@ def test_guardian_memory_is_limited() -> None:
 def test_missing_address_counts_as_removed_but_other_errors_do_not() -> None:
     absent = rtnetlink.removal(KernelAddress(1, "192.0.2.7", 32))
     assert guardian.remove(tuple([absent] * 70))
-    unknown = absent[:4] + b"\xff\0" + absent[6:]
-    assert not guardian.remove((absent, unknown))
+    assert not guardian.remove((absent, with_unknown_type(absent)))
+
+
+def with_unknown_type(request: bytes) -> bytes:
+    """Return a netlink request that the kernel rejects."""
+    return request[:4] + b"\xff\0" + request[6:]
+
+
+@pytest.mark.rule("GUARD-1")
+@pytest.mark.usefixtures("own_netns")
+@pytest.mark.parametrize("is_rejected", [False, True])
+def test_guardian_notifies_the_peers_only_after_the_removal(monkeypatch: pytest.MonkeyPatch, is_rejected: bool) -> None:
+    ip("addr", "add", f"{SHARED.ip}/24", "dev", "lo")
+    removal = rtnetlink.removal(KernelAddress(1, SHARED.ip, 24))
+    if is_rejected:
+        removal = with_unknown_type(removal)
+    plans = ReleasePlans()
+    plans.write(0, plan(removal))
+    plans.schedule(0, 1)
+    held_at_each_frame: list[bool] = []
+
+    def send(datagrams: Sequence[PreparedDatagram]) -> None:
+        held_at_each_frame.extend(SHARED.ip in ip("addr") for _ in datagrams)
+
+    system = guardian.SystemCalls()
+    monkeypatch.setattr(system, "send", send)
+    guardian.Guardian(0, plans, system).release_all()
+    assert (SHARED.ip in ip("addr")) == is_rejected
+    assert held_at_each_frame == ([] if is_rejected else [False] * guardian.REPEATS)

@@ -182,13 +182,31 @@ def test_kube_sync_can_parse_the_daemons_report(two: Lan) -> None:
         assert subprocess.run(probe, check=False).returncode == 0
 
 
-def test_keys_are_in_no_log_or_report(two: Lan) -> None:
+def test_keys_are_in_no_log_or_report(tmp_path: Path) -> None:
+    """This also holds for the most detailed log, and after configurations that the daemon rejects."""
     secret = re.compile(rf"{values.SECRET.hex()}|AAECAwQF|\\x00\\x01\\x02")
-    for router in two.routers.values():
-        assert not secret.search(router.log)
-        assert not secret.search(str(router.ask("report")))
-        for path in (router.directory / "state").iterdir():
-            assert path.stat().st_mode & 0o077 == 0
+    valid = config("r1", ("r1", "r2"), init_dead_ms=D)
+    invalid_entries = [
+        values.entry(valid, values.keys(values.SECRET[:-1])),
+        values.entry(valid, values.keys(uid="of another cluster")),
+        values.entry(config("r1", ("r1", "r2"), fence="Iptables")),
+    ]
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
+        router.start("--log-level", "DEBUG")
+        router.configure(values.entry(valid))
+        network.held_by("r1")
+        rejections = [router.ask("configure", clusters=[entry]) for entry in invalid_entries]
+        reports = [router.ask(op) for op in ("report", "status", "history", "metrics")]
+        assert router.end() == 0  # the daemon completes its log when it ends
+    assert all(reply and reply["refused"] for reply in rejections)
+    assert all(reply and reply["ok"] for reply in reports)
+    assert not secret.search(str([*rejections, *reports]))
+    assert SHARED in router.log
+    assert not secret.search(router.log)
+    state_files = list((router.directory / "state").iterdir())
+    assert any(secret.search(path.read_text()) for path in state_files), "the search must find the key where it is"
+    assert all(path.stat().st_mode & 0o077 == 0 for path in state_files)
 
 
 @pytest.mark.root("a second user")
