@@ -252,7 +252,7 @@ _NETWORK = (
         _DAEMON + "transport/datagrams.py",
         "range(0, len(cluster_id), 4)",
         "range(0)",
-        "daemon/transport/test_multicast.py::test_kernel_filters_foreign_frames",
+        "daemon/transport/test_multicast.py::test_frame_reaches_only_its_own_cluster",
     ),
     BrokenPromise(
         "attack-with-a-flood",
