@@ -1,1 +1,1 @@
-"""Tools for developers: demonstrations, recordings, measurements, mutants of the core, and searches for failures."""
+"""Tools for developers: demonstrations, recordings, measurements, mutants, and searches for failures."""
