@@ -27,7 +27,7 @@ class RuleSummary(msgspec.Struct, frozen=True):
     source_nat: bool
     uses_conntrack: bool
     blocked_versions: frozenset[int]
-    """The IP versions in which the rule may block packets of its interfaces. Empty if it only accepts or does NAT."""
+    """The IP versions in which the rule is known to block packets of its interfaces."""
 
 
 class Firewall(msgspec.Struct, frozen=True):

@@ -119,7 +119,7 @@ def _summary(rule: NftRule, versions_of_table: frozenset[int]) -> RuleSummary:
         constants=frozenset(rule.constants),
         source_nat=rule.source_nat,
         uses_conntrack=uses_conntrack,
-        blocked_versions=frozenset() if rule.only_admits else versions,
+        blocked_versions=versions if rule.blocks else frozenset(),
     )
 
 
@@ -230,7 +230,7 @@ class _Table:
                 key = nft_rule.interface_name(key).encode() if len(parts) == 1 else b""
                 key_end = None
             ends_interval = any(element.get(_ELEMENT_FLAGS, b""))
-            if key_type == _INTERFACE_NAME and ends_interval:
+            if key_type == _INTERFACE_NAME and ends_interval and key:  # a catch-all element has a flag, and no key
                 interval_ends.append(key)
             elif key_type in (_INTERFACE_INDEX, _INTERFACE_NAME):
                 interfaces.add(text(key))

@@ -29,9 +29,15 @@ from vyos_agent.netlink.nft_messages import pack, text
 
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
 """The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""
-_META_NFPROTO = (15).to_bytes(4)
-_IP_VERSIONS = {bytes([socket.AF_INET]): 4, bytes([socket.AF_INET6]): 6}
-"""The values of `meta nfproto`. In an inet table, nft adds that comparison to a match such as `ip saddr`."""
+_META_IP_VERSIONS = {
+    (15, bytes([socket.AF_INET])): 4,
+    (15, bytes([socket.AF_INET6])): 6,
+    (1, b"\x08\x00"): 4,
+    (1, b"\x86\xdd"): 6,
+}
+"""The IP version by meta key (nfproto, protocol) and value. In an inet table, nft adds the first to `ip saddr`."""
+_CT_IP_VERSIONS = {19: 4, 20: 4, 21: 6, 22: 6}
+"""The IP version of the ct keys that load an address, as in `ct original ip daddr`."""
 _FIB_OIF = (1).to_bytes(4)
 _SNAT = bytes(4)
 _PORTS_SPECIFIED = 2
@@ -45,6 +51,7 @@ _DEVICE_REGISTER = {"fwd": 1, "dup": 2}
 _EXPRESSION_NAME = 1
 _EXPRESSION_DATA = 2
 _META_KEY = 2
+_CT_KEY = 2
 _FIB_RESULT = 2
 _CMP_OPERATOR = 2
 _CMP_DATA = 3
@@ -66,6 +73,8 @@ _RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
 """The contents of the verdict NFT_RETURN."""
 _ACCEPT = pack({_DATA_VERDICT: {_VERDICT_CODE: 1}})[4:]
 """The contents of the verdict NF_ACCEPT."""
+_DROP = pack({_DATA_VERDICT: {_VERDICT_CODE: 0}})[4:]
+"""The contents of the verdict NF_DROP."""
 _IPSET_INDEX_BYTES = 2
 # struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h.
 _IPSET_REQUEST = struct.Struct("=II32s")
@@ -110,12 +119,16 @@ class NftRule:
     """Whether the rule names the interfaces to which it does not apply, as in `iifname != eth1`."""
 
     @property
-    def only_admits(self) -> bool:
-        """Whether the rule accepts or translates the packets of its interfaces, and so protects nothing from them."""
+    def blocks(self) -> bool:
+        """Whether the rule drops or rejects packets of its interfaces, or accepts those of all others.
+
+        A jump or a verdict map does not count: it may only accept, and a correct ruleset must not be reported.
+        """
         name, operands = self.expressions[-1]
-        accepts = name == "immediate" and operands[_IMMEDIATE_DATA].endswith(_ACCEPT)
-        does_nat = self.source_nat or name in ("nat", "redir")
-        return (accepts or does_nat) and not self.excludes_interfaces
+        verdict = operands[_IMMEDIATE_DATA] if name == "immediate" else b""
+        if self.excludes_interfaces:
+            return verdict.endswith((_ACCEPT, _RETURN))
+        return name == "reject" or verdict.endswith(_DROP)
 
     @property
     def only_returns(self) -> bool:
@@ -180,9 +193,12 @@ def _is_negated(name: str, operands: dict[int, bytes]) -> bool:
     return attribute is not None and any(operands.get(attribute, b""))
 
 
-def _follows_nfproto(rule: NftRule) -> bool:
-    """Return whether the last expression so far loads the IP version."""
-    return any(name == "meta" and operands[_META_KEY] == _META_NFPROTO for name, operands in rule.expressions[-1:])
+def _compared_version(rule: NftRule, value: bytes) -> int | None:
+    """Return the IP version that a comparison of the last expression so far with `value` selects, if any."""
+    name, operands = rule.expressions[-1]
+    if name != "meta":
+        return None
+    return _META_IP_VERSIONS.get((int.from_bytes(operands[_META_KEY]), value))
 
 
 def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
@@ -195,8 +211,8 @@ def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
         rule.interfaces.add("*")
     elif loaded:  # a name without its NUL is a prefix
         rule.interfaces.add(text(value) if b"\0" in value else f"{text(value)}*")
-    elif _follows_nfproto(rule) and not _is_negated("cmp", operands):
-        rule.version = _IP_VERSIONS.get(value)
+    elif rule.expressions and not _is_negated("cmp", operands):
+        rule.version = _compared_version(rule, value) or rule.version
     rule.constants.add(value)
 
 
@@ -216,6 +232,8 @@ def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
         operands[flags] = (int.from_bytes(operands.pop(flags, b"")) & ~_PORTS_SPECIFIED).to_bytes(4)
     elif name in _DEVICE_REGISTER:
         _drop_assignments(rule, operands.get(_DEVICE_REGISTER[name]))
+    elif name == "ct":
+        rule.version = _CT_IP_VERSIONS.get(int.from_bytes(operands[_CT_KEY]), rule.version)
     elif name == "quota":  # omit the depleted flag and the bytes consumed
         operands[_QUOTA_FLAGS] = bytes([operands[_QUOTA_FLAGS][-1] & _QUOTA_INVERTED])
         operands[_QUOTA_CONSUMED] = b""
