@@ -245,6 +245,7 @@ def test_member_without_the_macvlan_ranks_lower_and_serves_with_its_real_address
         for router in routers.routers:
             routers.start(router)
         routers.settle(r2)
+        wait(lambda: not r1.reported(state="PortUnverified"), "the new owner's reply on the uplink")
         (refusal,) = r1.reported()
         assert (refusal.kind, refusal.state, "vrrp.51" in refusal.message) == ("Routing", "Refused", True)
         r2.end()
