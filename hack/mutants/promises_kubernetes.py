@@ -137,7 +137,7 @@ KUBERNETES_PROMISES: tuple[BrokenPromise, ...] = (
         f"{OPERATOR}/controllers/cluster/spec/address_conflicts.py",
         "(not holds, self.created",
         "(False, self.created",
-        "operator/plan/test_plan.py::accepted_condition",
+        "operator/plan/test_plan.py::accepted_condition and younger",
     ),
     BrokenPromise(
         "operator-rollout-ends-quorum",

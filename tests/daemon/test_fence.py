@@ -251,6 +251,7 @@ async def test_fence_that_is_left_to_the_next_incarnation_still_closes(desk: Des
 
 async def test_fence_stays_closed_for_the_address_of_an_earlier_run(desk: Desk, tmp_path: Path) -> None:
     """A restarted daemon leaves the address in the kernel while it listens, but a peer may own it by now."""
+    await desk.fence.close()  # it has the same name as the daemon's, whose table it would remove as a foreign one
     ip("addr", "del", f"{SHARED.ip}/{SHARED.prefix}", "dev", "eth0")
     with contextlib.closing(Kernel()) as kernel:
         leftover = KernelAddress(socket.if_nametoindex("eth0"), SHARED.ip, 32)
