@@ -51,6 +51,9 @@ class AddressListener(threading.Thread, abc.ABC):
                 self.record(self._queued())
 
     def stop(self) -> None:
+        """Record the remaining events, and end. A second call does nothing."""
+        if self._stopping.is_set():
+            return
         self._stopping.set()
         self.join()
         self.record(self._queued())
