@@ -30,6 +30,11 @@ def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
         yield machine
 
 
+@pytest.fixture(autouse=True)
+def start_limits(host: Host) -> None:
+    host.reset_start_limits()
+
+
 @pytest.fixture
 def kubelet(host: Host) -> Iterator[None]:
     """Run a unit that a node needs, with an alias that does not resemble its name."""

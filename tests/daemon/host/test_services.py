@@ -48,6 +48,11 @@ async def desk(host: Host, request: pytest.FixtureRequest) -> AsyncIterator[Desk
 
 
 @pytest.fixture(autouse=True)
+def start_limits(host: Host) -> None:
+    host.reset_start_limits()
+
+
+@pytest.fixture(autouse=True)
 def units(host: Host) -> None:
     """Write the unit files of the tests once."""
     if (host.directory / "systemd/user/a.service").exists():

@@ -76,6 +76,10 @@ class Host:
         self.ctl("start", keeper)
         return unit
 
+    def reset_start_limits(self) -> None:
+        """Forget earlier starts. A loaded unit may start only five times in 10 s, also across tests."""
+        self.ctl("reset-failed")
+
     def ctl(self, *args: str) -> str:
         """Run systemctl in the host and return its output. The exit code is ignored."""
         inside = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split()
