@@ -5,9 +5,13 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
+import msgspec
+import pytest
+
 from cli import clusters
 from cli.conftest import Golden
 from cli.members import group, row, seen
+from vyos_api.agent.control_protocol import Problem, StatusAnswer
 from vyos_api.views import from_daemon, group_verdict
 from vyos_cluster.views import from_resource, status_report, verdict
 
@@ -31,12 +35,16 @@ SILENT_PORT = [
     problem("Gateway", "PortFailed", "RanksLower"),
 ]
 NOT_FORWARDING = problem("Gateway", "ForwardingFailed", "RisksOutage")
+NO_LINK = problem("Heartbeat", "Down", "BlocksTakeover", "NoHeartbeatLink")
 FAILED_UNIT = problem("Service", "Failed", "RisksOutage", "ServiceFailed")
 
 
 def on_r1(owner: str | None, mine: str, theirs: str | None, *problems: dict[str, str], **more: Any) -> str:
     shown = group(owner, row("r1", mine), row("r2", theirs), **more)
-    status = seen("r1", shown, problems=problems, r2="Alive" if theirs else "Dead")
+    return text_of(seen("r1", shown, problems=problems, r2="Alive" if theirs else "Dead"))
+
+
+def text_of(status: StatusAnswer) -> str:
     return verdict.of_daemon(from_daemon.groups(status), [], [])
 
 
@@ -64,6 +72,9 @@ def test_golden_verdicts(golden: Golden) -> None:
         "stuck fence": on_r1("r1", "Owner", None, problem("Fence", "Failed", "RisksOutage", "FenceFailed")),
         "old forwarding result": on_r1("r1", "Owner", None, NOT_FORWARDING),
         "forwarding fails": on_r1("r1", "Owner", None, NOT_FORWARDING, problem("Check", "Failed", "None")),
+        "stopped standby": text_of(seen("r1", group("r1", row("r1", "Owner"), row("r2", None)), r2="Left")),
+        "cut-off owner": on_r1("r1", "Owner", None, NO_LINK),
+        "cut-off standby": on_r1(None, "Standby", None, NO_LINK),
         "healthy in Kubernetes": in_kubernetes(),
         "rejected edit": in_kubernetes(
             ("Accepted", "False", "AddressConflict", "The objection."),
@@ -109,3 +120,32 @@ def test_peer_with_another_secret_is_not_reported_like_one_that_is_down() -> Non
     wrong_secret = problem("Authentication", "Failed", "None", "PeerUnheard")
     assert sentence(None, wrong_secret) != sentence(None)
     assert sentence("Standby", wrong_secret) == sentence("Standby")
+
+
+def verdict_with(*problems: dict[str, str]) -> group_verdict.Verdict:
+    shown = group("r1", row("r1", "Owner"), row("r2", "Standby"))
+    (summary,) = from_daemon.groups(seen("r1", shown, problems=problems, r2="Alive"))
+    return group_verdict.of_daemon(summary, has_rejection=False)
+
+
+@pytest.mark.parametrize("member", ["r1", "r2"])
+@pytest.mark.parametrize("cause", ["it fails (port 80: refused)", "connection sync on r2: its table is too small"])
+def test_verdict_quotes_the_cause_once_and_without_the_advice(cause: str, member: str) -> None:
+    sentence = verdict_with(FAILED_UNIT | {"member": member, "message": f"{cause}: ADVICE: DETAIL"}).sentence
+    assert sentence.count(cause) == 1
+    assert "ADVICE" not in sentence
+
+
+def test_verdict_stays_equal_while_only_the_text_of_its_cause_changes() -> None:
+    first = verdict_with(FAILED_UNIT | {"message": "it has crashed 3 times"})
+    assert verdict_with(FAILED_UNIT | {"message": "it has crashed 4 times"}) == first
+    assert verdict_with(FAILED_UNIT | {"message": "it has crashed 3 times", "name": "other"}) != first
+
+
+def test_notice_is_listed_below_a_healthy_verdict() -> None:
+    healthy = seen("r1", group("r1", row("r1", "Owner"), row("r2", "Standby")), r2="Alive")
+    notice = Problem("Hook", "acquire", "HookSlow", message="the notice", effect="None")
+    cluster = msgspec.structs.replace(healthy.clusters[0], notices=(notice,))
+    first, *others = text_of(msgspec.structs.replace(healthy, clusters=(cluster,))).splitlines()
+    assert first == text_of(healthy).splitlines()[0]
+    assert any(notice.message in line for line in others)

@@ -7,13 +7,21 @@ reporter may leave some fields empty, so readers first pass each problem through
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 import msgspec
 
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, FailoverReason, ProblemKind, VerifiedReason
+from vyos_api.states_and_reasons import (
+    NOT_READY,
+    DegradedReason,
+    FailoverEffect,
+    FailoverReason,
+    ProblemKind,
+    VerifiedReason,
+)
 
 if TYPE_CHECKING:  # kube-sync imports this module, and would load pydantic only for it
     from vyos_api.models.status import NodeStatus
@@ -66,6 +74,8 @@ _STATES_THAT_STOP_SERVICE = frozenset(
 )
 _STATES_ABOUT_THE_OWNER = frozenset({FailoverReason.OWNER_UNHEALTHY, VerifiedReason.WRONG_MAC, VerifiedReason.TWO_MACS})
 """These concern the clients of the owner, even if a standby reports them."""
+_LABEL = re.compile(r"connection sync on \S+")
+"""The beginning of a message after whose colon comes what is wrong, and not the advice."""
 
 
 def complete(problem: Problem, reporter: str) -> Problem:
@@ -84,6 +94,23 @@ def of_entry(entry: NodeStatus) -> list[Problem]:
     """Return the complete problems in a member's status entry, without their times."""
     stated = (Problem(**problem.model_dump(exclude={"since"})) for problem in entry.problems or ())
     return [complete(problem, entry.name) for problem in stated]
+
+
+def without_advice(message: str) -> str:
+    """Return the part of a problem's message that says what is wrong.
+
+    The advice follows a colon, but an error in parentheses may have colons, too. For example, "check web fails on r1
+    (port 80: Connection refused): correct this there" loses only its last three words.
+    """
+    depth = 0
+    for position, character in enumerate(message):
+        if character == "(":
+            depth += 1
+        elif character == ")":
+            depth -= 1
+        elif depth <= 0 and message.startswith(": ", position) and not _LABEL.fullmatch(message[:position]):
+            return message[:position]
+    return message
 
 
 def stops_service(problem: Problem, owner: str, reported: Iterable[Problem]) -> bool:
@@ -111,9 +138,10 @@ def causes_first(problems: Iterable[Problem]) -> list[Problem]:
     any_other = ""
     order = (*_CAUSES, any_other, *_SYMPTOMS)
 
-    def position(problem: Problem) -> tuple[bool, int]:
+    def position(problem: Problem) -> tuple[bool, bool, int]:
         is_harmless = not problem.endangers_failover
+        names_no_cause = problem.state == NOT_READY
         reason = problem.reason if problem.reason in order else any_other
-        return is_harmless, order.index(reason)
+        return is_harmless, names_no_cause, order.index(reason)
 
     return sorted(problems, key=position)

@@ -175,6 +175,10 @@ class FailoverEffect(enum.StrEnum):
 
 CONNECTIONS_LOST = "ConnectionsLost"
 """The Event reason and problem state for connections lost when a split brain ends. FailoverReady ignores it."""
+NOT_READY = "NotReady"
+"""The problem state of a standby whose heartbeats say that it has a problem, but not which one."""
+EDIT_OVERDUE = "EditOverdue"
+"""The reason of a notice about an edit that the other members should long have confirmed."""
 
 
 class Arming(_Explained):
@@ -579,6 +583,20 @@ class Reason(_Explained):
 def reason_text(name: str) -> str:
     """Explain a Reason by its name, which may be from a newer release."""
     return next((reason.text for reason in Reason if reason == name), "This release does not know the reason.")
+
+
+class MoveKind(enum.StrEnum):
+    """What happened to a group on the member whose history has the move."""
+
+    TAKEN = "Taken"
+    ADOPTED = "Adopted"
+    """This member owned the group before its restart."""
+    GIVEN = "Given"
+    """This member has handed the group over, or is doing so."""
+    KEPT = "Kept"
+    """The handover failed, and this member kept the group."""
+    RELEASED = "Released"
+    """This member released the group without a handover."""
 
 
 class HookEvent(enum.StrEnum):

@@ -22,7 +22,7 @@ def runs(timeline: str, failures: int = 0) -> list[str]:
     verdicts = []
     for word in timeline.split():
         sentence, _, duration_s = word.partition(":")
-        verdicts += [Verdict(sentence, is_healthy=sentence in ("ok", "moved"))] * int(duration_s)
+        verdicts += [Verdict(sentence, outline=sentence, is_healthy=sentence in ("ok", "moved"))] * int(duration_s)
     damper = VerdictDamper(verdicts[0], 0)
     reported = []
     for now_s, current in enumerate(verdicts):
@@ -78,7 +78,7 @@ async def test_status_is_not_read_without_the_hook(tmp_path: Path) -> None:
         raise AssertionError
 
     programs = hooks.Hooks(tmp_path, ChildProcesses())
-    watching = asyncio.create_task(verdict_hook.watch(programs, read_status))
+    watching = asyncio.create_task(verdict_hook.watch(programs, read_status, lambda cluster: ()))
     await programs.scan()
     await programs.scan()
     watching.cancel()

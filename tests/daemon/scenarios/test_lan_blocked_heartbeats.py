@@ -12,6 +12,7 @@ from daemon.support.lan_pair import SHARED, config
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components.unheard_peers import ROUND_S
+from vyos_api.problems import without_advice
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
 
@@ -39,6 +40,12 @@ def names_port(router: Router, kind: str) -> bool:
     return any(str(PORT) in problem.message for problem in router.reported(kind))
 
 
+def diagnoses(router: Router, kind: str) -> set[str]:
+    """Return which of the two standard terms a router's problems of this kind have before their advice."""
+    causes = " ".join(without_advice(problem.message) for problem in router.reported(kind))
+    return {term for term in ("split brain", "duplicate address") if term in causes}
+
+
 @pytest.mark.parametrize("mcast_group", ["239.251.252.253", "ff05::694"])
 def test_peer_behind_a_firewall_is_reported_until_it_is_heard(tmp_path: Path, mcast_group: str) -> None:
     with lan(tmp_path, "r1", "r2") as network:
@@ -49,6 +56,7 @@ def test_peer_behind_a_firewall_is_reported_until_it_is_heard(tmp_path: Path, mc
         wait(lambda: blocked_peers(network["r1"]) == ["r2"], "r1 to report r2")
         wait(lambda: blocked_peers(network["r2"]) == ["r1"], "r2 to report r1")
         wait(lambda: names_port(network["r1"], "Answer"), "the conflict to be traced to the heartbeats")
+        assert diagnoses(network["r1"], "Answer") == {"split brain"}
         for router in network.routers.values():
             router.exec("nft", "delete table inet t")
         network.all_hear_all()
@@ -68,6 +76,7 @@ def test_foreign_host_is_not_taken_for_a_peer_that_is_off(tmp_path: Path) -> Non
         wait(lambda: network["r1"].reported("Answer"), "the conflict", 60)
         assert blocked_peers(network["r1"]) == []
         assert not names_port(network["r1"], "Answer")
+        assert diagnoses(network["r1"], "Answer") == {"duplicate address"}
 
 
 def test_member_that_was_never_heard_is_only_suspected(tmp_path: Path) -> None:
@@ -77,6 +86,7 @@ def test_member_that_was_never_heard_is_only_suspected(tmp_path: Path) -> None:
         network.held_by("r1")
         start(network, "r2", conflict_policy="Refuse")
         wait(lambda: names_port(network["r2"], "Address"), "advice on the heartbeats")
+        assert diagnoses(network["r2"], "Address") == {"split brain", "duplicate address"}
         assert blocked_peers(network["r2"]) == []
 
 

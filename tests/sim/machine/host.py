@@ -117,6 +117,9 @@ class Host:
         """How many system calls each guardian makes before it dies; None: it does not die by itself."""
         self.hooks_ms: dict[str, int] = {}
         """The hooks, and how long each takes. A daemon that starts without any has no directory for them."""
+        self.messages: list[dict[str, str]] = []
+        """The environment of each run of verdict-changed that has succeeded."""
+        self.is_webhook_down = False
         self.trap: str | None = None
         """Freeze the daemon before the next effect of this kind."""
         self.on_trap: Callable[[], None] | None = None

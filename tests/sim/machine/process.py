@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import contextvars
 import functools
 import inspect
@@ -188,7 +189,8 @@ class EventLoop(_AbstractLoop):  # type: ignore[misc]
             work: Any = task.get_coro()
             arguments = list(work.cr_frame.f_locals.values()) if work.cr_frame else []
             for coroutine in (work, *filter(inspect.iscoroutine, arguments)):  # Python warns of those that never began
-                coroutine.close()
+                with contextlib.suppress(BaseExceptionGroup):  # a TaskGroup wraps the GeneratorExit in one
+                    coroutine.close()
 
     def run(self) -> None:
         """Run until the loop would wait for a timer or a datagram."""

@@ -90,6 +90,7 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
             if problem.kind == ProblemKind.ROUTING and problem.group == group.name
         ),
         connections=group.connections,
+        notices=tuple(complete(notice, node) for notice in cluster.notices if notice.concerns(group.name)),
     )
 
 
@@ -144,5 +145,6 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, name: str) ->
         maintenance=name in group.maintenance,
         candidate=candidate.candidate,
         in_sync=candidate.in_sync,
+        has_left=as_peer == Liveness.LEFT,
         problems=of_member(name, group.name, problems(node, cluster, group)),
     )

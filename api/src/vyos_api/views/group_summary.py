@@ -44,6 +44,8 @@ class MemberSummary:
     """Whether the member offers to take the group."""
     in_sync: bool | None = None
     """Whether the member has the group's conntrack entries; None if unknown, or without connection sync."""
+    has_left: bool = False
+    """Whether the member is gone, and has announced that. Only a daemon fills this in."""
     problems: tuple[Problem, ...] = ()
     """The member's problems that concern this group, whichever member reports them."""
 
@@ -82,6 +84,8 @@ class GroupSummary:
     """The counters of connection sync, which only a daemon fills in; None if sync is off."""
     uplinks: tuple[str, ...] | None = None
     """The owner's addresses from the provider. None without uplinks, and in the view of a standby's daemon."""
+    notices: tuple[Problem, ...] = ()
+    """What is unfinished on `node`, such as a slow hook. A notice does not affect a failover."""
 
     @property
     def owner_is_unknown(self) -> bool:

@@ -1,60 +1,102 @@
-"""The verdict of a group: one sentence that says who serves it, and whether a standby could take over."""
+"""The verdict of a group: one sentence that says who serves it, and whether a standby could take over.
+
+A verdict quotes the most likely cause of a fault. That text may change while the fault stays the same, as when a check
+first times out and is then refused. So verdicts are compared by their *outline*: the same sentence, with each problem's
+member and object in place of its text.
+"""
 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.problems import causes_first, stops_service
-from vyos_api.states_and_reasons import OWNING, LinkProblem, ProblemKind, State, VerifiedReason
+from vyos_api.problems import causes_first, stops_service, without_advice
+from vyos_api.states_and_reasons import EDIT_OVERDUE, OWNING, LinkProblem, ProblemKind, State, VerifiedReason
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
+
+_Describe = Callable[[Problem], str]
+"""Returns the text with which a clause quotes a problem."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Verdict:
-    """A group's verdict in the view of one daemon."""
+    """A group's verdict in the view of one daemon. Two verdicts are equal if they describe the same state."""
 
-    sentence: str
+    sentence: str = dataclasses.field(compare=False)
+    outline: str
     is_healthy: bool
-    """Whether the sentence says only that the owner serves, and that a standby could take over."""
+    """Whether the owner serves, a standby could take over, and no configuration is rejected."""
+    owner: str | None = None
 
 
 def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     """Return the verdict for one daemon's view. `has_rejection` is whether it has rejected a configuration."""
     ready = takeover(group)
-    if group.owner == group.node:  # a standby knows more about itself, such as a host service that has failed
+    if group.owner == group.node:  # a heartbeat may be old, and a standby of version 0.5 does not state all problems
         ready += ", as far as heartbeats show"
-    clauses = _clauses(group, why_no_failover(group) or ready, "a configuration is rejected" if has_rejection else "")
-    return Verdict(_join(group, clauses), is_healthy=clauses == [_serves(group), ready])
+    rejection = f"{group.node} has rejected an edit of its configuration" if has_rejection else ""
+    overdue = [without_advice(notice.message) for notice in group.notices if notice.reason == EDIT_OVERDUE]
+
+    def clauses(describe: _Describe) -> list[str]:
+        return _clauses(group, why_no_failover(group, describe) or ready, rejection, describe)
+
+    outline = clauses(_identity)
+    return Verdict(
+        sentence=_join(group, clauses(_cause) + overdue),
+        outline=_join(group, outline + overdue),
+        is_healthy=outline == [_serves(group), ready],
+        owner=group.owner,
+    )
 
 
 def sentence(group: GroupSummary, failover: str, remark: str) -> str:
     """Return a group's verdict. `failover` and `remark` are clauses that follow the one about its owner."""
-    return _join(group, _clauses(group, failover, remark))
+    return _join(group, _clauses(group, failover, remark, _cause))
+
+
+def _cause(problem: Problem) -> str:
+    return without_advice(problem.message)
+
+
+def _identity(problem: Problem) -> str:
+    return f"{problem.member} {problem.name}"
 
 
 def _join(group: GroupSummary, clauses: Iterable[str]) -> str:
     return f"{group.cluster}/{group.name}: {'; '.join(clauses)}."
 
 
-def _clauses(group: GroupSummary, failover: str, remark: str) -> list[str]:
+def _clauses(group: GroupSummary, failover: str, remark: str, describe: _Describe) -> list[str]:
     owners = [member.name for member in group.members if member.state in OWNING and member.state != State.GIVING]
     if len(owners) > 1:
         clauses = [f"split brain: {' and '.join(owners)} each own the group", remark]
+    elif group.owner is None:
+        clauses = [_without_owner(group, describe), remark]
     else:
-        clauses = [_service(group), failover if group.owner else "", remark]
+        clauses = [_service(group, describe), failover, remark]
     return list(filter(None, clauses))
 
 
-def _service(group: GroupSummary) -> str:
+def _without_owner(group: GroupSummary, describe: _Describe) -> str:
     if group.owner_is_unknown:
         return "the owner is unknown, because a member does not report"
-    if group.owner is None:
-        is_starting = any(member.state == State.LISTENING for member in group.members)
-        return "no member serves yet" if is_starting else "no member serves"
+    if any(member.state == State.LISTENING for member in group.members):
+        return "no member serves yet"
+    state = f"{group.node} cannot tell who serves" if _is_cut_off(group) else "no member serves"
+    cause = next((problem for problem in problems(group.members) if problem.endangers_failover), None)
+    return state if cause is None else f"{state} ({cause.reason}): {describe(cause)}"
+
+
+def _is_cut_off(group: GroupSummary) -> bool:
+    """Return whether the queried member has no heartbeat link, so that the silence of its peers means nothing."""
+    reported = problems(group.members)
+    return any(problem.kind == ProblemKind.HEARTBEAT and problem.member == group.node for problem in reported)
+
+
+def _service(group: GroupSummary, describe: _Describe) -> str:
     if faults := owner_faults(group):
-        return f"{group.owner} owns the group, but has a fault ({faults[0].reason})"
+        return f"{group.owner} owns the group, but has a fault ({faults[0].reason}): {describe(faults[0])}"
     if group.fails_through_owner:
         return f"{group.owner} owns the group, but the check {group.fails_through_owner[0]} fails through it"
     cause = next(iter(problems(group.members)), None)
@@ -73,7 +115,7 @@ def owner_faults(group: GroupSummary) -> list[Problem]:
     return [problem for problem in reported if group.owner and stops_service(problem, group.owner, reported)]
 
 
-def why_no_failover(group: GroupSummary) -> str:
+def why_no_failover(group: GroupSummary, describe: _Describe = _cause) -> str:
     """Return a clause that says what endangers a failover; "" if nothing does."""
     standbys = [member for member in group.members if member.name != group.owner]
     present = [member for member in standbys if not _why_away(member)]
@@ -83,7 +125,9 @@ def why_no_failover(group: GroupSummary) -> str:
     in_service = (member for member in group.members if member.name == group.owner or member in present)
     dangers = [problem for problem in problems(in_service) if problem.endangers_failover]
     if dangers:
-        return f"a failover is at risk: {dangers[0].reason} on {dangers[0].member}"
+        faults = owner_faults(group)  # the clause before this one is about them
+        cause = next((danger for danger in dangers if danger not in faults), None)
+        return f"a failover is at risk ({cause.reason}): {describe(cause)}" if cause else "a failover is at risk"
     for member in present:
         if not member.candidate:
             return f"a failover is at risk: {member.name} is not a candidate"
@@ -107,6 +151,10 @@ def _why_absent(group: GroupSummary, member: MemberSummary) -> str:
     has_wrong_secret = any(problem.kind == ProblemKind.AUTHENTICATION for problem in problems(group.members))
     if has_wrong_secret and member.presence not in (Presence.HEARD, Presence.UNKNOWN):
         return "is not heard and may have another secret"
+    if member.has_left:
+        return "is down (its daemon has stopped)"
+    if member.presence is not Presence.HEARD and _is_cut_off(group):
+        return "is not heard"
     return "has not been heard" if member.presence is Presence.UNHEARD else _why_away(member)
 
 

@@ -168,7 +168,7 @@ def _stated_problems(reply: StatusAnswer, cluster: ClusterStatus) -> list[Proble
     """Return the problems of the daemon and of one cluster, including those that other members' heartbeats show."""
     of_daemon = [problem for problem in reply.daemon_problems if problem.name in ("", cluster.cluster)]
     of_peers = [problem for group in cluster.groups for problem in group.standby_problems]
-    return [*of_daemon, *cluster.problems, *of_peers]
+    return [*of_daemon, *cluster.problems, *of_peers, *cluster.notices]
 
 
 def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selection: Selection) -> _Result:

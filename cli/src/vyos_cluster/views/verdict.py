@@ -1,6 +1,6 @@
 """The beginning of `status`: who serves each group, whether a standby could take over, and then what is wrong.
 
-edge/lan: r2 serves; a failover is at risk: PortFailed on r1.
+edge/lan: r2 serves; a failover is at risk (PortFailed): r1 rarely or never reaches its neighbors on eth0.
 
   Problem: r1 rarely or never reaches its neighbors on eth0: check the cable, the switch port and the VLAN of r1
     also: r1 misses all heartbeats of r2 on eth0: ...
@@ -57,6 +57,7 @@ def _messages(groups: Sequence[GroupSummary]) -> Iterator[str]:
     """Yield the messages of the members' problems, beginning with those that affect clients now."""
     faults = [fault for group in groups for fault in group_verdict.owner_faults(group)]
     reported = group_verdict.problems(member for group in groups for member in group.members)
+    reported += (notice for group in groups for notice in group.notices)
     for problem in sorted(reported, key=lambda problem: problem not in faults):
         yield f"group {problem.group}: {problem.message}" if problem.group and len(groups) > 1 else problem.message
 

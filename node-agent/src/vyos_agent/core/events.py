@@ -178,6 +178,16 @@ class Rechecked:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class NotReady:
+    """The groups in which the daemon reports a problem of this node that endangers a failover.
+
+    The core only states this in frames ([MOVE-17]), and decides nothing by it.
+    """
+
+    groups: frozenset[str]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Unprepared:
     """The groups for which this node needs time before it can hold their addresses, for example to run a hook.
 
@@ -327,6 +337,7 @@ LocalFinding = (
     | Checked
     | Rechecked
     | Unprepared
+    | NotReady
     | ObjectsRejected
     | InSync
     | GatewaysChecked

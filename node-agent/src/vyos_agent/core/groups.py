@@ -282,6 +282,7 @@ class Groups:
             damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
             uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
             unverified=self._health.unverified_interfaces(machine.group) if reported.claims else frozenset(),
+            reports_not_ready=name in self._health.not_ready,
             may_lack_uplink=self._health.may_lack_uplink(machine.group),
             failed_checks=self._health.failed_checks(machine.group),
             recovering_checks=self._health.checks.recovering(machine.group),

@@ -240,6 +240,8 @@ class Obstacle(enum.IntFlag):
     """This owner backs off from a standby even if it has a fault itself ([MOVE-16])."""
     AWAITS_HEARTBEAT = 32
     """This standby hears no owner, but claims nothing, because its own links have just failed ([LINK-4], [LINK-5])."""
+    NOT_READY = 64
+    """This standby reports a problem that endangers a failover, such as a host service that failed in its last run."""
 
 
 class Doubt(enum.IntEnum):

@@ -23,7 +23,7 @@ import contextlib
 import dataclasses
 import logging
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 import msgspec
 
@@ -34,6 +34,7 @@ from vyos_agent.core.events import (
     Event,
     Forced,
     Hinted,
+    NotReady,
     Stopping,
     Unprepared,
     WitnessAnswered,
@@ -97,12 +98,14 @@ from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import FailoverReason, Force
+from vyos_api.states_and_reasons import EDIT_OVERDUE, FailoverReason, Force
 
 logger = logging.getLogger(__name__)
 
 ERROR_LOG_MS = 60_000
 """Shortest interval between two log lines about exceptions in `Component.observe`."""
+EDIT_OVERDUE_S = 600
+"""After this time, an administrator who edits one machine after the other has probably forgotten one."""
 STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
 """Timeout for leaving a cluster. The core's own timeouts are shorter (core/lifecycle.py)."""
 
@@ -167,6 +170,7 @@ class Cluster:
         uplinks = Uplinks(shared.links, shared.addresses)
         self._connections = ConnectionComponent(self, shared.sync, shared.links, uplinks)
         self._gateways = GatewayComponent(self, shared.profile_reader)
+        self._hooks = HookComponent(self, shared.hooks)
         self._journal = Journal(self)
         self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
@@ -193,7 +197,7 @@ class Cluster:
             AuthenticationComponent(self),
             RestartComponent(self, shared.links, shared.state, shared.system.boot_id()),
             StaleSocketComponent(self, shared.system.close_sockets),
-            HookComponent(self, shared.hooks),
+            self._hooks,
             self._services,
             self._connections,
             self._journal,
@@ -203,6 +207,8 @@ class Cluster:
         self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now, uplinks.texts)
         self._report: control_protocol.ClusterReport | None = None
         """The cached report; None if it must be built again."""
+        self._not_ready = NotReady(frozenset())
+        """What the core was last told about the problems in the report."""
         self._revision = 0
         """The core's revision at the end of the last turn. A new revision invalidates the cached report."""
         self._profiles_revision = 0
@@ -315,17 +321,33 @@ class Cluster:
         if self._report is None:
             self._report = self._build_report()
             self._log_problems(self._report.problems)  # the daemon asks for the report after each change
+            self._state_readiness(self._report)
         return self._report
+
+    def _state_readiness(self, report: control_protocol.ClusterReport) -> None:
+        """Let the heartbeats say in which groups the report has a problem, so that the owner does not show green."""
+        not_ready = NotReady(status.not_ready(self.desired.core.me, report))
+        if not_ready != self._not_ready:
+            self._not_ready = not_ready
+            asyncio.get_running_loop().call_soon(self.turn, not_ready)  # a turn now would invalidate this report
 
     def _log_problems(self, problems: tuple[control_protocol.Problem, ...]) -> None:
         report = self.node.report()
         me = self.desired.core.me
-        waits = list(status.waits_as_problems(me, report, problems))
-        if self._heartbeats.changing:
-            waits.append(heartbeat_advice.edit_pending(me, of_secret=self._heartbeats.uses_old_key))
+        waits = [*status.waits_as_problems(me, report, problems), *self._pending_edit()]
         owned = [group.name for group in report.groups if self.owns(group.name)]
         explained = (heartbeat_advice.with_message(self.desired.config, problem) for problem in problems)
         self._problem_log.update([*explained, *waits], owned)
+
+    def _pending_edit(self) -> Iterator[control_protocol.Problem]:
+        if self._heartbeats.changing:
+            yield heartbeat_advice.edit_pending(self.desired.config, of_secret=self._heartbeats.uses_old_key)
+
+    def _notices(self) -> Iterator[control_protocol.Problem]:
+        is_overdue = self._heartbeats.changing_s >= EDIT_OVERDUE_S
+        for edit in self._pending_edit():
+            yield msgspec.structs.replace(edit, reason=EDIT_OVERDUE) if is_overdue else edit
+        yield from self._hooks.notices()
 
     def _build_report(self) -> control_protocol.ClusterReport:
         problems = list(self._link_states.problems())
@@ -358,7 +380,8 @@ class Cluster:
         if reported is None:
             return None
         built = status.cluster(self.desired.config, reported, self.node.report(), self._connections.states())
-        return msgspec.structs.replace(built, drops=self.drops, large_sets=self._gateways.large_sets())
+        notices = tuple(self._notices())
+        return msgspec.structs.replace(built, drops=self.drops, large_sets=self._gateways.large_sets(), notices=notices)
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
         """Return this cluster's part of the daemon's metrics, or None if it is not running."""

@@ -177,7 +177,7 @@ class Daemon:
         self._shared.ruleset.start()
         self._worker.start()
         self._shared.hooks.start()
-        self._spawn(verdict_hook.watch(self._shared.hooks, lambda: self.status(None, 0)))
+        self._spawn(verdict_hook.watch(self._shared.hooks, lambda: self.status(None, 0), self.history))
 
     def start_self_check(self) -> None:
         """Start the periodic check of this process's disk, CPU limit and scheduling."""

@@ -128,6 +128,8 @@ class GroupSnapshot:
     """Those that have the next hop of a default route."""
     unverified: frozenset[str]
     """The group's interfaces that have not passed traffic yet, while a peer owns it. Only for reports ([PORT-14])."""
+    reports_not_ready: bool
+    """The daemon reports a problem that endangers a failover. Only for reports ([MOVE-17])."""
     may_lack_uplink: bool
     """This member may be unable to forward, so it must not displace an owner that is only unheard ([LINK-9])."""
     failed_checks: frozenset[str]

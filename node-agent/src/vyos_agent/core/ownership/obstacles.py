@@ -4,6 +4,9 @@ A present fault, such as a failed check, is reported by the part of the daemon t
 also depend on the past. For example, a host service has failed on r2, and the group has moved to r1. r2 now has no
 fault that anybody can see, yet r1 would not hand the group to it for the next 30 s. Such facts are `Obstacle`s. They
 are stated in frames, so that the status of each member shows them. No decision depends on them.
+
+The daemon of r2 keeps reporting that failure after the 30 s, until the service has run again. Frames cannot carry such
+details, so one obstacle, NOT_READY, stands for all problems that the daemon of a standby reports.
 """
 
 from __future__ import annotations
@@ -35,4 +38,6 @@ def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
         obstacles |= Obstacle.CORDONED
     if machine.has_failed_handover:
         obstacles |= Obstacle.HANDOVER_FAILED
+    if snap.reports_not_ready:
+        obstacles |= Obstacle.NOT_READY
     return obstacles

@@ -20,7 +20,7 @@ from collections.abc import Iterator, Mapping
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
 from vyos_agent.daemon.components.component import Change, Component, DuplicateAddress, LocalMember, Notice
 from vyos_agent.daemon.host import hooks
-from vyos_agent.daemon.host.acquire_repeats import AcquireRepeats
+from vyos_agent.daemon.host.acquire_repeats import SLOW_S, AcquireRepeats
 from vyos_agent.daemon.host.hooks import HookCall, HookResult, Hooks
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
@@ -125,6 +125,21 @@ class HookComponent(Component):
                     message=f"the hook {repeats.last_hook} has failed on {self._member.desired.config.node} "
                     f"({repeats.failure}): read its output there with {hooks.READ_OUTPUT}; {cure}",
                     cause=repeats.failure,
+                )
+
+    def notices(self) -> Iterator[Problem]:
+        """Yield the slow runs of acquire and reacquire. They may still succeed, so they are not among `problems`."""
+        for group, repeats in self._acquired.items():
+            if hook := repeats.slow_hook:
+                yield Problem(
+                    kind=ProblemKind.HOOK,
+                    name=hook,
+                    state="HookSlow",
+                    group=group,
+                    effect=FailoverEffect.NONE,
+                    message=f"the hook {hook} has not ended on {self._member.desired.config.node} after {SLOW_S:g} s, "
+                    f"so clients may not reach the group yet: read its output there with {hooks.READ_OUTPUT}; "
+                    f"it is killed after {hooks.HOOK_S:g} s",
                 )
 
     async def close(self, *, keep: bool) -> None:

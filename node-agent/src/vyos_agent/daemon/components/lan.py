@@ -148,7 +148,7 @@ class LanComponent(Component):
             yield heartbeat_advice.peer_replies(self._member.desired.config, peer, interface)
 
         for address, mac in self._in_use.items():
-            hint = self._hint_if_peer(address, mac) or "remove it there, or take it out of the cluster"
+            holder, hint = self._holder(address, mac)
             yield Problem(
                 kind=ProblemKind.ADDRESS,
                 name=address.text,
@@ -156,17 +156,18 @@ class LanComponent(Component):
                 group=core.group_of(address),
                 reason=DegradedReason.ADDRESS_OCCUPIED,
                 effect=FailoverEffect.RISKS_OUTAGE,
-                message=f"{address.ip} belongs to {mac.hex(':')} on the LAN, so {core.me} does not add it: {hint}",
+                message=f"{core.me} does not add {address.ip}, because it belongs to {holder}: {hint}",
                 cause=mac.hex(":"),
             )
 
         failures = self._address_checks.failures
         for address in core.addresses:
             if address.scoped in failures:
-                message = _explain(failures[address.scoped], address, core)
+                message = _explain(failures[address.scoped], address, core, self._unheard())
                 rival = self._rivals.get(address) if self._member.owns(core.group_of(address)) else None
-                if rival and (hint := self._hint_if_peer(address, rival)):
-                    message = f"both {core.me} and {rival.hex(':')} reply for {address.scoped}: {hint}"
+                if rival and failures[address.scoped] in (ProbeFailure.WRONG_MAC, ProbeFailure.TWO_MACS):
+                    holder, hint = self._holder(address, rival)
+                    message = f"{address.scoped} is in use on both {core.me} and {holder}: {hint}"
                 yield Problem(
                     kind=ProblemKind.ANSWER,
                     name=address.scoped,
@@ -193,15 +194,19 @@ class LanComponent(Component):
     def _unheard(self) -> list[str]:
         return [peer.name for peer in self._member.node.peers() if peer.state in AWAY]
 
-    def _hint_if_peer(self, address: Address, mac: bytes) -> str:
-        """Return the advice if the host that replies for a shared address is or may be an unheard peer, or else ""."""
+    def _holder(self, address: Address, mac: bytes) -> tuple[str, str]:
+        """Return who else replies for a shared address, with the name of that fault, and the advice."""
+        host = mac.hex(":")
         checklist = heartbeat_advice.checklist(self._member.desired.config)
         if peer := self._unheard_peers.with_mac(mac):
-            return f"that is {peer}, whose heartbeats do not arrive: {checklist}"
-        is_virtual = mac.hex(":") == address.mac
+            return f"{peer} at {host}, which is a split brain", f"its heartbeats do not arrive, so {checklist}"
+        is_virtual = host == address.mac
         if peers := [peer for peer in self._unheard() if is_virtual or self._record.may_have(peer, mac)]:
-            return f"if that is {' or '.join(peers)}, which is not heard, {checklist}; if not, remove it there"
-        return ""
+            holder = (
+                f"{host}, which is a split brain if that is {' or '.join(peers)}, and otherwise a duplicate address"
+            )
+            return holder, f"remove it from a foreign host, or {checklist}"
+        return f"the host {host}, which is a duplicate address", "remove it there, or take it out of the cluster"
 
     def _on_conflict(self, address: Address, mac: bytes) -> None:
         is_first = address not in self._rivals
@@ -305,14 +310,15 @@ class LanComponent(Component):
         self._member.turn(LanAnswered(frozenset(asked), frozenset(duplicates)))
 
 
-def _explain(failure: str, address: Address, core: Config) -> str:
-    """Return the cause and the fix of a wrong or missing ARP or NDP reply."""
+def _explain(failure: str, address: Address, core: Config, unheard: Collection[str]) -> str:
+    """Return the cause and the fix of a wrong or missing ARP or NDP reply. `unheard` are the missing peers."""
     me = core.me
     ip = address.scoped
+    conflict = "a duplicate address or a split brain" if unheard else "a duplicate address"
     if failure == ProbeFailure.WRONG_MAC:
-        return f"a host other than the owner replies to {me} for {ip}: remove the address from it"
+        return f"a host other than the owner replies to {me} for {ip}, which is {conflict}: remove the address from it"
     if failure == ProbeFailure.TWO_MACS:
-        return f"two hosts reply to {me} for {ip}: remove the address from the one that is not the owner"
+        return f"two hosts reply to {me} for {ip}, which is {conflict}: remove it from the one that is not the owner"
     if failure == ProbeFailure.NO_ANSWER:
         also = f", which must permit the virtual MAC {address.mac}" if address.mac else ""
         return f"{me} gets no reply from {ip}: check the switch ports and VLANs of {me} and of the owner{also}"

@@ -25,6 +25,8 @@ LONGEST_MS = 60_000
 """The first and the longest wait before a repeat. Hetzner allows 3,600 calls an hour, enough for 32 groups."""
 PROMPT_S = 2.0
 """After a release, an ordinary run is cancelled at this age. Otherwise it could end after the next owner's."""
+SLOW_S = 30.0
+"""After this time, `status` lists a run that has not ended. A call to a provider's API takes a few seconds."""
 POLL_S = 1.0
 """How often to look whether a missing peer has returned, or a move has ended."""
 
@@ -58,6 +60,8 @@ class AcquireRepeats:
         self._task: asyncio.Task[None] | None = None
         self._queued_s: dict[asyncio.Future[HookResult], float] = {}
         """When each unfinished ordinary run was queued, on the event loop's clock."""
+        self._repeat_began_s: float | None = None
+        """When the running repeat began, on the same clock."""
 
     def follow(self, ordinary_run: asyncio.Future[HookResult]) -> None:
         """Continue with the result of a run in the group's queue. That replaces any repeat."""
@@ -70,6 +74,16 @@ class AcquireRepeats:
     def unfinished_run(self) -> asyncio.Future[HookResult] | None:
         """The latest ordinary run that has not ended."""
         return next(reversed(self._queued_s), None)
+
+    @property
+    def slow_hook(self) -> HookEvent | None:
+        """The hook that has not ended after SLOW_S, if there is one."""
+        limit_s = asyncio.get_running_loop().time() - SLOW_S
+        if any(queued_s <= limit_s for queued_s in self._queued_s.values()):
+            return HookEvent.ACQUIRE
+        if self._repeat_began_s is not None and self._repeat_began_s <= limit_s:
+            return HookEvent.REACQUIRE
+        return None
 
     def suspect(self, peers: Iterable[str]) -> None:
         """Record the peers that are unheard now, or claim the group."""
@@ -99,11 +113,18 @@ class AcquireRepeats:
             await asyncio.sleep(backoff.failed() / 1000)
             await _until(self._may_run)
             self._suspects -= self._followers()
-            result = await self._run()
+            result = await self._timed_repeat()
             if result is None:
                 backoff.worked()  # there is no such hook; if it is installed to cure a failure, it must run soon
             else:
                 self._record(HookEvent.REACQUIRE, result)
+
+    async def _timed_repeat(self) -> HookResult:
+        self._repeat_began_s = asyncio.get_running_loop().time()
+        try:
+            return await self._run()
+        finally:
+            self._repeat_began_s = None
 
     async def _await_return(self) -> None:
         """Wait until a suspect agrees on this owner again."""

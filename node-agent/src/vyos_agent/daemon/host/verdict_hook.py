@@ -2,6 +2,9 @@
 
 The status is polled, and only while the hook is installed, so a takeover triggers no work here. The hook runs outside
 the queues of the other hooks, and for one group at a time.
+
+The message is that sentence. If the group has another owner than in the last message, a second sentence describes the
+move. Without it, the loss of the owner would read like the loss of the standby.
 """
 
 from __future__ import annotations
@@ -9,12 +12,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
-from vyos_api.agent.control_protocol import StatusAnswer
+from vyos_api.agent.control_protocol import ClusterHistory, StatusAnswer
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import HookEvent
-from vyos_api.views import from_daemon, group_verdict
+from vyos_api.views import from_daemon, group_verdict, move_text
 from vyos_api.views.group_verdict import Verdict
 
 logger = logging.getLogger(__name__)
@@ -42,6 +46,8 @@ class VerdictDamper:
 
     def __init__(self, verdict: Verdict, now_s: float) -> None:
         self.verdict = verdict
+        self.known_owner = verdict.owner
+        """The owner in the last message that was delivered or, before any, the first owner that was seen."""
         self._since_s = now_s
         """When `verdict` began."""
         self._reported: Verdict | None = None
@@ -58,12 +64,14 @@ class VerdictDamper:
     def observe(self, verdict: Verdict, now_s: float) -> None:
         """Record the current verdict."""
         if verdict != self.verdict:
-            self.verdict = verdict
             self._since_s = now_s
+        self.verdict = verdict  # an equal verdict may quote a newer error
+        self.known_owner = self.known_owner or verdict.owner
         if self._reported is None and verdict.is_healthy:
             self._was_healthy = True
             if self._is_settled(now_s):
                 self._reported = verdict
+                self.known_owner = verdict.owner
         if verdict == self._reported and self._is_settled(now_s):
             self._agreed_s = now_s
 
@@ -86,6 +94,11 @@ class VerdictDamper:
         self._refilled_s = max(self._refilled_s, now_s) + INTERVAL_S
         self._retry_s = math.inf
 
+    def run_succeeded(self) -> None:
+        """Record that the latest run has delivered its message."""
+        assert self._reported is not None, "no run has begun"
+        self.known_owner = self._reported.owner or self.known_owner
+
     def run_failed(self, now_s: float) -> None:
         """Record that the latest run has failed."""
         if self._runs <= RETRIES:
@@ -97,19 +110,22 @@ class VerdictDamper:
 
 _Dampers = Mapping[tuple[str, str], VerdictDamper]
 """The dampers by cluster and group."""
+_ReadStatus = Callable[[], Awaitable[StatusAnswer]]
+_ReadHistory = Callable[[str], Sequence[ClusterHistory]]
+"""Returns the history of the cluster with this name, or nothing if it is not running."""
 
 
-async def watch(hooks: Hooks, read_status: Callable[[], Awaitable[StatusAnswer]]) -> None:
+async def watch(hooks: Hooks, read_status: _ReadStatus, read_history: _ReadHistory) -> None:
     """Report the verdicts whenever the hook is installed, until cancelled."""
     while await hooks.has_verdict_hook.wait():
         try:
-            await _watch_while_installed(hooks, read_status)
+            await _watch_while_installed(hooks, read_status, read_history)
         except Exception:  # a notification must not end the daemon
             logger.exception("hook %s: internal error", HookEvent.VERDICT_CHANGED)
             await asyncio.sleep(INTERVAL_S)
 
 
-async def _watch_while_installed(hooks: Hooks, read_status: Callable[[], Awaitable[StatusAnswer]]) -> None:
+async def _watch_while_installed(hooks: Hooks, read_status: _ReadStatus, read_history: _ReadHistory) -> None:
     dampers: _Dampers = {}
     running: asyncio.Task[None] | None = None
     async with asyncio.TaskGroup() as tasks:
@@ -117,7 +133,7 @@ async def _watch_while_installed(hooks: Hooks, read_status: Callable[[], Awaitab
             status = await read_status()
             dampers = _observe(dampers, status, asyncio.get_running_loop().time())
             if running is None or running.done():
-                running = tasks.create_task(_run_due(hooks, status.node, dampers))
+                running = tasks.create_task(_run_due(hooks, status.node, dampers, read_history))
             await asyncio.sleep(POLL_S)
 
 
@@ -133,12 +149,21 @@ def _observe(previous: _Dampers, status: StatusAnswer, now_s: float) -> _Dampers
     return dampers
 
 
-async def _run_due(hooks: Hooks, node: str, dampers: _Dampers) -> None:
+async def _run_due(hooks: Hooks, node: str, dampers: _Dampers, read_history: _ReadHistory) -> None:
     loop = asyncio.get_running_loop()
     for (cluster, group), damper in dampers.items():
-        if damper.is_due(loop.time()):
-            verdict = damper.verdict
-            facts = {"NODE": node, "VERDICT": verdict.sentence, "HEALTHY": "1" if verdict.is_healthy else "0"}
-            damper.begin_run(loop.time())
-            if await hooks.run(HookCall(HookEvent.VERDICT_CHANGED, cluster, group, facts)) != "":
-                damper.run_failed(loop.time())
+        if not damper.is_due(loop.time()):
+            continue
+        verdict = damper.verdict
+        message = verdict.sentence
+        if verdict.owner and damper.known_owner and verdict.owner != damper.known_owner:
+            moves = [move for history in read_history(cluster) for move in history.moves if move.group == group]
+            message += " " + move_text.sentence(node, damper.known_owner, verdict.owner, moves)
+
+        ClusterLogger(logger, f"{cluster}/{group}").info("hook %s: sending: %s", HookEvent.VERDICT_CHANGED, message)
+        facts = {"NODE": node, "VERDICT": message, "HEALTHY": "1" if verdict.is_healthy else "0"}
+        damper.begin_run(loop.time())
+        if await hooks.run(HookCall(HookEvent.VERDICT_CHANGED, cluster, group, facts)) == "":
+            damper.run_succeeded()
+        else:
+            damper.run_failed(loop.time())

@@ -35,13 +35,18 @@ def with_message(config: NodeConfig, problem: Problem) -> Problem:
     return msgspec.structs.replace(problem, message=message, reason=f"Peer{problem.state}")
 
 
-def edit_pending(me: str, *, of_secret: bool) -> Problem:
-    """Return, for the log, that the heartbeats still depend on the settings from before an edit."""
+def edit_pending(config: NodeConfig, *, of_secret: bool) -> Problem:
+    """Return that the heartbeats still depend on the settings from before an edit. It is in no report."""
     setting = "pre-shared secret" if of_secret else "heartbeat interface, port or address"
     message = (
-        f"{me} has a new {setting} that another member lacks, and so still uses the previous one, too: "
+        f"{config.node} still accepts the previous {setting}, because a member has not confirmed the new one: "
         "make the same edit on all members, or undo it"
     )
+    if of_secret and config.uid == FILE_UID:
+        message += (
+            "; if this stays although all run with the new secret, stop all daemons, delete *.endpoints "
+            "in their state directories (by default /var/lib/vyos-cluster), and start them"
+        )
     return Problem(ProblemKind.CONFIGURATION, "", EDIT_PENDING, message=message, effect=FailoverEffect.NONE)
 
 

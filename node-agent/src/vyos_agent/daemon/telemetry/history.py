@@ -28,24 +28,10 @@ from collections.abc import Collection, Iterable
 from vyos_agent.core.effects import Decided
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states_and_reasons import OWNING, MoveKind, Reason, State
 
 MOVES_MAX = 64
 """Size of a cluster's history: two moves for each of 32 groups, enough for a router that fails and returns."""
-
-
-class MoveKind(enum.StrEnum):
-    """What happened to the group on this node."""
-
-    TAKEN = "Taken"
-    ADOPTED = "Adopted"
-    """This member owned the group before its restart."""
-    GIVEN = "Given"
-    """This member has handed the group over, or is doing so."""
-    KEPT = "Kept"
-    """The handover failed, and this member kept the group."""
-    RELEASED = "Released"
-    """This member released the group without a handover."""
 
 
 class Step(enum.StrEnum):

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 
 from vyos_agent.core.health import Health
-from vyos_agent.core.model import LinkName
+from vyos_agent.core.model import LinkName, Obstacle
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.telemetry import core_problems, heartbeat_advice
@@ -27,6 +27,7 @@ from vyos_api.names import FILE_UID
 from vyos_api.problems import complete, stops_service
 from vyos_api.states_and_reasons import (
     AWAY,
+    NOT_READY,
     FailoverEffect,
     FailoverReason,
     Force,
@@ -191,14 +192,31 @@ def _of_standbys(
             yield problem(name, FailoverReason.CHECKING, FailoverEffect.RISKS_OUTAGE, message)
         if name == me:
             continue
+        is_not_ready = Obstacle.NOT_READY in group.obstacles.get(name, Obstacle.NONE)
+        not_ready = f"{name} reports that it is not ready: {hint}"
         if not standby.candidate:
-            yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, f"{name} is not a candidate: {hint}")
+            message = not_ready if is_not_ready else f"{name} is not a candidate: {hint}"
+            yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, message)
         elif standby.worse_in in _FAULTS:
             message = f"{name} ranks lower, because {_FAULTS[standby.worse_in]}: {hint}"
             yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, message)
+        elif is_not_ready:
+            # With this kind, it does not stop a drill, which is how a repaired host service is tested.
+            stated = problem(name, unhealthy, FailoverEffect.RISKS_OUTAGE, not_ready)
+            yield msgspec.structs.replace(stated, kind=ProblemKind.FAILOVER, state=NOT_READY, reason=unhealthy)
         if danger := standby_rules.not_in_sync(in_sync=standby.in_sync, has_sync_problem=name in sync_problems):
             message = f"connection sync on {name}: {sync_problems.get(name, 'it is not in sync')}"
             yield problem(name, danger.reason, danger.effect, message)
+
+
+def not_ready(me: str, reported: protocol.ClusterReport) -> frozenset[str]:
+    """Return the groups in which a problem of this member endangers a failover, apart from the core's obstacles."""
+    dangers = [
+        problem
+        for problem in reported.problems
+        if problem.member in ("", me) and problem.endangers_failover and problem.kind != ProblemKind.FAILOVER
+    ]
+    return frozenset(group.name for group in reported.groups if any(danger.concerns(group.name) for danger in dangers))
 
 
 def _forced_moves(

@@ -51,6 +51,8 @@ class OldEndpoints:
     number: int
     """Tells the links of this stage from those of other stages on the same interface."""
     heartbeats: Heartbeats
+    since_s: float
+    """When these endpoints became old, or this daemon started, on the event loop's clock."""
 
     def label(self, link: LinkName) -> LinkName:
         """Return the name by which the core knows a link of these old endpoints."""
@@ -242,6 +244,11 @@ class StagedHeartbeats:
         return bool(self._old) and not self._opening
 
     @property
+    def changing_s(self) -> float:
+        """For how long old endpoints have been in use; 0 if none are."""
+        return max((self._loop.time() - stage.since_s for stage in self._old), default=0)
+
+    @property
     def uses_old_key(self) -> bool:
         """Whether old endpoints are in use with a key that the configuration no longer has."""
         return any(stage.endpoints.key not in self.core.keyring.keys.values() for stage in self._old)
@@ -290,7 +297,7 @@ class StagedHeartbeats:
 
     def _new_old(self, endpoints: Endpoints, heartbeats: Heartbeats) -> OldEndpoints:
         self._count += 1
-        return OldEndpoints(endpoints, self._count, heartbeats)
+        return OldEndpoints(endpoints, self._count, heartbeats, self._loop.time())
 
     def _update_core(self) -> None:
         core = self._desired.core

@@ -1,0 +1,61 @@
+"""Describe a change of owner for a notification. Pure.
+
+`Reason.text` speaks of "the owner" and "this member" at the time of the decision. A notification is read later, on
+another machine, so it names both members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from vyos_api.agent.control_protocol import Move
+from vyos_api.states_and_reasons import MoveKind, Reason
+
+_CAUSES: Mapping[str, str] = {
+    Reason.PEER_DEAD: "the heartbeats of {previous} stopped arriving",
+    Reason.FAST_TAKEOVER: "{previous} stopped replying to pings",
+    Reason.FALSE_TAKEOVER: "{previous} undid a false takeover",
+    Reason.PEER_LEFT: "the daemon of {previous} stopped",
+    Reason.PEER_RELEASED: "{previous} released the group",
+    Reason.FAILBACK: "{owner} is preferred, and autoFailback is on",
+    Reason.LINK_LOST: "an interface of {previous} went down",
+    Reason.SETTLED: "the two had not heard each other",
+    Reason.SLEPT: "{previous} was cut off or paused",
+    Reason.LEAVING: "the daemon of {previous} stopped",
+    Reason.REMOVED: "{previous} was removed from the group",
+    Reason.HEARTBEATS_REFUSED: "{previous} could not send heartbeats",
+    Reason.ADD_FAILED: "{previous} could not add an address",
+    Reason.NO_QUORUM: "{previous} lost its quorum",
+    Reason.SERVICE_FAILED: "a host service failed on {previous}",
+    Reason.HANDOVER_REQUESTED: "a user requested it",
+    Reason.PORT_FAILED: "a port of {previous} failed",
+    Reason.MONITORS_LOST: "{previous} reached fewer monitors",
+    Reason.CHECK_FAILED: "a health check failed on {previous}",
+    Reason.MAINTENANCE: "{previous} was put in maintenance",
+    Reason.CORDONED: "the Node of {previous} was cordoned",
+}
+"""Why a group has moved, as a clause that follows "because"."""
+
+
+def sentence(me: str, previous: str, owner: str, moves: Iterable[Move]) -> str:
+    """Return a sentence that says who has taken a group from whom, and why.
+
+    `moves` is the group's history on `me`, newest first. It gives no reason if `me` is neither of the two members. The
+    sentence does not say that the addresses have moved, because in a split brain both members have them.
+    """
+    reason = ""
+    if me == owner and (taken := _latest(moves, MoveKind.TAKEN)):
+        previous = taken.peer or previous  # a third member may have owned the group in between
+        reason = taken.reason
+    elif me == previous and (ended := _latest(moves, MoveKind.GIVEN, MoveKind.RELEASED)):
+        # A release may interrupt a handover that began for another reason.
+        reason = ended.outcome if ended.kind == MoveKind.RELEASED and ended.outcome else ended.reason
+
+    text = f"{owner} took the group over from {previous}"
+    if reason in _CAUSES:
+        text += f", because {_CAUSES[reason].format(owner=owner, previous=previous)}"
+    return f"{text} ({reason})." if reason else f"{text}."
+
+
+def _latest(moves: Iterable[Move], *kinds: MoveKind) -> Move | None:
+    return next((move for move in moves if move.kind in kinds), None)
