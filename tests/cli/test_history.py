@@ -24,7 +24,7 @@ AT_MS = 1_790_000_000_000
 def move(kind: str, reason: str, peer: str | None, at_ms: int = 0, **more: Any) -> dict[str, Any]:
     steps = more.pop("steps", {})
     built = {"group": "cluster", "kind": kind, "reason": reason, "outcome": None, "peer": peer, "epoch": 7}
-    return built | {"atMs": AT_MS + at_ms, "stepsMs": steps} | more
+    return built | {"atMs": AT_MS + at_ms, "stepsMs": steps, "explanation": ""} | more
 
 
 def answer(*moves: dict[str, Any], cluster: str = "edge") -> dict[str, Any]:
@@ -68,6 +68,7 @@ def test_golden_history(fake_daemon: Daemon, golden: Golden) -> None:
         move("Kept", "Failback", "r1", outcome="TakenBack"),
         move("Released", "LinkLost", None),
         move("Released", "Settled", "r1"),
+        move("Released", "Settled", "r1", explanation="r2 lost the carrier on eth0, and r1 owns the group now."),
         move("Released", "Failback", "r1", outcome="LinkLost"),
         move("Lent", "Boredom", "r1", steps={"signed": 5}),
     )

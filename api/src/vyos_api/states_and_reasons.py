@@ -522,38 +522,35 @@ class AddressProblem(enum.StrEnum):
 
 
 class Reason(_Explained):
-    """Why a group moved or did not. Logs, metrics, history, Events and status.groups[].reason use the same names."""
+    """Why a group moved or did not. Logs, metrics, history, Events and status.groups[].reason use the same names.
 
-    FIRST_CLAIM = "FirstClaim", "No member has owned the group since this member started."
+    A text must be true for every cause of its reason. The daemon's `DecisionExplainer` names the cause that it knows.
+    """
+
+    FIRST_CLAIM = "FirstClaim", "This member has heard of no owner since its start."
     PEER_DEAD = "PeerDead", "No heartbeat arrived from the owner for its dead interval."
     FAST_TAKEOVER = "FastTakeover", "The owner's kernel replied to no echo request for fastTakeover.timeout."
     FALSE_TAKEOVER = (
         "FalseTakeover",
         "This member undid its fast takeover: the previous owner is alive but gets none of its heartbeats.",
     )
-    PEER_LEFT = "PeerLeft", "The owner announced that it is leaving."
-    PEER_RELEASED = (
-        "PeerReleased",
-        "The owner released the group and stays a member (a lost link, a failback in progress).",
-    )
+    PEER_LEFT = "PeerLeft", "The owner's daemon has left the cluster."
+    PEER_RELEASED = "PeerReleased", "The previous owner still runs, but no longer claims the group; its log says why."
     FAILBACK = "Failback", "A preferred member is back and autoFailback is on."
-    LINK_LOST = "LinkLost", "The interface of an address went down and another member can take the group."
-    SETTLED = "Settled", "A split brain ended, and the other owner keeps the group."
+    LINK_LOST = "LinkLost", "An interface of the owner has lost its carrier, and another member can serve the group."
+    SETTLED = "Settled", "Two members claimed the group, and the one with the stronger claim keeps it."
     LEAVING = "Leaving", "This member is stopping."
     REMOVED = "Removed", "This member or the group was removed from the configuration."
-    SLEPT = "Slept", "This process was paused, or its heartbeat links had no carrier, so it listens first."
+    SLEPT = "Slept", "This member was out of contact, so it first checks who owns the group."
     HEARTBEATS_REFUSED = (
         "HeartbeatsRefused",
         "This member could not send heartbeats for longer than its lease, so another member may take over.",
     )
-    RESUMED = (
-        "Resumed",
-        "After the suspension, all live peers have acknowledged this member, and none of them owns the group.",
-    )
+    RESUMED = "Resumed", "The suspension has ended, and this member hears no stronger claim."
     LISTENED = "Listened", "All members sent heartbeats, or initDeadInterval has passed."
     ADD_FAILED = "AddFailed", "The kernel rejected an address, or did not add it in time for a handover."
     NO_QUORUM = "NoQuorum", "Too few members acknowledge this one, so another side of a partition may own the group."
-    SERVICE_FAILED = "ServiceFailed", "A host service failed to start, or stopped unexpectedly."
+    SERVICE_FAILED = "ServiceFailed", "A host service failed to start, stopped unexpectedly, or is in a crash loop."
     EPOCH_RAISED = (
         "EpochRaised",
         "The owner raised its epoch above another epoch that it has seen. The group does not move.",
@@ -565,7 +562,7 @@ class Reason(_Explained):
         "A port of the owner has no carrier, or reaches its neighbors worse than that of another member.",
     )
     MONITORS_LOST = "MonitorsLost", "The owner reaches fewer monitors than another member."
-    CHECK_FAILED = "CheckFailed", "A health check of the group fails on its owner."
+    CHECK_FAILED = "CheckFailed", "The owner fails a check of its health, its forwarding or its Services."
     MAINTENANCE = "Maintenance", "The owner is in maintenance for the group."
     CORDONED = "Cordoned", "The owner's node is cordoned, and onCordon is Standby."
     READY = "Ready", "The target of a handover is ready, and gets the group."
@@ -574,10 +571,7 @@ class Reason(_Explained):
         "TakenBack",
         "The target of a handover did not take the group, so the previous owner continues with a new epoch.",
     )
-    CANCELLED = (
-        "Cancelled",
-        "A handover ended early: the target rejected it or timed out, or it is no longer needed.",
-    )
+    CANCELLED = "Cancelled", "A handover was rejected, timed out, had no target, or is no longer needed."
 
 
 def reason_text(name: str) -> str:

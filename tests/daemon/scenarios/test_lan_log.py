@@ -27,6 +27,9 @@ def test_log_has_a_lost_carrier_and_no_key(tmp_path: Path) -> None:
         network["r2"].logged("NoHeartbeatLink")
         assert "InterfaceDown cleared" not in network["r2"].log
         assert not network["r1"].reported("Authentication")
+        network.cable("r2", plugged=True)
+        network["r2"].logged("InterfaceDown cleared")
+        network["r2"].logged("NoHeartbeatLink cleared")
         log = network["r1"].log + network["r2"].log
 
     for key in (values.SECRET, *values.desired().core.keyring.keys.values()):

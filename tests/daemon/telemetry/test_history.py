@@ -92,6 +92,7 @@ def test_move_as_sent_on_the_control_socket() -> None:
             "epoch": 8,
             "atMs": WALL_MS,
             "stepsMs": {"lastBeat": -1010, "addresses": 3, "announced": 4},
+            "explanation": "",
         }
     ]
     assert list(moves[0]["stepsMs"]) == ["lastBeat", "addresses", "announced"], "steps must be in the documented order"

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+import re
 from collections.abc import Callable
+from typing import Any
 
 import msgspec
 import pytest
@@ -12,14 +14,16 @@ import pytest
 from sim import ports
 from sim.build import INTERNET, SHARED, check, group
 from sim.cluster import UNITS, cluster, reconfigure
+from sim.machine.host import Host
 from sim.readiness import MONITOR
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Keyring
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
+from vyos_agent.daemon.components import journal
 from vyos_agent.daemon.telemetry import problem_log
-from vyos_api.agent.control_protocol import GroupStatus
-from vyos_api.states_and_reasons import Force
+from vyos_api.agent.control_protocol import GroupStatus, Problem
+from vyos_api.states_and_reasons import Force, Quorum
 
 Log = pytest.LogCaptureFixture
 
@@ -148,3 +152,103 @@ def test_fault_of_two_groups_is_an_error_on_the_owner_of_either(caplog: Log) -> 
     for host in world.hosts.values():
         host.kernel.set_carrier("eth0", up=False)
     assert lines(world, caplog, 100).count(("ERROR", "InterfaceDown")) == 2
+
+
+def cable(world: World, name: str, interface: str, *, plugged: bool) -> None:
+    if plugged:
+        world.links_without_carrier.remove((name, interface))
+    else:
+        world.links_without_carrier.add((name, interface))
+    world.hosts[name].kernel.set_carrier(interface, up=plugged)
+
+
+def causes(log: Log) -> set[str]:
+    """Return the causes that the decisions since the last call name. Only these terms must survive a rewording."""
+    decisions = "\n".join(record.getMessage() for record in log.records if record.name == journal.__name__)
+    log.clear()
+    return set(re.findall(r"eth\d|pause|split brain|stopped|crash", decisions))
+
+
+@pytest.mark.parametrize(
+    ("members", "settings"),
+    [("ab", {}), ("ab", {"interfaces": ("eth0", "eth1")}), ("abc", {"quorum": Quorum.MAJORITY})],
+    ids=["one link", "two links", "quorum"],
+)
+def test_lost_carrier_is_neither_a_pause_nor_a_split_brain(members: str, settings: dict[str, Any], caplog: Log) -> None:
+    world = cluster(members, check=False, **settings)
+    for plugged in (False, True):
+        cable(world, "a", "eth0", plugged=plugged)
+        world.run(10_000)
+    assert causes(caplog) == {"eth0"}
+    agent = world.hosts["a"].agent
+    assert agent is not None
+    assert "eth0" in agent.daemon.history(None)[0].moves[0].explanation
+
+
+def test_pause_is_no_split_brain(caplog: Log) -> None:
+    world = cluster(check=False)
+    world.hosts["a"].freeze()
+    world.run(10_000)
+    world.hosts["a"].thaw()
+    world.run(10_000)
+    assert causes(caplog) == {"pause"}
+
+
+@pytest.mark.parametrize(("quorum", "named"), [(Quorum.NONE, {"split brain"}), (Quorum.MAJORITY, set())])
+def test_partition_is_a_split_brain_unless_the_members_vote(quorum: Quorum, named: set[str], caplog: Log) -> None:
+    world = cluster("abc", quorum=quorum, check=False)
+    world.partition("a", "bc")
+    world.run(10_000)
+    world.heal()
+    world.run(10_000)
+    assert causes(caplog) == named
+
+
+@pytest.mark.parametrize(
+    ("end", "level", "cause"),
+    [(Host.terminate, "INFO", "stopped"), (Host.kill, "WARNING", "crash"), (Host.freeze, "WARNING", "crash")],
+)
+def test_stopped_peer_is_told_from_a_failed_one(
+    end: Callable[[Host], None], level: str, cause: str, caplog: Log
+) -> None:
+    world = cluster(guarded=True, check=False)
+    caplog.clear()
+    end(world.hosts["a"])
+    world.run(10_000)
+    (record,) = (record for record in caplog.records if record.name == problem_log.__name__)
+    assert record.levelname == level
+    assert re.findall("stopped|crash", record.getMessage()) == [cause]
+    assert causes(caplog) == {cause}
+
+
+def test_problem_that_another_one_hides_ends_with_its_fault(caplog: Log) -> None:
+    world = cluster(interfaces=("eth0", "eth1"), check=False)
+    for name in ("eth0", "eth1"):
+        cable(world, "b", name, plugged=False)
+    assert "INFO" not in dict(lines(world, caplog, 10_000))
+    cable(world, "b", "eth0", plugged=True)
+    ends = lines(world, caplog, 10_000)
+    assert ends.count(("INFO", "NoHeartbeatLink")) == 2
+    assert ends.count(("INFO", "InterfaceDown")) == 1
+    cable(world, "b", "eth1", plugged=True)
+    ends = lines(world, caplog, 10_000)
+    assert [line for line in ends if "HeartbeatsLost" not in line] == [("INFO", "InterfaceDown")]
+
+
+def test_problem_gets_a_last_line_if_the_daemon_stops_first(caplog: Log) -> None:
+    world = cluster(monitors=[MONITOR], check=False)
+    world.hosts["b"].reaches({MONITOR: False})
+    assert lines(world, caplog, 5_000) == [("WARNING", "MonitorUnreachable")]
+    world.hosts["b"].terminate()
+    assert ("INFO", "MonitorUnreachable") in lines(world, caplog, 5_000)
+
+
+def test_problems_that_differ_only_in_their_messages_end_separately(caplog: Log) -> None:
+    first = Problem("Gateway", "", "NoNAT", message="first")
+    second = Problem("Gateway", "", "NoNAT", message="second")
+    log = problem_log.ProblemLog("edge", "a")
+    log.update([first, second])
+    caplog.clear()
+    log.update([second])
+    (end,) = set(caplog.messages)  # outside the simulator, the root logger has each line, too
+    assert "first" in end

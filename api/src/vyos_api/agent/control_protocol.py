@@ -503,6 +503,8 @@ class Move(Message, frozen=True):
     """The wall-clock time of the decision."""
     steps_ms: dict[str, int]
     """The time of each step, relative to the decision, such as {"lastBeat": -1004, "addresses": 3}."""
+    explanation: str = ""
+    """A sentence with the cause, if the daemon knows more than the text of `reason`. Programs must not parse it."""
 
 
 class ClusterHistory(Message, frozen=True):

@@ -117,9 +117,13 @@ def _reasons(move: Move) -> list[str]:
 
 
 def _words(moves: Sequence[Move]) -> str:
-    """Explain each reason of a table once."""
-    reasons = dict.fromkeys(reason for move in moves for reason in _reasons(move))
-    return "".join(f"{reason}: {reason_text(reason)}\n" for reason in reasons)
+    """Explain the reasons of a table, in its order. A reason gets one line for each of its causes."""
+    lines = []
+    for move in moves:
+        reason, *outcomes = _reasons(move)
+        lines.append(f"{reason}: {move.explanation or reason_text(reason)}\n")
+        lines += (f"{outcome}: {reason_text(outcome)}\n" for outcome in outcomes)
+    return "".join(dict.fromkeys(lines))
 
 
 def _time(wall_ms: int) -> str:

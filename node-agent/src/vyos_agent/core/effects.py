@@ -154,6 +154,8 @@ class Decided:
     reason: Reason
     peer: str | None = None
     """The member that caused the decision, if there is one."""
+    after_pause: bool = False
+    """Whether this process has just been paused. The reason Slept also has other causes, such as a lost carrier."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -45,6 +45,11 @@ class MemberDirectory:
         peer = self._peers.table.get(MemberId(wire_id(member)))
         return None if peer is None or peer.last_ms == FOREVER_AGO else peer.last_ms
 
+    def has_failed(self, member: str) -> bool:
+        """Return whether a member has left because its daemon crashed or hangs, and not because it was stopped."""
+        peer = self._peers.table.get(MemberId(wire_id(member)))
+        return peer is not None and peer.has_failed
+
     def followers(self, group: str) -> frozenset[str]:
         """Return the peers that stand by in a group, and name this member as its owner."""
         entries = self._peer_entries(group).items()

@@ -86,6 +86,8 @@ class _Turn:
     """Whether an input of the groups' decisions has changed. Most heartbeats change none, and skip that work."""
     has_news: bool = False
     """Whether the peers must get a frame now, and not only at the next keepalive."""
+    after_pause: bool = False
+    """See `Decided.after_pause`."""
 
 
 class Node:
@@ -156,6 +158,7 @@ class Node:
         turn = _Turn(event, now, effects=[])
 
         stall_reason = self._stall_reason(event, now)  # by the state before the event
+        turn.after_pause = stall_reason is not None and self._was_paused(event, now)
         turn.must_decide = self._handle(event, now)
         if stall_reason is not None:
             self._suspend(now, stall_reason, spare_linked=False)
@@ -297,6 +300,12 @@ class Node:
             return None
         return Reason.SLEPT if self._reachability.can_send or not self._peers.living() else Reason.HEARTBEATS_REFUSED
 
+    def _was_paused(self, event: events.Notification, now: int) -> bool:
+        """Whether the cause of a stall is that this process did not run, and not that it could not send."""
+        woke = event if isinstance(event, events.Woke) else events.Woke(())
+        was_late = self._stall_guard.is_late(now - self.deadline, woke.slept_ms, self.config.dead_ms)
+        return was_late or woke.released or self._reachability.can_send
+
     def _suspend(self, now: int, reason: Reason, *, spare_linked: bool) -> None:
         """Suspend all groups and listen again. `spare_linked` skips owners whose address links have a carrier."""
         self._stall_guard.begin_recovery(self._peers, self.config.dead_ms, now)
@@ -414,7 +423,7 @@ class Node:
         if outcome.send_soon:
             self._schedule.request_reply(now)
 
-        turn.effects += outcome.decided
+        turn.effects += (dataclasses.replace(decision, after_pause=turn.after_pause) for decision in outcome.decided)
         turn.effects += outcome.acquired
         if to_probe := self._groups.ask_lan(now):
             turn.effects.append(AskLan(to_probe))

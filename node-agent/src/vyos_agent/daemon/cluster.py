@@ -336,7 +336,8 @@ class Cluster:
         me = self.desired.core.me
         waits = [*status.waits_as_problems(me, report, problems), *self._pending_edit()]
         owned = [group.name for group in report.groups if self.owns(group.name)]
-        explained = (heartbeat_advice.with_message(self.desired.config, problem) for problem in problems)
+        has_failed = self.node.members.has_failed
+        explained = (heartbeat_advice.with_message(self.desired.config, problem, has_failed) for problem in problems)
         self._problem_log.update([*explained, *waits], owned)
 
     def _pending_edit(self) -> Iterator[control_protocol.Problem]:
@@ -458,7 +459,7 @@ class Cluster:
 
     def turn(self, *events: Event) -> None:
         if self._runner is not None:
-            self._journal.log_events(events)
+            self._journal.record_events(events)
             self._runner.turn(*events)
 
     def notify(self, notice: Notice) -> None:

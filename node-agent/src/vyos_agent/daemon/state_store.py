@@ -325,7 +325,8 @@ class StateStore:
                     _remove(path)
                 else:
                     _replace(path, text)
-                self._failing.pop(path, None)
+                if self._failing.pop(path, None) is not None:
+                    logger.info("state: %s is up to date again", path)
                 failed.pop(path, None)
             except OSError as error:
                 failed[path] = text

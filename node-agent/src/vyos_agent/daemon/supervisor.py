@@ -132,6 +132,8 @@ class Supervisor:
             self._failing_queries.add(name)
             if name not in before:
                 self._log.exception("internal error in the cluster's %s; the addresses are not affected", name)
+        if name in before - self._failing_queries:
+            self._log.info("the internal error in the cluster's %s has ended", name)
         if self._failing_queries != before:
             self._daemon.changed()
         return result

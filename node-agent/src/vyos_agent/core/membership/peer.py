@@ -79,6 +79,8 @@ class Peer:
     keepalive_ms: int = 0
     generation: int = 0
     leaving: bool = False
+    has_failed: bool = False
+    """Whether the guardian has sent the leave frame, because the daemon crashed or hangs. Only reports read this."""
     consent: wire.Consent = wire.Consent.NONE
     presumed_dead_until_ms: int = FOREVER_AGO
     """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""

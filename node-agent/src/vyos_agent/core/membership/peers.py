@@ -253,6 +253,10 @@ class Peers:
         timeout_ms = at_ms + frame.dead_ms if frame.dead_ms == peer.dead_ms else at_ms
         self.judge_ms = min(self.judge_ms, timeout_ms)
 
+        if peer.has_failed != (has_failed := _is_from_guardian(peer, frame)):
+            peer.has_failed = has_failed
+            self.revised = True
+
         self._record_part(peer, frame, acked)
         sent_ms = self.sent.at_ms(acked)
         if sent_ms is not None:
@@ -507,6 +511,17 @@ def _entry(member: MemberId, heard: LastFrame, now: int, *, alive: bool) -> wire
         age_ms=min(wire.AGE_MS_MAX, now - heard.at_ms + 1),  # rounded up, because both times were rounded down
         state=wire.PeerState.ALIVE if alive else wire.PeerState.UNPROVED,
     )
+
+
+def _is_from_guardian(peer: Peer, frame: wire.Frame) -> bool:
+    """Whether a guardian has sent this frame: it skips sequence numbers, and reports no peer as alive ([GUARD-2]).
+
+    A daemon that is stopped may do either, if its frames were lost or if it hears nobody.
+    """
+    if not frame.leaving or any(entry.state is wire.PeerState.ALIVE for entry in frame.peers):
+        return False
+    is_repeat = peer.has_failed and frame.sequence < peer.newest + frame.parts  # a later part of the same frame
+    return is_repeat or frame.sequence > peer.newest + wire.LEAVE_AHEAD - frame.parts
 
 
 def _record_lan_contact(peer: Peer, frame: wire.Frame, at_ms: int) -> None:

@@ -269,7 +269,7 @@ class ConnectionComponent(Component):
             if state := self._state(name):
                 observed += ((name, problem) for problem in state.problems)
         for name, (_, cause) in self._failed_merges.items():
-            message = f"connections may have been lost when a split brain ended, because {cause}"
+            message = f"connections may have been lost when another owner replaced this one, because {cause}"
             observed.append((name, SyncProblem(CONNECTIONS_LOST, FailoverEffect.NONE, message)))
         for group, problem in observed:
             yield Problem(

@@ -14,6 +14,7 @@ from vyos_agent.core.events import Held
 from vyos_agent.daemon.components.component import Announced, Change, Component, LocalMember, Notice, Verified
 from vyos_agent.daemon.process.clock import now, wall_ms
 from vyos_agent.daemon.telemetry.counters import TransitionCounter
+from vyos_agent.daemon.telemetry.decision_explainer import DecisionExplainer
 from vyos_agent.daemon.telemetry.history import History, MoveContext
 from vyos_api import __version__
 from vyos_api.agent.control_protocol import ClusterHistory
@@ -66,6 +67,7 @@ class Journal(Component):
         self._member = member
         self._since_ms = wall_ms()
         self._history = History()
+        self._explainer = DecisionExplainer(member)
         self.transitions = TransitionCounter()
         self._logged_view: set[str] = set()
 
@@ -75,10 +77,12 @@ class Journal(Component):
         self._log().debug("version %s, %s, links %s, quorum %s", __version__, timers, core.interfaces, core.quorum)
         return ()
 
-    def log_events(self, inputs: Iterable[events.Event]) -> None:
-        """Log, at the level DEBUG, what the daemon passes to the core."""
-        if logger.isEnabledFor(logging.DEBUG):
-            for event in inputs:
+    def record_events(self, inputs: Iterable[events.Event]) -> None:
+        """Record what the daemon passes to the core, and log it at the level DEBUG."""
+        for event in inputs:
+            if isinstance(event, events.LinkChanged):
+                self._explainer.record_link(event)
+            if logger.isEnabledFor(logging.DEBUG):
                 has_miss = isinstance(event, events.NeighborsReplied) and False in event.replied.values()
                 if has_miss or isinstance(event, _LOGGED_EVENTS):
                     self._log().debug("%s", event)
@@ -131,11 +135,17 @@ class Journal(Component):
         if peer:
             details.append(peer)
         line = f"{decision.before} -> {decision.after} ({', '.join(details)})"
-        if reason in _FAILURES and not OWNING.isdisjoint((decision.before, decision.after)):
-            log.warning("%s: %s", line, reason.text)
+        explanation = self._explainer.explain(decision)
+        members = self._member.node.members
+        follows_crash = reason is Reason.PEER_LEFT and peer is not None and members.has_failed(peer)
+        if (reason in _FAILURES or follows_crash) and not OWNING.isdisjoint((decision.before, decision.after)):
+            log.warning("%s: %s", line, explanation or reason.text)
+        elif explanation:
+            log.info("%s: %s", line, explanation)
         else:
             log.info("%s", line)
 
         self.transitions.decided(decision)
-        heard_ms = None if peer is None else self._member.node.members.last_heard_ms(peer)
-        self._history.decided(decision, MoveContext(now(), wall_ms(), desired.core.addresses_of(group), heard_ms))
+        heard_ms = None if peer is None else members.last_heard_ms(peer)
+        context = MoveContext(now(), wall_ms(), desired.core.addresses_of(group), heard_ms, explanation)
+        self._history.decided(decision, context)

@@ -142,7 +142,8 @@ class Monitors:
         self._armed_ms = NEVER_MS
         """When the timer should fire."""
         self._readers: set[int] = set()
-        self._logged: set[str] = set()
+        self._socket_errors: dict[int, int | None] = {}
+        """The errno that was logged for each IP version that has no socket."""
 
     def open(self, name: str, on_result: Callable[[Mapping[str, bool]], None]) -> ClusterMonitors:
         """Add a cluster. `on_result` is called with all verdicts when one changes."""
@@ -240,11 +241,17 @@ class Monitors:
 
     def _ping(self, target: MonitorTarget, at_ms: int) -> None:
         target.record_request(at_ms)
+        version = target.ip.version
         try:
-            fd = self._pinger.open(target.ip.version)
+            fd = self._pinger.open(version)
         except OSError as error:
-            self._log_once(f"monitors: no ICMP socket for IPv{target.ip.version}: {error.strerror}")
+            if self._socket_errors.get(version, 0) != error.errno:
+                self._socket_errors[version] = error.errno
+                logger.error("monitors: no ICMP socket for IPv%d: %s", version, error.strerror)
             return
+        if version in self._socket_errors:
+            del self._socket_errors[version]
+            logger.info("monitors: the ICMP socket for IPv%d is open", version)
         if fd is not None:
             self._readers.add(fd)
             self._loop.add_reader(fd, self._readable)
@@ -264,8 +271,3 @@ class Monitors:
             if target.record_reply(reply.sequence):
                 changed[target.cluster] = None
         return changed
-
-    def _log_once(self, text: str) -> None:
-        if text not in self._logged:
-            self._logged.add(text)
-            logger.error(text)

@@ -126,7 +126,8 @@ class Hooks:
         self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
         self._backlogs: dict[tuple[str, str], _Backlog] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
-        self._reported: set[str] = set()
+        self._reported: dict[str, str] = {}
+        """Why each hook may not run, as it was logged."""
         """The reasons for not running a file that were already logged."""
         self._check_failures: dict[tuple[str, ...], int] = {}
         """How many runs in a row have failed, for each check that fails. It only selects the run whose output is
@@ -319,10 +320,12 @@ class Hooks:
         except OSError:
             return None
         if problem is None:
+            if self._reported.pop(name, None):
+                logger.info("hook %s may run again", name)
             return path
-        if problem not in self._reported:
-            self._reported.add(problem)
+        if problem not in list(self._reported.values()):  # a copy, because hooks are looked up in several threads
             logger.error("hook not run: %s", problem)
+        self._reported[name] = problem
         return None
 
 

@@ -106,6 +106,8 @@ class ServiceLease:
             await self._end_others()
             self._units = units
             self._life_ms = life
+            if self._logged:
+                self._log.info("the host services have a lease again, and will be stopped if this process dies")
             self._logged = False
         except SystemdError as error:
             if not self._logged:

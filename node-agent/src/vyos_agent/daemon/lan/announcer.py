@@ -110,8 +110,9 @@ class Announcer:
                 name = errno.errorcode.get(error.errno or 0, "EIO")
                 logger.warning("%s: cannot send announcements: %s (logged once)", link.name, name)
             return False
-        if self._logged.get(link.name) != errno.EAGAIN:  # a slow port accepts a frame now and then
-            self._logged.pop(link.name, None)
+        if self._logged.get(link.name, errno.EAGAIN) != errno.EAGAIN:  # a slow port accepts a frame now and then
+            del self._logged[link.name]
+            logger.info("%s: announcements are sent again", link.name)
         return True
 
 

@@ -634,6 +634,10 @@ class Prober:
                 if name not in self._logged and not is_removed:
                     self._logged.add(name)
                     logger.warning("%s: cannot probe the shared addresses: %s (logged once)", name, error.strerror)
+            else:
+                if name in self._logged:
+                    self._logged.remove(name)
+                    logger.info("%s: the shared addresses are probed again", name)
 
     def _wanted(self) -> dict[str, dict[IpAddress, list[AddressProbe]]]:
         """Return the addresses whose replies anybody needs, in the form of `_awaited`."""

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Callable
 
 import msgspec
 
-from vyos_agent.daemon.telemetry.problem_log import EDIT_PENDING
+from vyos_agent.daemon.telemetry.problem_log import EDIT_PENDING, STOPPED
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.names import FILE_UID
@@ -22,17 +23,24 @@ def checklist(config: NodeConfig) -> str:
     return f"check {', '.join(suspects)} and the secret"
 
 
-def with_message(config: NodeConfig, problem: Problem) -> Problem:
-    """Add the message to the problem of a missing peer. Reports omit it, because 63 would not fit into the status."""
+def with_message(config: NodeConfig, problem: Problem, has_failed: Callable[[str], bool]) -> Problem:
+    """Add the message to the problem of a missing peer. Reports omit it, because 63 would not fit into the status.
+
+    `has_failed(peer)` returns whether the guardian of a peer has announced its departure.
+    """
     if problem.kind != ProblemKind.PEER:
         return problem
-    if problem.state == Liveness.LEFT:
-        message = f"{problem.name} has left the cluster: its daemon was stopped, has crashed, or hangs"
+    cause = ""
+    if problem.state == Liveness.LEFT and has_failed(problem.name):
+        message = f"the daemon of {problem.name} has crashed or hangs, as its guardian reports: read its log"
+    elif problem.state == Liveness.LEFT:
+        message = f"{problem.name} has left the cluster: its daemon was stopped, or no longer serves this cluster"
+        cause = STOPPED
     else:
         silence = f"for {config.dead_ms / 1000:g} s" if problem.state == Liveness.DEAD else "since its start"
         advice = f"if {problem.name} is switched on and connected, {checklist(config)}"
         message = f"{config.node} has received no heartbeat from {problem.name} {silence}: {advice}"
-    return msgspec.structs.replace(problem, message=message, reason=f"Peer{problem.state}")
+    return msgspec.structs.replace(problem, message=message, cause=cause, reason=f"Peer{problem.state}")
 
 
 def edit_pending(config: NodeConfig, *, of_secret: bool) -> Problem:

@@ -72,6 +72,7 @@ class MoveRecord:
     at_ms: int
     wall_ms: int
     addresses: frozenset[Address]
+    explanation: str
     outcome: Reason | None = None
     """Why a handover ended. `reason` is why it began."""
     verified: set[Address] = dataclasses.field(default_factory=set)
@@ -92,6 +93,7 @@ class MoveRecord:
             epoch=self.epoch,
             at_ms=self.wall_ms,
             steps_ms={step.value: self.steps_ms[step] for step in sorted(self.steps_ms, key=_ORDER.__getitem__)},
+            explanation=self.explanation,
         )
 
 
@@ -106,6 +108,8 @@ class MoveContext:
     """The group's addresses."""
     last_beat_ms: int | None
     """When the peer in the decision was last heard. None if there is no such peer, or if it was never heard."""
+    explanation: str = ""
+    """The cause of the decision, if more is known than its reason says."""
 
 
 class History:
@@ -220,6 +224,7 @@ class History:
             at_ms=context.at_ms,
             wall_ms=context.wall_ms,
             addresses=frozenset(context.addresses),
+            explanation=context.explanation,
         )
         self._open[decision.group] = move
         return move

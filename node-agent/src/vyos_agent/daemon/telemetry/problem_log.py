@@ -38,9 +38,12 @@ NOT_MOVED = "NotMoved"
 """The states of a group that stays without an owner, or on an owner with a fault."""
 EDIT_PENDING = "EditPending"
 """The state of a change of the secret or the heartbeat links that a member lacks."""
+STOPPED = "Stopped"
+"""The cause of a missing peer that was stopped on purpose. That is no fault, so it is logged at the level INFO."""
 GRACE_MS = {
     EDIT_PENDING: 15_000,  # an administrator's time to change all routers
     LinkProblem.ONE_WAY: 1_000,  # a peer still says that it is cut off for a moment after a repair
+    "Refused": 1_000,  # an interface that is up again keeps its last send error until the next heartbeat
     FailoverReason.NOT_IN_SYNC: 5_000,
     FailoverReason.PORT_UNVERIFIED: 5_000,
     NOT_CLAIMED: 1_000,
@@ -85,13 +88,23 @@ def _fault(problem: Problem) -> tuple[str, str]:
     return problem.name or problem.group, problem.message
 
 
+def _identity(problem: Problem) -> tuple[str, ...]:
+    """Return what stays the same when the message of a problem changes. Several problems may share it."""
+    return problem.kind, problem.state, problem.group, problem.name
+
+
+def _hides(successor: Problem, problem: Problem) -> bool:
+    """Return whether a report of the same fault implies a problem, as NoHeartbeatLink implies InterfaceDown."""
+    return successor.reason == problem.reason or causes_first([successor, problem])[0] is successor
+
+
 class ProblemLog:
     """The problems of one cluster or, with the name "daemon", of the process. Use it in the event loop's thread."""
 
     def __init__(self, name: str, me: str) -> None:
         self._name = name
         self._me = me
-        self._present: dict[tuple[str, ...], _Present] = {}
+        self._present: list[_Present] = []
         self._ended_ms: dict[tuple[str, ...], int] = {}
         """When each logged problem has ended, for RECURS_MS."""
         self._budgets: dict[_Family, _Budget] = {}
@@ -110,39 +123,51 @@ class ProblemLog:
 
         recent_ms = now() - RECURS_MS
         self._ended_ms = {identity: at_ms for identity, at_ms in self._ended_ms.items() if at_ms > recent_ms}
-        began_ms = {_fault(present.problem): present.since_ms for present in self._present.values()}
-        ended = self._present
-        self._present = {}
+        began_ms = {_fault(present.problem): present.since_ms for present in self._present}
+        previous = {(_identity(present.problem), _fault(present.problem)): present for present in self._present}
+        unchanged = {fault: previous.pop((_identity(problem), fault), None) for fault, problem in distinct.items()}
+        self._present = []
         for fault, problem in distinct.items():
-            identity: tuple[str, ...] = (problem.kind, problem.state, problem.group, problem.name)
-            if identity in self._present:
-                identity += (problem.message,)
-            recurs = identity in self._ended_ms
-            present = ended.pop(identity, None) or _Present(problem, began_ms.get(fault, now()), recurs)
+            identity = _identity(problem)
+            present = unchanged[fault]
+            if present is None:  # only its message may have changed
+                old_faults = [old_fault for old_identity, old_fault in previous if old_identity == identity]
+                present = previous.pop((identity, old_faults[0])) if old_faults else None
+            if present is None:
+                present = _Present(problem, began_ms.get(fault, now()), recurs=identity in self._ended_ms)
             present.problem = problem
             present.level = logging.ERROR if fault in outages else logging.WARNING
-            self._present[identity] = present
+            if problem.cause == STOPPED:
+                present.level = logging.INFO
+            self._present.append(present)
 
-        for identity, present in ended.items():
+        for (identity, fault), present in previous.items():
+            successor = distinct.get(fault)
             if present.logged_cause is None:
                 continue
+            if successor is not None and _hides(successor, present.problem):
+                self._present.append(present)  # it ends with its fault
+                continue
             self._ended_ms[identity] = now()
-            if _fault(present.problem) not in distinct:  # InterfaceDown may only have become NoHeartbeatLink
-                self._log_end(present)
+            self._log_end(present, "cleared" if successor is None else f"became {successor.reason}")
         self._log_due()
 
     def close(self) -> None:
-        """Log the pending summaries, and stop. The present problems have not ended, so they get no line."""
+        """Log the last line of each problem and the pending summaries, and stop."""
         if self._timer is not None:
             self._timer.cancel()
+        for present in self._present:
+            if present.logged_cause is not None:
+                self._log_end(present, "is no longer monitored")  # it may well continue
         for family, budget in self._budgets.items():
             if budget.omitted:
                 self._summarize(family, budget)
+        self._present = []
 
     def _log_due(self) -> None:
         """Log the new problems and the summaries whose time has come, and set the timer for the others."""
         later_ms = []
-        for present in self._present.values():
+        for present in self._present:
             problem = present.problem
             due_ms = present.since_ms + GRACE_MS.get(problem.state, 0)
             if now() < due_ms:
@@ -162,11 +187,11 @@ class ProblemLog:
         if later_ms:
             self._timer = asyncio.get_running_loop().call_later((min(later_ms) - now()) / 1000, self._log_due)
 
-    def _log_end(self, present: _Present) -> None:
+    def _log_end(self, present: _Present, outcome: str) -> None:
         problem = present.problem
         lasted_s = (now() - present.since_ms) / 1000
         without_advice = problem.message.rpartition(": ")[0] or problem.message
-        self._log(present, logging.INFO, f"{problem.reason} cleared after {lasted_s:.0f} s (was: {without_advice})")
+        self._log(present, logging.INFO, f"{problem.reason} {outcome} after {lasted_s:.0f} s (was: {without_advice})")
 
     def _log(self, present: _Present, level: int, text: str) -> None:
         """Write a line if the family's budget allows that, and otherwise count it."""
@@ -185,7 +210,7 @@ class ProblemLog:
 
     def _summarize(self, family: _Family, budget: _Budget) -> None:
         remaining = [
-            present for present in self._present.values() if _Family.of(present.problem, recurs=family.recurs) == family
+            present for present in self._present if _Family.of(present.problem, recurs=family.recurs) == family
         ]
         remaining.sort(key=lambda present: present.since_ms, reverse=True)
         names = [present.problem.name or present.problem.group or self._me for present in remaining[:NAMES_MAX]]

@@ -107,6 +107,9 @@ class Heartbeats:
         while self._tasks:  # a retry may start another task in the meantime
             await asyncio.gather(*self._tasks)
         self._cancel_retry()
+        log = ClusterLogger(logger, self._desired.config.cluster)
+        for name in sorted(self._unopened.keys() | self._multicast.failing.keys()):
+            log.info("%s: the failing heartbeats to %s are no longer sent", name, self.endpoints.group)
         for name in self._multicast.interfaces:
             self._drop(name)
         self._unicast.close()

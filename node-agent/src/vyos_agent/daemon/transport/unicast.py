@@ -72,7 +72,9 @@ class UnicastPort:
         self.targets = targets
         self._ancillary = {}
         self._links = {address: link for link, ips in targets.items() for address in ips}
-        self._failing = {address: error for address, error in self._failing.items() if address in self._links}
+        for address in sorted(self._failing.keys() - self._links.keys()):
+            del self._failing[address]
+            ClusterLogger(logger, self.name).info("the failing heartbeats to %s are no longer sent", address)
         if not self.used:
             self.queue.clear()
         self._hub.changed()
@@ -207,10 +209,14 @@ class Unicast:
 
         for key in self._sockets.keys() - wanted:
             self._drop(key)
+        for key in self._logged.keys() - wanted:
+            del self._logged[key]
+            logger.info("unicast heartbeats on IPv%d port %d are no longer needed", *key)
         for key in wanted:
             try:
                 self._ensure_socket(key)
-                self._logged.pop(key, None)
+                if self._logged.pop(key, None):
+                    logger.info("unicast heartbeats on IPv%d port %d work again", *key)
             except OSError as error:
                 text = error.strerror or str(error)
                 if self._logged.get(key) != text:

@@ -211,6 +211,8 @@ class Links:
         except OSError as error:
             logger.error("cannot listen for link events: %s; retrying in %g s", error, RETRY_S)
             self._reopen = asyncio.get_running_loop().call_later(RETRY_S, self._listen_again)
+        else:
+            logger.info("link events are received again")
         self._check_everything()
 
     def _check_everything(self) -> None:

@@ -151,6 +151,10 @@ class Ruleset:
                 await self._run(functools.partial(self._commit, requests))
         except OSError as error:
             self._report(error)
+            return
+        if self._problem:
+            self._problem = ""
+            logger.info("nftables can be used again")
 
     def _report(self, error: OSError) -> None:
         if str(error) != self._problem:
