@@ -11,6 +11,7 @@ import pytest
 
 from sim.build import check
 from sim.cluster import UNITS, cluster, reconfigure
+from sim.machine.host import Host
 from sim.readiness import dangers
 from sim.world import World
 from vyos_agent.core.events import Forced
@@ -186,3 +187,16 @@ def test_slow_acquire_is_shown_but_not_sent(start: Start) -> None:
     world.run(QUIET_MS)
     assert status(world, "r2").notices == ()
     assert sent(world, "r2") == []
+
+
+def test_crashed_daemon_is_not_reported_like_a_stopped_one(start: Start) -> None:
+    def message_after(end: Callable[[Host], None]) -> str:
+        world = start(guarded=True)
+        end(world.hosts["r1"])
+        world.run(SENT_MS)
+        ((text, _),) = sent(world, "r2")
+        assert moves_in(text) & {Reason.PEER_LEFT, Reason.LEAVING}
+        return text
+
+    assert message_after(Host.kill).count("crashed") == 2  # in the verdict, and as the cause of the move
+    assert "crashed" not in message_after(Host.terminate)

@@ -440,6 +440,8 @@ class PeerStatus(Message, frozen=True):
     name: str
     state: str
     links: tuple[str, ...]
+    has_failed: bool = False
+    """Whether the member has left because its daemon crashed or hangs, and not because it was stopped."""
 
 
 class ClusterStatus(Message, frozen=True):

@@ -127,6 +127,13 @@ def liveness(cluster: ClusterStatus, member: str) -> str | None:
     return next((peer.state for peer in cluster.peers if peer.name == member), None)
 
 
+def _departure(cluster: ClusterStatus, member: str) -> str:
+    for peer in cluster.peers:
+        if peer.name == member and peer.state == Liveness.LEFT:
+            return "its daemon has crashed or hangs" if peer.has_failed else "its daemon was stopped"
+    return ""
+
+
 def _check(group: GroupStatus, name: str) -> CheckStatus:
     """Return the result of a check. On a standby, a forwarding check is undecided unless it passes on the owner."""
     unproved = group.checks[name].passes and not group.owner_forwarding.get(name, True)
@@ -145,6 +152,6 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, name: str) ->
         maintenance=name in group.maintenance,
         candidate=candidate.candidate,
         in_sync=candidate.in_sync,
-        has_left=as_peer == Liveness.LEFT,
+        departure=_departure(cluster, name),
         problems=of_member(name, group.name, problems(node, cluster, group)),
     )

@@ -44,8 +44,8 @@ class MemberSummary:
     """Whether the member offers to take the group."""
     in_sync: bool | None = None
     """Whether the member has the group's conntrack entries; None if unknown, or without connection sync."""
-    has_left: bool = False
-    """Whether the member is gone, and has announced that. Only a daemon fills this in."""
+    departure: str = ""
+    """Why the member is gone, as a clause, if it has announced that. Only a daemon fills this in."""
     problems: tuple[Problem, ...] = ()
     """The member's problems that concern this group, whichever member reports them."""
 

@@ -151,8 +151,8 @@ def _why_absent(group: GroupSummary, member: MemberSummary) -> str:
     has_wrong_secret = any(problem.kind == ProblemKind.AUTHENTICATION for problem in problems(group.members))
     if has_wrong_secret and member.presence not in (Presence.HEARD, Presence.UNKNOWN):
         return "is not heard and may have another secret"
-    if member.has_left:
-        return "is down (its daemon has stopped)"
+    if member.departure:
+        return f"is down ({member.departure})"
     if member.presence is not Presence.HEARD and _is_cut_off(group):
         return "is not heard"
     return "has not been heard" if member.presence is Presence.UNHEARD else _why_away(member)

@@ -15,13 +15,11 @@ _CAUSES: Mapping[str, str] = {
     Reason.PEER_DEAD: "the heartbeats of {previous} stopped arriving",
     Reason.FAST_TAKEOVER: "{previous} stopped replying to pings",
     Reason.FALSE_TAKEOVER: "{previous} undid a false takeover",
-    Reason.PEER_LEFT: "the daemon of {previous} stopped",
     Reason.PEER_RELEASED: "{previous} released the group",
     Reason.FAILBACK: "{owner} is preferred, and autoFailback is on",
     Reason.LINK_LOST: "an interface of {previous} went down",
     Reason.SETTLED: "the two had not heard each other",
-    Reason.SLEPT: "{previous} was cut off or paused",
-    Reason.LEAVING: "the daemon of {previous} stopped",
+    Reason.LEAVING: "the daemon of {previous} was stopped",
     Reason.REMOVED: "{previous} was removed from the group",
     Reason.HEARTBEATS_REFUSED: "{previous} could not send heartbeats",
     Reason.ADD_FAILED: "{previous} could not add an address",
@@ -34,7 +32,7 @@ _CAUSES: Mapping[str, str] = {
     Reason.MAINTENANCE: "{previous} was put in maintenance",
     Reason.CORDONED: "the Node of {previous} was cordoned",
 }
-"""Why a group has moved, as a clause that follows "because"."""
+"""Why a group has moved, as a clause. The explanation of a move is more precise, if it has one."""
 
 
 def sentence(me: str, previous: str, owner: str, moves: Iterable[Move]) -> str:
@@ -43,18 +41,23 @@ def sentence(me: str, previous: str, owner: str, moves: Iterable[Move]) -> str:
     `moves` is the group's history on `me`, newest first. It gives no reason if `me` is neither of the two members. The
     sentence does not say that the addresses have moved, because in a split brain both members have them.
     """
-    reason = ""
-    if me == owner and (taken := _latest(moves, MoveKind.TAKEN)):
-        previous = taken.peer or previous  # a third member may have owned the group in between
-        reason = taken.reason
-    elif me == previous and (ended := _latest(moves, MoveKind.GIVEN, MoveKind.RELEASED)):
-        # A release may interrupt a handover that began for another reason.
-        reason = ended.outcome if ended.kind == MoveKind.RELEASED and ended.outcome else ended.reason
+    move = None
+    if me == owner and (move := _latest(moves, MoveKind.TAKEN)):
+        previous = move.peer or previous  # a third member may have owned the group in between
+    elif me == previous:
+        move = _latest(moves, MoveKind.GIVEN, MoveKind.RELEASED)
 
     text = f"{owner} took the group over from {previous}"
-    if reason in _CAUSES:
-        text += f", because {_CAUSES[reason].format(owner=owner, previous=previous)}"
-    return f"{text} ({reason})." if reason else f"{text}."
+    if move is None:
+        return f"{text}."
+    reason = move.reason
+    if move.kind == MoveKind.RELEASED and move.outcome:  # a release has interrupted a handover for another reason
+        reason = move.outcome
+    elif move.explanation:
+        return f"{text} ({reason}): {move.explanation}"
+    if reason not in _CAUSES:
+        return f"{text} ({reason})."
+    return f"{text} ({reason}): {_CAUSES[reason].format(owner=owner, previous=previous)}."
 
 
 def _latest(moves: Iterable[Move], *kinds: MoveKind) -> Move | None:

@@ -95,6 +95,8 @@ class PeerReport:
     """Heartbeat interfaces on which the peer was heard within its dead interval."""
     macs: tuple[bytes, ...] = ()
     """The MAC addresses that the peer has stated to this incarnation."""
+    has_failed: bool = False
+    """Whether the peer has left because its daemon crashed or hangs, and not because it was stopped."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -321,7 +323,9 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:
     heard = tuple(interfaces[link] for link in sorted(peer.heard_on) if link < len(interfaces))
-    return PeerReport(name, _liveness(peer), peer.since_ms, links=heard, macs=peer.options.macs)
+    return PeerReport(
+        name, _liveness(peer), peer.since_ms, links=heard, macs=peer.options.macs, has_failed=peer.has_failed
+    )
 
 
 def _liveness(peer: Peer) -> Liveness:

@@ -75,7 +75,10 @@ def cluster(
             for group in reported.groups
             if group.name in configured
         ),
-        peers=tuple(protocol.PeerStatus(p.name, p.state, tuple(map(_link, p.links))) for p in report.peers),
+        peers=tuple(
+            protocol.PeerStatus(peer.name, peer.state, tuple(map(_link, peer.links)), peer.has_failed)
+            for peer in report.peers
+        ),
         interfaces=report.interfaces,
         monitors=dict(report.monitors),
         problems=reported.problems,
