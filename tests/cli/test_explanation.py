@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from cli.conftest import Golden
 from cli.members import explained, group, row, seen
+from vyos_agent.core.election.local_health import PORTS_DAMAGE_MAX
+from vyos_agent.core.health import Health
+from vyos_agent.core.model import Damage
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.views import from_daemon
 from vyos_cluster.views import status_report
@@ -57,3 +62,22 @@ def test_golden_explain_from_daemon(golden: Golden) -> None:
 
 def test_status_report_says_why_a_group_is_not_claimed() -> None:
     assert status_report.rows(from_daemon.groups(CASES["not claimed"]))[0]["status"].endswith("ONE; TWO")
+
+
+@pytest.mark.parametrize(
+    ("health", "is_unable"),
+    [
+        pytest.param(Health(), False, id="healthy"),
+        pytest.param(Health(damage=Damage.TOTAL, minor_damage=Damage.TOTAL), False, id="without the guests' VLAN"),
+        pytest.param(Health(damage=Damage.PARTIAL), False, id="lossy uplink"),
+        pytest.param(Health(damage=PORTS_DAMAGE_MAX), False, id="without many VLANs"),
+        pytest.param(Health(damage=Damage.OUTDONE), True, id="forwards worse than a member with damaged ports"),
+        pytest.param(Health(damage=Damage.UNFIT, unfit=True), True, id="without NAT"),
+        pytest.param(Health(damage=Damage.USELESS), True, id="without any uplink"),
+        pytest.param(Health(failures=1, suspect=True), True, id="failed forwarding check"),
+    ],
+)
+def test_damaged_port_alone_is_no_inability_to_forward(health: Health, is_unable: bool) -> None:
+    status = view("r1", "r1", OWNER, STANDBY | {"handicap": health.to_handicap()})
+    candidates = explained(status).row()["candidates"]
+    assert [member["unableToForward"] for member in candidates] == [False, is_unable]

@@ -19,6 +19,8 @@ from vyos_api.states_and_reasons import FailoverEffect, WitnessAnswer
 TIMEOUT_MS = 30_000
 TIMEOUT_MAX_MS = 60_000
 """The maximum timeout of a long poll. During a poll, the daemon does not notice that the client is gone."""
+_PORTS_DAMAGE_MAX = 63
+"""The most damage of a member whose only faults are some of its ports (docs/protocol.md [PORT-4])."""
 
 Natural = Annotated[int, msgspec.Meta(ge=0)]
 Timeout = Annotated[int, msgspec.Meta(ge=0, le=TIMEOUT_MAX_MS)]
@@ -349,13 +351,21 @@ class CandidateReport(Message, frozen=True):
     favored: bool = False
     """Whether the member is preferred for the group's Services, because its Node is Ready and a peer's Node is not."""
     handicap: tuple[int, ...] = ()
-    """The penalty of a member that cannot forward, otherwise empty. It is compared first; lower is better."""
+    """The member's damage, and then its forwarding problems (docs/protocol.md [GATEWAY-3]); empty if it has neither."""
     worse_in: str = ""
     """The first RankingCriterion in which the member is behind the best one; empty for that one."""
     holds_addresses: bool | None = None
     """Whether the kernel of this owner has the addresses; None for other members, and from a daemon of 0.4."""
     awaits_services: bool = False
     """Whether the member owns the group, and its host services do not run. A member of 0.4 does not report this."""
+
+    @property
+    def unable_to_forward(self) -> bool:
+        """Whether the member has a forwarding problem. One broken port among several, such as a VLAN, is none."""
+        if not self.handicap:
+            return False
+        damage, *forwarding_problems = self.handicap
+        return damage > _PORTS_DAMAGE_MAX or any(forwarding_problems)
 
 
 class HandoverReport(Message, frozen=True):

@@ -108,7 +108,7 @@ class Explanation:
             "candidate": member.candidate,
             "monitors": member.monitors,
             "checks": member.checks,
-            "unableToForward": bool(member.handicap),
+            "unableToForward": member.unable_to_forward,
             "preference": member.rank + 1,
             "worseIn": member.worse_in or None,
             "ready": member.ready,
