@@ -308,7 +308,8 @@ def test_heartbeats_to_a_shared_address_of_another_cluster_are_rejected(tmp_path
 
 def test_every_rule_has_a_test_case_and_is_documented() -> None:
     page_text = (ROOT / "docs/cli.md").read_text()
-    assert {rule for rule, *_ in ADVICE} | {AdviceRule.MEASURED_GAP, AdviceRule.KUBERNETES_ONLY} == set(AdviceRule)
+    tested_elsewhere = {AdviceRule.MEASURED_GAP, AdviceRule.KUBERNETES_ONLY, AdviceRule.NOT_A_MEMBER}
+    assert {rule for rule, *_ in ADVICE} | tested_elsewhere == set(AdviceRule)
     assert set(re.findall(r"^\| `([a-z-]+)` \|", page_text.partition("## lint")[2], re.MULTILINE)) == set(AdviceRule)
 
 

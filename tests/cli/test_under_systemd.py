@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from cli.linting import CLEAN
+from cli.linting import CLEAN, CLUSTER, SECRET
 from vyos_agent.daemon.config import command_line
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect import options
@@ -32,7 +32,7 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     "command", ["status", "explain", "history", "watch --once", "force standby edge", "drill edge"]
 )
-def test_missing_daemon_points_to_the_file(file: Path, command: str, has_unit: bool, is_restarting: bool) -> None:
+def test_missing_daemon_points_to_the_log(file: Path, command: str, has_unit: bool, is_restarting: bool) -> None:
     file.touch()
     if has_unit:
         options.UNIT_FILES[0].touch()
@@ -41,6 +41,7 @@ def test_missing_daemon_points_to_the_file(file: Path, command: str, has_unit: b
     result = CliRunner().invoke(app, command.split())
     assert result.exit_code == 1
     assert (str(file) in result.stderr) is has_unit
+    assert ("journalctl -u vyos-cluster" in result.stderr) is has_unit
 
 
 @pytest.mark.parametrize(
@@ -51,6 +52,39 @@ def test_lint_knows_what_only_kubernetes_can_do(file: Path, text: str) -> None:
     for name in (str(file), "-"):
         rows = json.loads(CliRunner().invoke(app, ["lint", "-o", "json", name], input=text).stdout)
         assert any(row["rule"] == AdviceRule.KUBERNETES_ONLY for row in rows) is (name != "-")
+
+
+@pytest.mark.parametrize(
+    ("text", "errors"),
+    [
+        pytest.param(CLEAN, 0, id="complete"),
+        pytest.param(CLUSTER, 1, id="no Secret"),
+        pytest.param(SECRET.replace("edge-psk", "other") + CLUSTER, 1, id="another Secret"),
+        pytest.param(f"{CLEAN}---\n{CLUSTER.replace('{name: edge}', '{name: other}')}", 1, id="two clusters"),
+        pytest.param(f"{CLEAN}---\n{{apiVersion: v1, kind: Namespace}}", 1, id="another kind"),
+    ],
+)
+def test_lint_is_as_strict_as_the_daemon_only_with_its_file(file: Path, text: str, errors: int) -> None:
+    file.write_text(text)
+    rows = json.loads(CliRunner().invoke(app, ["lint", "-o", "json", str(file)]).stdout)
+    assert [row["level"] for row in rows].count("error") == errors
+
+    copy = file.rename(file.with_name("for-kubernetes.yaml"))
+    assert CliRunner().invoke(app, ["lint", str(copy)]).exit_code == 0
+
+
+@pytest.mark.parametrize(("host_name", "rules"), [("Node2.example.org", []), ("laptop", [AdviceRule.NOT_A_MEMBER])])
+def test_lint_looks_for_this_host_only_in_the_daemons_file(
+    file: Path, monkeypatch: pytest.MonkeyPatch, host_name: str, rules: list[AdviceRule]
+) -> None:
+    monkeypatch.setattr("socket.gethostname", lambda: host_name)
+    file.write_text(CLEAN)
+    result = CliRunner().invoke(app, ["lint", "-o", "json", str(file)])
+    assert result.exit_code == 0, "a member must be able to lint and reload the file that removes it"
+    assert [row["rule"] for row in json.loads(result.stdout)] == rules
+
+    copy = file.rename(file.with_name("for-other-machines.yaml"))
+    assert CliRunner().invoke(app, ["lint", "--strict", str(copy)]).exit_code == 0
 
 
 def test_host_names_may_have_capitals() -> None:

@@ -162,9 +162,10 @@ def _why_no_daemon() -> str:
     """Return the advice for a router on which no daemon listens at the default socket."""
     if not _has_unit():
         return "check this node's agent pod, give --socket, or give --api to query Kubernetes"
+    # Only the daemon knows every reason. `lint` does not know the unit's options, such as --node and --peer.
     return (
-        f"systemctl status vyos-cluster says why; check the file with vyos-cluster lint {DEFAULT_CONFIG}, "
-        "and run systemctl start vyos-cluster"
+        "run systemctl start vyos-cluster; if that fails, journalctl -u vyos-cluster -n 20 shows the error, "
+        f"such as a mistake in {DEFAULT_CONFIG}"
     )
 
 

@@ -53,6 +53,7 @@ class AdviceRule(enum.StrEnum):
     MISSING_SECRET = "missing-secret"  # noqa: S105 - a rule's name
     NEEDED_UNIT = "needed-unit"
     NEXT_HOP = "next-hop"
+    NOT_A_MEMBER = "not-a-member"
     NULL_FIELD = "null-field"
     NO_FORWARDING_CHECK = "no-forwarding-check"
     ONE_INTERFACE = "one-interface"
@@ -117,6 +118,20 @@ def without_kubernetes(spec: Spec) -> Iterator[Advice]:
     if spec.quorum == "Witness":
         text = "Witness needs the Kubernetes API, so the daemon rejects this file; use Majority or None"
         yield Advice("spec.quorum", AdviceRule.KUBERNETES_ONLY, text)
+
+
+def on_host(spec: Spec, host_name: str) -> Iterator[Advice]:
+    """Yield advice if the systemd unit of this host would not find its node among the members.
+
+    That is no error: a drop-in may give another --node, and a member is removed by reloading a file without its name.
+    """
+    node = host_name.partition(".")[0].lower()
+    if node not in spec.members:
+        text = (
+            f"this machine, {node}, is not a member ({', '.join(spec.members)}), so the daemon does not start unless "
+            "its --node names one; use the machines' names in primary and secondaries"
+        )
+        yield Advice("spec.groups", AdviceRule.NOT_A_MEMBER, text)
 
 
 def _missing_units(spec: Spec) -> Iterator[Advice]:

@@ -10,6 +10,7 @@ import contextlib
 import dataclasses
 import os
 import re
+import socket
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -81,8 +82,11 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
     secrets: dict[str, list[ManifestObject]] = {}
     files = []
     has_cluster = False
+    daemon_text = ""
     for file, text in texts:
         files.append(file)
+        if _is_daemon_file(file):
+            daemon_text = text
         try:
             items = reading.objects(text, file)
         except InvalidInput as error:
@@ -109,12 +113,35 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         findings += _reference(item, cluster.spec, secrets)
         if os.path.dirname(os.path.abspath(item.file)) == str(options.DEFAULT_CONFIG.parent):
             findings += [_finding(item, a.field, a.text, a.rule) for a in advice.without_kubernetes(cluster.spec)]
+        if _is_daemon_file(item.file):
+            on_host = advice.on_host(cluster.spec, socket.gethostname())
+            findings += [_finding(item, a.field, a.text, a.rule) for a in on_host]
+            if all(finding.level != ERROR for finding in findings):  # the daemon would repeat such an error
+                findings += _daemon_errors(item, daemon_text)
     findings += _together(clusters)
     return sorted(findings, key=lambda f: (files.index(f.at.file), f.at, f.level == ADVICE, f.text))
 
 
 def _finding(item: ManifestObject, field: str, text: str, rule: AdviceRule | None = None) -> LintFinding:
     return LintFinding(item.place(field), item.title, field, text, rule)
+
+
+def _is_daemon_file(file: str) -> bool:
+    """Return whether this machine's daemon reads the file. Any other manifest may be meant for other machines."""
+    return os.path.abspath(file) == str(options.DEFAULT_CONFIG)
+
+
+def _daemon_errors(item: ManifestObject, text: str) -> Iterator[LintFinding]:
+    """Yield what Kubernetes accepts, but the daemon rejects in its file, such as a Secret that is elsewhere."""
+    try:
+        manifest_file.read(text)
+    except manifest_file.ManifestError as error:
+        for problem in str(error).splitlines():
+            field, _, message = problem.partition(": ")
+            if field.startswith("spec."):
+                yield _finding(item, field, message)
+            else:
+                yield LintFinding(Place(file=item.file), "", "", problem)
 
 
 def _is_cluster(raw: Mapping[str, Any]) -> bool:
