@@ -7,6 +7,7 @@ import asyncio
 import errno
 import os
 import signal
+import stat
 import subprocess
 import sys
 import threading
@@ -44,6 +45,7 @@ kind: Secret
 metadata: {name: edge-psk}
 stringData: {secret: "S3cr#t"}
 """
+STRONG_SECRET = "k3VYl0m1Zq8uT5wXc7RbN2aHs9DfG4jE"
 
 
 @pytest.fixture
@@ -53,10 +55,50 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-def test_feature_without_a_value_is_logged(file: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_feature_without_a_value_gets_a_warning(file: Path) -> None:
     file.write_text(MANIFEST.replace("      services:", "      connectionSync:\n      services:"))
-    assert manifest_reader.load(file, "r1", {}).config.groups[0].connection_sync is None
-    assert "spec.groups[0].connectionSync" in caplog.text
+    desired = manifest_reader.load(file, "r1", {})
+    assert desired.config.groups[0].connection_sync is None
+    assert any("spec.groups[0].connectionSync" in warning for warning in desired.file_warnings)
+
+
+@pytest.mark.parametrize(
+    ("secret", "mode", "count"),
+    [
+        (STRONG_SECRET, 0o600, 0),
+        (STRONG_SECRET, 0o640, 0),
+        (STRONG_SECRET, 0o644, 1),
+        ("S3cr#t", 0o600, 1),
+        ("S3cr#t", 0o604, 1),
+    ],
+)
+def test_weak_or_readable_secret_gets_a_warning(file: Path, secret: str, mode: int, count: int) -> None:
+    file.write_text(MANIFEST.replace("S3cr#t", secret))
+    file.chmod(mode)
+    warnings: list[str] = []
+    standalone_config.load(file, "r1", warn=warnings.append)
+    assert len(warnings) == count
+    assert secret not in "".join(warnings)
+    assert (f"{mode:04o}" in "".join(warnings).replace(str(file), "")) is bool(mode & stat.S_IROTH)
+
+
+def test_mounted_secret_gets_no_warning_for_its_mode(tmp_path: Path) -> None:
+    """The directory has the layout of a volume that the kubelet has written."""
+    version = tmp_path / "..2026_09_21_14_12_20.1234"
+    version.mkdir()
+    (version / "cluster.yaml").write_text(MANIFEST.replace("S3cr#t", STRONG_SECRET))
+    (version / "cluster.yaml").chmod(0o644)
+    (tmp_path / "..data").symlink_to(version.name)
+    (tmp_path / "cluster.yaml").symlink_to("..data/cluster.yaml")
+    warnings: list[str] = []
+    standalone_config.load(tmp_path / "cluster.yaml", "r1", warn=warnings.append)
+    assert warnings == []
+
+
+def test_check_before_a_reload_repeats_no_warning(file: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The unit runs --check at each reload, and its output goes to the daemon's log."""
+    assert program.main(["--node", "r1", "--config", str(file), "--check"]) == 0
+    assert capsys.readouterr().err == ""
 
 
 def test_two_members_share_one_configuration_file(file: Path) -> None:

@@ -234,6 +234,7 @@ def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
     """Two routers run from the same file over IPv6. The file is edited at runtime, once with an error."""
     file = tmp_path / "cluster.yaml"
     file.write_text(MANIFEST)
+    file.chmod(0o644)
     with lan(tmp_path, "r1", "r2") as network:
         for router in network.routers.values():
             router.start("--config", str(file))
@@ -251,6 +252,7 @@ def test_two_routers_without_kubernetes(tmp_path: Path) -> None:
         network["r1"].send(signal.SIGHUP)
         network["r1"].logged("spec.groups[0]")
         assert "S3cr#t" not in network["r1"].log
+        assert network["r1"].log.count(f"WARNING {file}") == 1, "a reload must not repeat the warning about the secret"
         network.held_by("r1")
         network.held_by("r1", address=SHARED6)
         assert network.watcher.without_holder_s(SHARED, at) == 0, "an edit at runtime must not interrupt the address"

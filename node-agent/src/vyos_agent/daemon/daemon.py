@@ -99,6 +99,8 @@ class Daemon:
         self.witness = WitnessQueue()
         self.file_unread = False
         """Whether there is an initial manifest that has not been read. It may have a cluster that Kubernetes lacks."""
+        self._previous_file: DesiredCluster | None = None
+        """The cluster whose `file_warnings` were logged last."""
         self._state = state
         self._self_check = SelfCheck(node, state, self.tuning)
         self._saved: tuple[DesiredCluster, ...] = ()
@@ -351,6 +353,15 @@ class Daemon:
     def _save_units(self, units: SavedUnits) -> None:
         self._state.save_units(units)
         self._report_revision.compare_soon()
+
+    def log_file_warnings(self, desired: DesiredCluster) -> None:
+        """Log the manifest's warnings, except those that the previous manifest had with the same secret."""
+        previous = self._previous_file
+        self._previous_file = desired
+        logged = previous.file_warnings if previous is not None and previous.keys == desired.keys else ()
+        for warning in desired.file_warnings:
+            if warning not in logged:
+                logger.warning("%s", warning)
 
     def reject_file(self, message: str) -> None:
         """Log that the manifest is invalid, and report that for its cluster until the next `configure`."""

@@ -150,6 +150,7 @@ async def _run(
             if options.initial_config is not None:
                 await _apply_file(options, daemon)
         else:
+            daemon.log_file_warnings(desired)
             await daemon.configure(DesiredClusters((desired,), (), from_file=True))
         if file_error:
             daemon.reject_file(file_error)
@@ -246,6 +247,7 @@ async def _apply_file(options: argparse.Namespace, daemon: Daemon) -> bool:
             return True
         if not _is_member(desired):
             logger.warning("%s no longer names %s: handing over its groups", path, desired.config.node)
+        daemon.log_file_warnings(desired)
         await daemon.configure(DesiredClusters((desired,), (), from_file=True))
     except manifest_reader.FileError as error:
         daemon.reject_file(str(error))

@@ -7,8 +7,10 @@ API's models need more memory than the whole daemon.
 from __future__ import annotations
 
 import json
+import shlex
+import stat
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from vyos_agent.daemon.config import configure_request
@@ -16,7 +18,7 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.config.manifest_reader import FileError
 from vyos_api.agent import node_config, node_config_render
 from vyos_api.agent.node_config import ConfigError, Key, KeySet
-from vyos_api.keys import heartbeat_key
+from vyos_api.keys import heartbeat_key, secret_strength
 from vyos_api.manifests import manifest_file
 
 KEY_ID = 1
@@ -38,12 +40,15 @@ def load(
     """
     try:
         text = path.read_text(encoding="utf-8")
+        mode = stat.S_IMODE(path.stat().st_mode)
     except (OSError, UnicodeDecodeError) as error:
         raise FileError(f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
     try:
         manifest = manifest_file.read(text)
         for warning in manifest.warnings:
             warn(warning)
+        if risks := list(_secret_risks(path, mode, manifest.secret)):
+            warn("; also, ".join(risks))
         config = node_config_render.render(manifest.cluster, node, peers, departing=(node,))
         if config.unicast:
             _check_peer_addresses(path, config, peers or {})
@@ -57,6 +62,20 @@ def load(
         raise
     except (manifest_file.ManifestError, ConfigError, ValueError) as error:
         raise FileError(_lines(path, str(error).splitlines())) from None
+
+
+def _secret_risks(path: Path, mode: int, secret: bytes) -> Iterator[str]:
+    """Yield each way in which others can learn the secret, with the fix. No text quotes the secret."""
+    if weakness := secret_strength.warning(secret):
+        yield weakness
+    # The kubelet keeps the files of a mounted Secret in a directory such as ..2026_09_21_14_12_20.1234, and links to
+    # them. Their mode is 0644 by default, but only the pod sees them.
+    is_kubernetes_volume = path.resolve().parent.name.startswith("..")
+    if mode & stat.S_IROTH and not is_kubernetes_volume:
+        yield (
+            f"the file has mode {mode:04o}, so every user who can enter its directory can read the pre-shared secret; "
+            f"run chmod o-r {shlex.quote(str(path))}"
+        )
 
 
 def _check_peer_addresses(path: Path, config: node_config.NodeConfig, peers: Mapping[str, Sequence[str]]) -> None:
