@@ -93,6 +93,19 @@ async def test_name_that_moves_to_another_interface(log: Log) -> None:
     await until(lambda: (link := log.table.get("uplink")) is not None and link.name == "peer0")
 
 
+async def test_only_a_port_has_the_name_of_its_bridge(log: Log) -> None:
+    ip("link", "add", "lan7", "type", "bridge")
+    await log.table.want({"eth0", "peer0", "lan7"})
+
+    def masters() -> list[str | None]:
+        return [link and link.port_of for link in map(log.table.get, ("eth0", "peer0", "lan7"))]
+
+    ip("link", "set", "eth0", "master", "lan7")
+    await until(lambda: masters() == ["lan7", "", ""])
+    ip("link", "set", "eth0", "nomaster")
+    await until(lambda: masters() == ["", "", ""])
+
+
 async def test_changed_hardware_address_is_reported(log: Log) -> None:
     await log.table.want({"eth0"})
     ip("link", "set", "eth0", "address", "02:00:00:00:00:77")

@@ -40,6 +40,7 @@ def test_mistyped_interface_and_next_hop_do_not_interrupt_the_traffic(tmp_path: 
         since_s = time.monotonic()
         routers.edit(services=[LAN, f"{OUTSIDE}/24/eht1"], routes=[{**DEFAULT, "via": WRONG_HOP}])
         assert deferred(r1) == deferred(r2) == [f"{OUTSIDE}/24/eht1", f"route 0.0.0.0/0 via {WRONG_HOP}"]
+        assert ["altname eht1" in problem.message for problem in r1.reported(state="Deferred")] == [True, False]
         served_by(routers, r1, 1)
         assert routers.traffic.outage_s(since_s) == 0
         routers.move_to(r2)

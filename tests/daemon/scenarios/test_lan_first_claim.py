@@ -15,8 +15,9 @@ import pytest
 
 from daemon.support import values, wire
 from daemon.support.fakes import ETH0
-from testbed.lan.routers import Lan, Router, lan
+from testbed.lan.routers import START_S, Lan, Router, lan
 from testbed.lan.waiting import wait
+from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.lan import listener, prober
 
 pytestmark = pytest.mark.netns
@@ -69,12 +70,35 @@ def test_no_first_claim_without_the_heartbeat_interface(tmp_path: Path) -> None:
         stays_unclaimed(network)
         for router in network.routers.values():
             assert heartbeat(router) == [("eth9", "Missing")]
-            assert "eth9" in why(router)[-1]
+            assert "altname eth9" in why(router)[-1]
         configure(network, generation=2)
         network.held_by("r1")
         network.all_hear_all()
         wait(lambda: all(r.problems() == [] for r in network.routers.values()), "all problems to go")
         assert why(network["r2"]) == []
+
+
+def test_port_in_the_spec_is_reported_with_its_bridge(tmp_path: Path) -> None:
+    advice = name_advice.instead_of_port("r1", "eth0", "lan7")
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
+
+        def advised_states() -> list[str]:
+            return [problem.state for problem in router.reported() if advice in problem.message]
+
+        router.ip("link", "add", "lan7", "up", "type", "bridge")
+        router.ip("link", "set", "eth0", "master", "lan7")
+        router.ip("addr", "add", "192.168.0.11/24", "dev", "lan7")
+        router.start()
+        configure(network, "r1", addresses=(f"{SHARED}/24/lan7",))
+        router.logged(advice)
+        assert advised_states() == [], "a port that can send heartbeats is only logged"
+
+        router.ip("-4", "addr", "flush", "dev", "eth0")
+        wait(lambda: advised_states() == ["NoAddress"], "the advice for the heartbeats")
+
+        configure(network, "r1", generation=2, interfaces=("lan7",), addresses=(f"{OTHER}/24/eth0",))
+        wait(lambda: advised_states() == ["Failed"], "the advice for the shared address", START_S)
 
 
 @pytest.mark.e2e_long

@@ -177,7 +177,7 @@ class Cluster:
         self._components: list[Component] = [
             # The fence is first, so that a new address is reachable at once.
             FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
-            AddressComponent(self, shared.worker, shared.addresses, self._release),
+            AddressComponent(self, shared.worker, shared.addresses, self._release, shared.links),
             RoutingComponent(
                 self, shared.links, shared.addresses, try_again=shared.worker.check_objects, review=shared.worker.review
             ),
@@ -335,6 +335,7 @@ class Cluster:
         report = self.node.report()
         me = self.desired.core.me
         waits = [*status.waits_as_problems(me, report, problems), *self._pending_edit()]
+        waits += self._link_states.port_problems()
         owned = [group.name for group in report.groups if self.owns(group.name)]
         has_failed = self.node.members.has_failed
         explained = (heartbeat_advice.with_message(self.desired.config, problem, has_failed) for problem in problems)

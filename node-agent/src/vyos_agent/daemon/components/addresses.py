@@ -15,6 +15,8 @@ from vyos_agent.daemon.kernel.addresses import kube_proxy
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, AddressWorker
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
+from vyos_agent.daemon.kernel.links import name_advice
+from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import MemberPath
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, is_link_local
@@ -25,8 +27,14 @@ class AddressComponent(Component):
     """The shared addresses of one cluster in the kernel."""
 
     def __init__(
-        self, member: LocalMember, worker: AddressWorker, node_addresses: NodeAddresses, release: PreparedRelease
+        self,
+        member: LocalMember,
+        worker: AddressWorker,
+        node_addresses: NodeAddresses,
+        release: PreparedRelease,
+        links: Links,
     ) -> None:
+        self._links = links
         self._member = member
         self._worker = worker
         self._node_addresses = node_addresses
@@ -68,6 +76,10 @@ class AddressComponent(Component):
         for group in self._member.desired.core.my_groups:
             for address in group.addresses:
                 if address in self._failed:
+                    why = "the log of its heartbeat daemon gives the reason"
+                    link = self._links.get(address.interface)
+                    if address.interface and link is not None and link.port_of:
+                        why = name_advice.instead_of_port(me, address.interface, link.port_of)
                     yield Problem(
                         kind=ProblemKind.ADDRESS,
                         name=address.text,
@@ -75,7 +87,7 @@ class AddressComponent(Component):
                         group=group.name,
                         reason=DegradedReason.ADDRESS_FAILED,
                         effect=FailoverEffect.RANKS_LOWER,
-                        message=f"{me} cannot add {address.text}: the log of its heartbeat daemon gives the reason",
+                        message=f"{me} cannot add {address.text}: {why}",
                     )
                 if address.interface is None:
                     text = f"{address.ip}/{address.prefix}"

@@ -61,7 +61,9 @@ class Uplinks:
             names = " or ".join(self.device(uplink) for uplink in group.uplinks)
             hint = "see the journal of the DHCP or PPP client there, and check its interface and the provider"
             if not any(self._links.get(uplink.interface) for uplink in group.uplinks):
-                hint = "the interface does not exist; check its name, or the journal of the client that creates it"
+                hint = (
+                    "the interface does not exist; check its name or altname, or the journal of its DHCP or PPP client"
+                )
             message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
             yield problem(FailoverReason.NO_UPLINK_ADDRESS, FailoverEffect.RISKS_OUTAGE, "", message)
 

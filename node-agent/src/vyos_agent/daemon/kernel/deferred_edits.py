@@ -20,6 +20,7 @@ import msgspec
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
+from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
@@ -87,12 +88,14 @@ class _Edit:
             if waiting or self._exists(old.interface):
                 self._removed.remove(old)  # several interfaces can have the same link-local address
                 self._moves.add((old.interface, address.interface))
-                self._report(group, address.text, f"{problem}, so the address stays on {old.interface}")
+                self._report(
+                    group, address.text, f"{problem}, so the address stays on {old.interface}", address.interface
+                )
                 return dataclasses.replace(address, interface=old.interface)
         # A member that lacks the interface of one address would release all addresses of the group.
         group_is_in_use = not self._in_use.isdisjoint(group.addresses)
         if group_is_in_use and (waiting or not self._exists(address.interface)):
-            self._report(group, address.text, f"{problem}, so the group runs without this address")
+            self._report(group, address.text, f"{problem}, so the group runs without this address", address.interface)
             return None
         return address
 
@@ -106,7 +109,7 @@ class _Edit:
         removed = [old for old in unwritten if old.mac and self._exists(old.interface)]
         missing = [new for new in group.uplinks if new not in previous.uplinks and not self._exists(new.interface)]
         for new, old in zip(missing, removed, strict=False):
-            self._report(group, new.text, f"{new.interface} does not exist, so the {old.text} stays")
+            self._report(group, new.text, f"{new.interface} does not exist, so the {old.text} stays", new.interface)
         return previous.uplinks if removed and missing else group.uplinks
 
     def _route(self, group: Group, route: Route, my_groups: list[Group]) -> Route:
@@ -140,7 +143,10 @@ class _Edit:
         self._report(group, f"check {check.name}", f"{problem}, so the check stays on {old.interface}")
         return msgspec.structs.replace(check, probe=msgspec.structs.replace(check.probe, interface=old.interface))
 
-    def _report(self, group: Group, name: str, cause: str) -> None:
+    def _report(self, group: Group, name: str, cause: str, interface: str | None = None) -> None:
+        fix = "Correct the field, or the node"
+        if interface is not None and not self._exists(interface):
+            fix += f"; {name_advice.if_named_differently(interface)}"
         self.deferred.append(
             Problem(
                 kind=ProblemKind.CONFIGURATION,
@@ -148,7 +154,7 @@ class _Edit:
                 state=ProgrammedReason.DEFERRED,
                 group=group.name,
                 effect=FailoverEffect.IMPAIRS_SERVICE,
-                message=f"{self._me} does not apply {name}: {cause}. Correct the field, or the node",
+                message=f"{self._me} does not apply {name}: {cause}. {fix}",
                 cause=cause,
             )
         )

@@ -81,6 +81,8 @@ class LinkDetails:
     lower: int = 0
     """The index of a macvlan's parent interface; 0 for other interfaces."""
     master: int = 0
+    is_port: bool = False
+    """Whether `master` is a bridge or a bond, which gets the packets that arrive on this interface."""
     group: int = 0
     mtu: int = 0
     alias: str = ""
@@ -108,6 +110,8 @@ class Link:
     """Whether the interface belongs to a VRF, which has its own routing table."""
     uses_arp: bool = True
     """False for a dummy interface, for example."""
+    port_of: str = dataclasses.field(default="", compare=False)
+    """The name of the topmost bridge or bond of which this is a port. Only `Links` looks it up, for messages."""
     details: LinkDetails = dataclasses.field(default=LinkDetails(), compare=False)
 
     @property
@@ -490,6 +494,7 @@ def _reduced_link(reduced: bytes) -> Link:
                 enabled=bool(flags & IFF_UP),
                 lower=attributes.get("IFLA_LINK", 0) if driver.get("IFLA_INFO_KIND") == "macvlan" else 0,
                 master=attributes.get("IFLA_MASTER", 0),
+                is_port=driver.get("IFLA_INFO_SLAVE_KIND") in ("bridge", "bond", "team"),
                 group=attributes.get("IFLA_GROUP", 0),
                 mtu=attributes.get("IFLA_MTU", 0),
                 alias=os.fsdecode(attributes.get("IFLA_IFALIAS", "")),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
@@ -17,6 +18,8 @@ def link_problem(
         return interface_down(me, name, exists=link is not None)
     version = 6 if ":" in group else 4
     if families is not None and version not in families:
+        if link.port_of:
+            return _problem(name, "NoAddress", name_advice.instead_of_port(me, name, link.port_of))
         lacks = f"IPv{version}"
         has = "IPv6" if version == 4 else "IPv4"
         hint = f"give it one, or set spec.mcastGroup to an {has} group"
@@ -31,7 +34,14 @@ def interface_down(me: str, name: str, *, exists: bool) -> Problem:
     """Return the problem of an interface that is missing or has no carrier, and that no group needs."""
     if exists:
         return _problem(name, "Down", f"{name} is down on {me}: connect it and set it up, or correct the spec")
-    return _problem(name, "Missing", f"{name} does not exist on {me}: correct the spec, or create the interface")
+    hint = f"correct the spec, or create the interface; {name_advice.if_named_differently(name)}"
+    return _problem(name, "Missing", f"{name} does not exist on {me}: {hint}")
+
+
+def port_problem(me: str, name: str, master: str) -> Problem:
+    """Return, for the log, that heartbeats do not arrive on a port, although it has an address and can send them."""
+    message = name_advice.instead_of_port(me, name, master)
+    return Problem(ProblemKind.INTERFACE, name, "InterfaceIsPort", message=message, effect=FailoverEffect.NONE)
 
 
 def missing_unicast_address(me: str, name: str, address: str) -> Problem:

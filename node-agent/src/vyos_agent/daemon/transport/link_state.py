@@ -8,7 +8,7 @@ latter, so the states are also reviewed after a frame was sent.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from vyos_agent.core.events import LinkChanged
@@ -17,7 +17,7 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.daemon.transport.link_check import link_problem, missing_unicast_address
+from vyos_agent.daemon.transport.link_check import link_problem, missing_unicast_address, port_problem
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import LinkProbe
@@ -91,6 +91,15 @@ class LinkStates:
         names = self._desired.config.interfaces if self._desired is not None else ()
         states = (self._reported[name] for name in names)
         return [state.problem for state in states if state.problem is not None]
+
+    def port_problems(self) -> Iterator[Problem]:
+        """Yield, for the log, the heartbeat interfaces that are ports of a bridge or a bond."""
+        if self._desired is None:
+            return
+        for name in self._desired.config.interfaces:
+            link = self._links.get(name)
+            if link is not None and link.port_of:
+                yield port_problem(self._desired.core.me, name, link.port_of)
 
     def _state(self, name: LinkName, desired: DesiredCluster) -> _LinkState:
         interface = interface_of(name)

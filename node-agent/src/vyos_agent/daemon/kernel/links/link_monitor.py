@@ -301,7 +301,7 @@ class Links:
     def _ask(self, names: Iterable[str]) -> dict[str, Link | None]:
         if self._kernel is None:
             self._kernel = Kernel()
-        return {name: self._kernel.link(name) for name in names}
+        return {name: _with_port_of(self._kernel, self._kernel.link(name)) for name in names}
 
     def _index_names(self) -> None:
         self._names = {}
@@ -322,6 +322,16 @@ class Links:
         self._changed = {}
         if changed:
             self._on_links(changed)
+
+
+def _with_port_of(kernel: Kernel, link: Link | None) -> Link | None:
+    """Fill in `Link.port_of`. If eth0 is a port of bond0, and bond0 is a port of br0, the result for eth0 has br0."""
+    if link is None or not link.details.is_port:
+        return link
+    master = _with_port_of(kernel, kernel.link(link.details.master))
+    if master is None:
+        return link
+    return dataclasses.replace(link, port_of=master.port_of or master.name)
 
 
 def _link_names(event: bytes) -> list[str]:
