@@ -36,6 +36,6 @@ def test_cause_of_a_missing_pod(labels: Json, rejected_s: int, admitted_s: int, 
     watched.put(resources.POD_REJECTIONS, rejection | meta("event"))
     watched.put(resources.PODS, harness.agent("node1") | meta("pod", creationTimestamp=at(admitted_s), labels={}))
     watched.drop(resources.PODS, "agents", "pod", "pod")
-    for condition in ("Accepted", "Degraded"):
-        text = message(watched.plan("edge"), condition)
-        assert [cause for cause in ("quota", "router=true") if cause in text] == causes
+    plan = watched.plan("edge")
+    assert [cause for cause in ("quota", "router=true") if cause in message(plan, "Accepted")] == causes
+    assert ("quota" in message(plan, "Degraded")) == ("quota" in causes)

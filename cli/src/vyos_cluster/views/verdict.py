@@ -69,11 +69,15 @@ def _messages_with_conditions(groups: Sequence[GroupSummary], cluster: VyosClust
             yield condition.message
     yield from _messages(groups)
     listed = [problem.message for group in groups for problem in group_verdict.problems(group.members)]
+    all_messages = " ".join(condition.message for condition in cluster.status.conditions)
     # Degraded says why a member is missing, and the others what follows from that.
     for condition in sorted(abnormal_conditions(cluster), key=lambda other: other.type != ConditionType.DEGRADED):
         if condition.type != ConditionType.ACCEPTED and condition.reason != ProgrammedReason.NOT_ACCEPTED:
-            sentences = condition.message.split(". ")
-            yield from (sentence for sentence in sentences if not any(message in sentence for message in listed))
+            for sentence in condition.message.removesuffix(".").split(". "):
+                # Several conditions may state a fact, but only one continues it with the advice.
+                is_continued_elsewhere = f"{sentence}: " in all_messages
+                if not is_continued_elsewhere and not any(message in sentence for message in listed):
+                    yield sentence
 
 
 def _text(verdicts: Sequence[str], messages: Iterable[str]) -> str:

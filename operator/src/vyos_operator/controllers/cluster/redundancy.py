@@ -15,6 +15,7 @@ from vyos_api.member_liveness import milliseconds
 from vyos_api.states_and_reasons import ConditionType, FailoverReason
 from vyos_operator.controllers.cluster import events, manifests
 from vyos_operator.controllers.cluster.observed import World
+from vyos_operator.controllers.cluster.status import advice
 from vyos_operator.controllers.cluster.status.health import ClusterHealth
 from vyos_operator.kube.resources import Body
 
@@ -84,10 +85,11 @@ class RedundancyEvents:
 
         self._lost_since_s = math.inf
         if cause != self._reported:
-            self._report(world, condition, health, cause)
+            note = _note(condition, health, new_status or world.cluster["status"])
+            self._report(world, condition, note, cause)
         return None
 
-    def _report(self, world: World, condition: Body, health: ClusterHealth, cause: _Cause) -> None:
+    def _report(self, world: World, condition: Body, note: str, cause: _Cause) -> None:
         self._reported = cause
         self._event_s = world.now.timestamp()
         if cause:
@@ -100,7 +102,6 @@ class RedundancyEvents:
         if has_recurred:
             identity = (*identity, world.now.isoformat())
         reason = LOST if cause else RESTORED
-        note = _note(condition, health)
         self._event = manifests.event(world, *identity, reason=reason, note=note, warning=bool(cause))
 
 
@@ -129,9 +130,11 @@ def _grace_s(condition: Body, health: ClusterHealth) -> int:
     return RESTARTING_S if health.left else LASTING_S
 
 
-def _note(condition: Body, health: ClusterHealth) -> str:
-    message = condition["message"]
+def _note(condition: Body, health: ClusterHealth, status: Body) -> str:
     state = f"FailoverReady has been {condition['status']} since {condition['lastTransitionTime']}"
-    # The message only refers to Degraded for these members, and that will have changed when somebody reads the Event.
-    absences = [sentence for sentence in map(health.why_down, _down(health)) if sentence not in message]
-    return " ".join([f"{state} ({condition['reason']}).", *absences, message])
+    # Other conditions have the details and the advice, but will have changed when somebody reads the Event.
+    absences = [health.why_down(member) for member in _down(health)]
+    messages = [other.get("message", "") for other in status["conditions"]]
+    message = advice.restored(condition["message"], [*messages, *absences])
+    unmentioned = [sentence for sentence in absences if sentence not in message]
+    return " ".join([f"{state} ({condition['reason']}).", *unmentioned, message])

@@ -198,12 +198,16 @@ def nodes_without_agent(world: World, spec: Spec, reported: Collection[str]) -> 
     without_agent = [member for member in podless if member not in reported]
     if not without_agent:
         return None
-    is_rejected = world.pod_rejection and not world.missing_labels.get(without_agent[0])
-    rejection = f", and the API server rejects the pods ({world.pod_rejection})" if is_rejected else ""
-    message = (
-        f"{spec_fields.members(spec, without_agent)}: there is no agent pod on {wording.names(without_agent)}"
-        f"{rejection}: {absent[without_agent[0]].fix}."
-    )
+    by_fix: dict[str, list[str]] = {}  # the command that adds a label names one Node
+    for member in without_agent:
+        by_fix.setdefault(absent[member].fix, []).append(member)
+    sentences = []
+    for fix, members in by_fix.items():
+        is_rejected = world.pod_rejection and not world.missing_labels.get(members[0])
+        rejection = f", and the API server rejects the pods ({world.pod_rejection})" if is_rejected else ""
+        fields = spec_fields.members(spec, members)
+        sentences.append(f"{fields}: there is no agent pod on {wording.names(members)}{rejection}: {fix}.")
+    message = wording.sentences(sentences)
     if world.agents:
         message += " The other members run the cluster."
     return Objection(AcceptedReason.NO_AGENT, message)

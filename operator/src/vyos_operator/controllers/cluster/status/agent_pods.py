@@ -28,7 +28,7 @@ CRASH_LOOP_WINDOW = datetime.timedelta(minutes=10)
 """The kubelet delays the restart of a container that ran for less than this (twice its longest delay)."""
 NODE_FAILURE_REASONS = ("Unknown", "ContainerStatusUnknown")
 """The reasons that containerd and the kubelet give for a container that ended with its node, as in a loss of power."""
-NO_NODE = Absence("is not a Node of this Kubernetes cluster", "correct its name, or add the Node", dead=False)
+NO_NODE = Absence("is not a Node of this Kubernetes cluster", "correct the name, or add the Node", dead=False)
 SILENT_NODE = Absence(
     "has a kubelet that does not report", "check the Node and its connection to the API server", dead=False
 )

@@ -1,7 +1,7 @@
 """The operator's part of a cluster's status: the conditions, and summaries of the owners and members. Pure.
 
-Agents write the rest (status.groups and status.nodes). A message names the cause first, then the fix. The reasons are
-defined in vyos_api/states_and_reasons.py.
+Agents write the rest (status.groups and status.nodes). A message names the cause first, then the fix, unless another
+condition already has that fix (see `advice`). The reasons are defined in vyos_api/states_and_reasons.py.
 
 `plan` calls `fields`. Each condition has a function with its name, in which the first cause that applies gives the
 reason. Ready summarizes the others. docs/conditions.md explains them to users.
@@ -37,12 +37,12 @@ from vyos_api.states_and_reasons import (
 )
 from vyos_operator.controllers.cluster.key_rotation import Rotation
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
-from vyos_operator.controllers.cluster.status import failover, fast_takeover, problems, readiness, wording
+from vyos_operator.controllers.cluster.status import advice, failover, fast_takeover, problems, readiness, wording
 from vyos_operator.controllers.cluster.status.health import ClusterHealth
 
 UNKNOWN_OWNER = "<unknown>"
 NO_OWNER = "<none>"
-NOTHING_RUNS = "No member runs this cluster yet: see the Programmed condition."
+NOTHING_RUNS = "No member runs this cluster yet."
 OVERRIDE = "If this lasts, fix the cause, run helm rollback, or set the chart value agents.protectLastMember=false."
 SEE_PROGRAMMED = "if this lasts, see the Programmed condition."
 IF_IT_LASTS = "If this lasts, run `vyos-cluster explain` to see what the members are waiting for."
@@ -52,6 +52,19 @@ _OF_PROBLEMS: Mapping[str, ConditionReason] = {
     **{reason.value: reason for reason in DegradedReason},
 }
 """The reasons that a problem can give to Ready. An agent may state any text."""
+_ADVICE_ORDER = (
+    ConditionType.ACCEPTED,
+    ConditionType.PROGRAMMED,
+    ConditionType.DEGRADED,
+    ConditionType.AVAILABLE,
+    ConditionType.VERIFIED,
+    ConditionType.FAILOVER_READY,
+    ConditionType.FAST_TAKEOVER_ARMED,
+    ConditionType.READY,
+    ConditionType.RECONCILING,
+    ConditionType.STALLED,
+)
+"""The first of these conditions that has a piece of advice keeps it. Causes come before consequences and summaries."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -106,7 +119,7 @@ def fields(
     before = {condition.type: condition for condition in status.conditions}
     others = {result.type: result for result in results}
     summary = ready(others, running, health, status, spec)
-    results += [summary, *progress(summary, verdict)]
+    results = _with_advice_once([*results, summary, *progress(summary, verdict)])
     status_fields: dict[str, Any] = {
         "observedGeneration": generation,
         "conditions": [_condition(result, before.get(result.type), generation, now) for result in results],
@@ -119,6 +132,12 @@ def fields(
         if owned:
             status_fields["owners"] = owned
     return status_fields
+
+
+def _with_advice_once(results: Sequence[Result]) -> list[Result]:
+    ordered = sorted(results, key=lambda result: _ADVICE_ORDER.index(result.type))
+    messages = dict(zip(ordered, advice.once(result.message for result in ordered), strict=True))
+    return [dataclasses.replace(result, message=messages[result]) for result in results]
 
 
 def same(fields_: Mapping[str, Any], raw: Mapping[str, Any]) -> bool:
@@ -205,15 +224,16 @@ def programmed(
     if deferred := [problem for problem in reported if runs.get(problem.member) == generation]:
         spec = verdict.rendering.spec if verdict.rendering else None
         return Result(kind, "False", reasons.DEFERRED, _explain(deferred, spec))
-    missing = []
+    missing: dict[str, str] = {}
     for member in running.members:
         if runs.get(member) != generation:
             state = "has not reported" if member in health.never_reported else f"runs generation {runs[member] or 0}"
-            missing.append(f"{member} ({state})")
+            missing[member] = f"{member} ({state})"
     if missing:
-        message = (
-            f"Waiting for generation {generation} on {wording.names(missing)}. If this lasts, check the agent pods."
-        )
+        message = f"Waiting for generation {generation} on {wording.names(missing.values())}."
+        # If the cause is known, Accepted or Degraded has better advice.
+        if any(member not in health.absent and member not in health.dead for member in missing):
+            message += " If this lasts, check the agent pods."
         return Result(kind, "False", reasons.PENDING, message)
     if rotation is not None and rotation.stage:
         awaited = f" Waiting for {wording.names(rotation.awaited)}." if rotation.awaited else ""
@@ -236,7 +256,7 @@ def available(running: NodeConfig | None, health: ClusterHealth | None, spec: Sp
     if health.split:
         return Result(kind, "False", reasons.SPLIT_BRAIN, _split(health))
     if unreported := [health.ignored[member] for group in running.groups for member in health.possible_owners(group)]:
-        message = f"{wording.sentences(unreported)} Until then, the owner is unknown."
+        message = f"{wording.sentences(unreported)} The owner is therefore unknown."
         return Result(kind, "Unknown", reasons.NOT_REPORTING, message)
     if health.ownerless:
         reason, message = _why_no_owner(running, health, spec)
@@ -273,7 +293,7 @@ def _why_no_owner(running: NodeConfig, health: ClusterHealth, spec: Spec | None)
         causes = [problem for blockers in by_group.values() for problem in blockers]
         if causes:
             groups = wording.names(name for name, blockers in by_group.items() if blockers)
-            return reason, f"{_explain(causes, spec)} Until then, no member claims group {groups}."
+            return reason, f"{_explain(causes, spec)} Therefore, no member claims group {groups}."
 
     sentences = (_all_in_maintenance(group, health) for group in ownerless)
     if in_maintenance := [sentence for sentence in sentences if sentence]:
@@ -490,7 +510,8 @@ def _of_members(health: ClusterHealth) -> list[Problem]:
     """Return a split brain, the members that are down or may be unable to report, and their outdated entries."""
     sentences = [health.why_down(member) for member in health.dead if member not in health.ignored]
     sentences += health.ignored.values()
-    silent = [member for member in health.never_reported if member not in (*health.ignored, *health.starting)]
+    sentences += (health.why_down(member) for member in health.never_reported if member in health.absent)
+    silent = [member for member in health.never_reported if member not in (*health.absent, *health.starting)]
     if silent:
         verb = "has" if len(silent) == 1 else "have"
         sentences.append(f"{wording.names(silent)} {verb} not reported yet: {SEE_PROGRAMMED}")

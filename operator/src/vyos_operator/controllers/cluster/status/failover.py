@@ -41,7 +41,7 @@ def dangers(
             if problem.member not in in_maintenance or problem.effect == FailoverEffect.RISKS_OUTAGE:
                 listed.append(msgspec.structs.replace(problem, reason=_failover_reason(problem, owners)))
         if set(health.starting).isdisjoint(group.members):
-            listed += _of_standbys(group, members, owners)
+            listed += _of_standbys(group, members, owners, health)
     return sorted(listed, key=lambda problem: _ORDER.get(problem.reason, len(_ORDER)))
 
 
@@ -83,16 +83,19 @@ def _failover_reason(problem: Problem, owners: set[str]) -> str:
     return FailoverReason.OWNER_UNHEALTHY if problem.member in owners else FailoverReason.STANDBY_UNHEALTHY
 
 
-def _of_standbys(group: Group, living: Sequence[NodeStatus], owners: set[str]) -> Iterator[Problem]:
-    """Yield that a group has no standby, or that its failback waits for connection sync."""
+def _of_standbys(
+    group: Group, living: Sequence[NodeStatus], owners: set[str], health: ClusterHealth
+) -> Iterator[Problem]:
+    """Yield that a group has no standby and why, or that its failback waits for connection sync."""
     entries = {entry.name: entry for entry in living}
     standbys = standby_rules.standbys(entries, owners, group.maintenance)
     if danger := standby_rules.no_standby(standbys):
-        hint = "see the Degraded condition"
-        if in_maintenance := [member for member in entries if member in group.maintenance]:
-            hint = f"end the maintenance of {wording.names(in_maintenance)}"
-        message = f"Group {group.name} has no standby that could take over: {hint}"
-        yield problems.observed(danger.reason, message, danger.effect)
+        sentences = [health.why_down(member) for member in group.members if member not in entries]
+        for member in entries:
+            if member in group.maintenance:
+                sentences.append(f"{member} is in maintenance: remove it from the group's maintenance")
+        sentences.append(f"Group {group.name} has no standby that could take over")
+        yield from (problems.observed(danger.reason, sentence, danger.effect) for sentence in sentences)
 
     for standby in standbys:
         is_preferred = any(group.members.index(standby) < group.members.index(owner) for owner in owners)

@@ -52,6 +52,8 @@ class ClusterHealth:
     """Facts about the members and groups of a cluster."""
 
     members: tuple[str, ...]
+    absent: Mapping[str, Absence]
+    """Members whose agent does not run, or cannot report, according to Kubernetes."""
     ignored: Mapping[str, str]
     """Members whose last report is ignored, each with the reason (see `agent_pods.ignored`)."""
     unknown: tuple[str, ...]
@@ -95,6 +97,8 @@ class ClusterHealth:
             return self.ignored[member]
         if member in self.left:
             return f"The agent on {member} is restarting, or was stopped: if this lasts, check its pod."
+        if member in self.never_reported and member in self.absent:
+            return self.absent[member].sentence(member)
         if member in self.never_reported:
             return f"{member} has not reported yet: if this lasts, see the Programmed condition."
         reporters = self.dead[member]
@@ -174,6 +178,7 @@ def assess(
 
     return ClusterHealth(
         members=config.members,
+        absent=absent,
         ignored=ignored,
         unknown=unknown,
         not_reporting=not_reporting,
