@@ -14,6 +14,7 @@ The line above the fence states which tests run it:
     <!-- run: values -->                   also workstation, client, owner: see e2e/test_floating_ip.py
     <!-- run: mail -->                     also webhook: a test runs it as a hook (test_notifications.py)
     <!-- run: faq -->                      a test runs it on two machines with real daemons (test_faq.py)
+    <!-- run: migration on both -->        also node1, node2: a test runs it beside keepalived (test_migration.py)
     <!-- run: api server, testbed -->       both of these tests run it
     <!-- not run: why -->                  no test runs it, for this reason
 
