@@ -16,12 +16,13 @@ from pathlib import Path
 
 from typer.completion import get_completion_script  # type: ignore[attr-defined]  # typer does not re-export it
 
-from hack.release import imports, manuals, monitoring
+from hack.release import documents, imports, manuals, monitoring
 from hack.release.images import MACHINES
 from testbed.containers import environment
 from testbed.containers.images import VERSION
 from testbed.paths import REPO
 from testbed.shell import run, step
+from vyos_api.names import PACKAGE_DOCUMENTS
 
 HOME = "usr/lib/vyos-cluster"
 MINOR_VERSIONS = range(11, 15)
@@ -49,6 +50,7 @@ def build(work: Path, architecture: str, dist: Path, epoch: int) -> Path:
         programs = [*_entry_points(source), *_unit_programs(source / "debian")]
         _add_module_list(source, programs)
         _add_manuals(source, programs, epoch)
+        _add_documents(source)
         variables = {"DEB_HOST_ARCH": architecture, "DEB_RULES_REQUIRES_ROOT": "no", "SOURCE_DATE_EPOCH": str(epoch)}
         run("make", f"--directory={source}", "--file=debian/rules", "binary", env=os.environ | variables)
         (package,) = source.parent.glob("*.deb")
@@ -113,12 +115,19 @@ def _add_manuals(source: Path, programs: list[EntryPoint], epoch: int) -> None:
         _write(source / f"usr/share/man/man{file.rpartition('.')[2]}" / file, text)
 
 
+def _add_documents(source: Path) -> None:
+    for name in documents.files():
+        copy = source / PACKAGE_DOCUMENTS.lstrip("/") / name
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(REPO / name, copy)
+
+
 def _add_metadata(debian: Path, epoch: int) -> None:
     # The copies get the current time, which dpkg lowers to `epoch`. It would keep the older times of a checkout.
     shutil.copytree(Path(__file__).with_name("debian"), debian, copy_function=shutil.copy)
     options = ("--program=/usr/bin/vyos-cluster-heartbeat", "--", *monitoring.DAEMON_OPTIONS)
     unit = run(sys.executable, "-m", "vyos_cluster", "manifest", "systemd-unit", *options)
-    _write(debian / "vyos-cluster.service", unit)
+    _write(debian / "vyos-cluster.service", documents.with_installed_paths(unit))
     python = f"python3 (>= 3.{MINOR_VERSIONS.start}), python3 (<< 3.{MINOR_VERSIONS.stop})"
     control = (debian / "control").read_text()
     _write(debian / "control", control.replace("${python:Depends}", python))

@@ -1,4 +1,4 @@
-"""Generates manual pages in the format of man(7), from the help of the programs and from the models."""
+"""Generates manual pages in the format of man(7), from the help of the programs, the models and the documents."""
 
 import inspect
 import os
@@ -12,6 +12,7 @@ from typing import Any
 import typer
 
 from hack import docs_fields
+from hack.release import documents, roff
 from testbed.shell import run
 from vyos_api import __version__, names
 from vyos_api.schema import crd, durations
@@ -21,13 +22,12 @@ from vyos_cluster.output.help_text import HELP_OPTIONS
 
 COMMAND_LINE = "vyos-cluster.1"
 CONFIGURATION = "vyos-cluster.yaml.5"
-_ESCAPES = str.maketrans({"\\": r"\e", "-": r"\-", "'": r"\(aq", "^": r"\(ha", "~": r"\(ti", "|": r"|\:"})
-"""Characters that roff would interpret or replace. A long list of choices may break after each bar."""
+HOOKS = "vyos-cluster-hooks.5"
 
 
 def pages(programs: Iterable[EntryPoint], epoch: int) -> dict[str, str]:
     """Return the text of each page by its file name. `epoch` is their date, in seconds since 1970."""
-    bodies = {COMMAND_LINE: _command_line(), CONFIGURATION: _configuration()}
+    bodies = {COMMAND_LINE: _command_line(), CONFIGURATION: _configuration(), HOOKS: _hooks()}
     texts = {}
     for program in programs:
         if program.module.startswith("vyos_cluster."):
@@ -39,8 +39,9 @@ def pages(programs: Iterable[EntryPoint], epoch: int) -> dict[str, str]:
         name, _, section = file.rpartition(".")
         title = f'.TH {name.upper()} {section} {date} "VyosCluster {__version__}"'
         others = ", ".join("`{}`({})".format(*other.rsplit(".", 1)) for other in bodies if other != file)
+        see_also = _text(f"{others}\n\nThe guides begin with docs/index.md.")
         # Hyphenation would break the names of options and fields.
-        texts[file] = "\n".join((title, ".nh", ".ad l", *body, ".SH SEE ALSO", _text(others), ""))
+        texts[file] = "\n".join((title, ".nh", ".ad l", *body, ".SH SEE ALSO", see_also, ""))
     return texts
 
 
@@ -107,6 +108,16 @@ def _configuration() -> Iterator[str]:
         yield from (f".RS\n.IP \\(bu 2\n{_text(rule)}\n.RE" for rule in field.rules)
 
 
+def _hooks() -> Iterator[str]:
+    yield _name("vyos-cluster-hooks", "Scripts that run when a group of a VyosCluster moves, or its verdict changes")
+    yield ".SH SYNOPSIS"
+    yield _text(f"`{CONFIG}/hooks/`EVENT EVENT CLUSTER GROUP")
+    yield ".SH DESCRIPTION"
+    yield from roff.markdown(documents.section("docs/host-services.md", "Hooks"))
+    yield ".SH NOTIFICATIONS"
+    yield from roff.markdown(documents.section("docs/monitoring-systemd.md", "Without Prometheus"))
+
+
 def _name(name: str, description: str) -> str:
     """Return the section that apropos searches, with the first sentence of the description."""
     sentence = re.split(r"\.\s", description)[0]
@@ -118,7 +129,4 @@ def _item(term: str, meaning: str) -> str:
 
 
 def _text(text: str) -> str:
-    """Escape paragraphs for roff, and print code in backticks in bold."""
-    bold = re.sub(r"`([^`]+)`", r"\\fB\1\\fR", text.translate(_ESCAPES))
-    # A line that begins with a period would be a request.
-    return "\n.PP\n".join(re.sub(r"^\.", r"\\&.", " ".join(paragraph.split())) for paragraph in bold.split("\n\n"))
+    return roff.text(documents.with_installed_paths(text))

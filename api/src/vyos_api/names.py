@@ -15,6 +15,9 @@ API_VERSION = f"{GROUP}/{VERSION}"
 KIND = "VyosCluster"
 PLURAL = "vyosclusters"
 
+PACKAGE_DOCUMENTS = "/usr/share/doc/vyos-cluster"
+"""Where the Debian package installs the folders docs and examples."""
+
 DNS_LABEL = "[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
 """Regular expression for names of VyosClusters and namespaces (RFC 1123)."""
 DNS_SUBDOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"

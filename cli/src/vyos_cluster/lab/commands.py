@@ -38,6 +38,8 @@ def _about() -> None:
     """Try failover on this machine: real daemons in network namespaces, and a client that pings. Needs root.
 
     In one terminal: vyos-cluster lab up examples/gateway.yaml. In another: vyos-cluster lab kill node1.
+
+    The Debian package has the folder examples in /usr/share/doc/vyos-cluster.
     """
 
 

@@ -15,7 +15,7 @@ from vyos_cluster.vrrp.model import ConversionReport, Router
 from vyos_cluster.vyos_config import host_access
 from vyos_cluster.vyos_config.importer import Names, place_of
 
-_WITHOUT_KUBERNETES = "without Kubernetes, add that Secret to the file (docs/floating-ip.md)"
+_WITHOUT_KUBERNETES = "without Kubernetes, add that Secret to the file, as in /etc/vyos-cluster/cluster.yaml.example"
 
 
 def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: ConversionReport) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from vyos_agent.daemon.process import logs
-from vyos_api import __version__, host_units
+from vyos_api import __version__, host_units, names
 from vyos_api.runtime import env_settings
 
 NODE = re.compile(r"[A-Za-z0-9]([-A-Za-z0-9.]{0,251}[A-Za-z0-9])?")
@@ -32,7 +32,8 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="vyos-cluster-heartbeat",
         description="Holds the shared addresses of VyosClusters on this router.",
-        epilog="Signals: SIGTERM and SIGINT leave all clusters and end; SIGHUP reads the manifest again.",
+        epilog="Signals: SIGTERM and SIGINT leave all clusters and end; SIGHUP reads the manifest again. "
+        f"The Debian package has the folder docs in {names.PACKAGE_DOCUMENTS}.",
         allow_abbrev=False,
     )
     add = parser.add_argument
