@@ -73,7 +73,6 @@ _STATES_THAT_STOP_SERVICE = frozenset(
     }
 )
 _STATES_ABOUT_THE_OWNER = frozenset({FailoverReason.OWNER_UNHEALTHY, VerifiedReason.WRONG_MAC, VerifiedReason.TWO_MACS})
-"""These concern the clients of the owner, even if a standby reports them."""
 _LABEL = re.compile(r"connection sync on \S+")
 """The beginning of a message after whose colon comes what is wrong, and not the advice."""
 
@@ -113,13 +112,18 @@ def without_advice(message: str) -> str:
     return message
 
 
+def is_about_owner(problem: Problem) -> bool:
+    """Return whether a problem concerns the clients of the owner, even if a standby reports it."""
+    return problem.state in _STATES_ABOUT_THE_OWNER
+
+
 def stops_service(problem: Problem, owner: str, reported: Iterable[Problem]) -> bool:
     """Return whether a complete problem means that a group's clients are not fully served by its owner now.
 
     All other problems matter only for a failover, or leave it open which member is at fault, as lost heartbeats do.
     `reported` are all problems of the group.
     """
-    if problem.state in _STATES_ABOUT_THE_OWNER:
+    if is_about_owner(problem):
         return True
     if problem.member != owner or not problem.endangers_failover:
         return False

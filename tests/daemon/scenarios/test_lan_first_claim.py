@@ -92,7 +92,8 @@ def test_port_in_the_spec_is_reported_with_its_bridge(tmp_path: Path) -> None:
         router.start()
         configure(network, "r1", addresses=(f"{SHARED}/24/lan7",))
         router.logged(advice)
-        assert advised_states() == [], "a port that can send heartbeats is only logged"
+        assert advised_states() == [], "a port that can send heartbeats is no problem"
+        wait(lambda: advice in str(router.ask("status")), "the notice")
 
         router.ip("-4", "addr", "flush", "dev", "eth0")
         wait(lambda: advised_states() == ["NoAddress"], "the advice for the heartbeats")

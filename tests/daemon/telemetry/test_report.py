@@ -270,3 +270,21 @@ def test_heartbeats_that_fail_authentication_are_not_called_blocked(reporter: Cl
     problems = [Problem("Link", "eth0", "Blocked"), Problem("Authentication", "", "Failed")]
     (problem,) = reporter.build(values.config(), CORE, REPORT, problems).problems
     assert problem.kind == "Authentication"
+
+
+@pytest.mark.parametrize(
+    ("problem", "is_stated"),
+    [
+        (Problem("Service", "", "Failed", "cluster", effect="ImpairsService"), True),
+        (Problem("Fence", "", "Failed", effect="RisksOutage"), True),
+        (Problem("Service", "", "Failed", "other", effect="ImpairsService"), False),
+        (Problem("Service", "", "Triggered", "cluster", effect="None"), False),
+        (Problem("Gateway", "", "RulesetDiffers", "cluster", effect="ImpairsService", member="r2"), False),
+        (Problem("Answer", "192.168.0.123", "TwoMACs", "cluster", effect="RisksOutage"), False),
+    ],
+)
+def test_member_is_not_ready_only_for_its_own_dangers(
+    reporter: ClusterReporter, problem: Problem, is_stated: bool
+) -> None:
+    built = reporter.build(values.config(), CORE, REPORT, [problem])
+    assert status.not_ready("r1", built) == ({"cluster"} if is_stated else set())

@@ -474,7 +474,7 @@ class ClusterStatus(Message, frozen=True):
     large_sets: tuple[str, ...] = ()
     """The sets and maps of nftables that have too many elements to be compared with those of other members."""
     notices: tuple[Problem, ...] = ()
-    """What is unfinished, and may well end by itself, such as a slow hook. It is only shown, and is in no report."""
+    """What may or may not be a fault, such as a slow hook. It is only shown, and is in no report."""
 
 
 class StatusRequest(Request, frozen=True, tag="status"):

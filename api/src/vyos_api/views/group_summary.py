@@ -85,7 +85,7 @@ class GroupSummary:
     uplinks: tuple[str, ...] | None = None
     """The owner's addresses from the provider. None without uplinks, and in the view of a standby's daemon."""
     notices: tuple[Problem, ...] = ()
-    """What is unfinished on `node`, such as a slow hook. A notice does not affect a failover."""
+    """What may or may not be a fault on `node`, such as a slow hook. A notice does not affect a failover."""
 
     @property
     def owner_is_unknown(self) -> bool:

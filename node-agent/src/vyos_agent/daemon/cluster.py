@@ -98,7 +98,7 @@ from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import EDIT_OVERDUE, FailoverReason, Force
+from vyos_api.states_and_reasons import AWAY, EDIT_OVERDUE, FailoverReason, Force
 
 logger = logging.getLogger(__name__)
 
@@ -350,6 +350,8 @@ class Cluster:
         for edit in self._pending_edit():
             yield msgspec.structs.replace(edit, reason=EDIT_OVERDUE) if is_overdue else edit
         yield from self._hooks.notices()
+        if any(peer.state in AWAY for peer in self.node.peers()):  # otherwise, the heartbeats evidently arrive
+            yield from self._link_states.port_problems()
 
     def _build_report(self) -> control_protocol.ClusterReport:
         problems = list(self._link_states.problems())

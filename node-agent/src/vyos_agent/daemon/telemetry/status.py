@@ -24,7 +24,7 @@ from vyos_api import standby_rules
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
 from vyos_api.names import FILE_UID
-from vyos_api.problems import complete, stops_service
+from vyos_api.problems import complete, is_about_owner, stops_service
 from vyos_api.states_and_reasons import (
     AWAY,
     NOT_READY,
@@ -213,12 +213,14 @@ def _of_standbys(
 
 
 def not_ready(me: str, reported: protocol.ClusterReport) -> frozenset[str]:
-    """Return the groups in which a problem of this member endangers a failover, apart from the core's obstacles."""
-    dangers = [
-        problem
-        for problem in reported.problems
-        if problem.member in ("", me) and problem.endangers_failover and problem.kind != ProblemKind.FAILOVER
-    ]
+    """Return the groups in which a problem of this member endangers a failover."""
+
+    def is_own_danger(problem: protocol.Problem) -> bool:
+        if problem.kind == ProblemKind.FAILOVER:  # frames already have the core's obstacles
+            return False
+        return problem.endangers_failover and problem.member in ("", me) and not is_about_owner(problem)
+
+    dangers = list(filter(is_own_danger, reported.problems))
     return frozenset(group.name for group in reported.groups if any(danger.concerns(group.name) for danger in dangers))
 
 

@@ -39,7 +39,7 @@ def interface_down(me: str, name: str, *, exists: bool) -> Problem:
 
 
 def port_problem(me: str, name: str, master: str) -> Problem:
-    """Return, for the log, that heartbeats do not arrive on a port, although it has an address and can send them."""
+    """Return a notice that heartbeats do not arrive on a port, although it has an address and can send them."""
     message = name_advice.instead_of_port(me, name, master)
     return Problem(ProblemKind.INTERFACE, name, "InterfaceIsPort", message=message, effect=FailoverEffect.NONE)
 

@@ -93,7 +93,7 @@ class LinkStates:
         return [state.problem for state in states if state.problem is not None]
 
     def port_problems(self) -> Iterator[Problem]:
-        """Yield, for the log, the heartbeat interfaces that are ports of a bridge or a bond."""
+        """Yield, as notices, the heartbeat interfaces that are ports of a bridge or a bond."""
         if self._desired is None:
             return
         for name in self._desired.config.interfaces:
