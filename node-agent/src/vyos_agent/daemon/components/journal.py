@@ -12,9 +12,9 @@ from vyos_agent.core import events
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Held
 from vyos_agent.daemon.components.component import Announced, Change, Component, LocalMember, Notice, Verified
+from vyos_agent.daemon.components.decision_explainer import DecisionExplainer
 from vyos_agent.daemon.process.clock import now, wall_ms
 from vyos_agent.daemon.telemetry.counters import TransitionCounter
-from vyos_agent.daemon.telemetry.decision_explainer import DecisionExplainer
 from vyos_agent.daemon.telemetry.history import History, MoveContext
 from vyos_api import __version__
 from vyos_api.agent.control_protocol import ClusterHistory
