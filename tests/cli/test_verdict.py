@@ -74,6 +74,8 @@ def test_golden_verdicts(golden: Golden) -> None:
         "forwarding fails": on_r1("r1", "Owner", None, NOT_FORWARDING, problem("Check", "Failed", "None")),
         "stopped standby": text_of(seen("r1", group("r1", row("r1", "Owner"), row("r2", None)), r2="Left")),
         "cut-off owner": on_r1("r1", "Owner", None, NO_LINK),
+        "cut-off suspended owner": on_r1("r1", "Suspended", None, NO_LINK),
+        "conflict with an unheard member": on_r1("r1", "Owner", None, problem("Answer", "TwoMACs", "RisksOutage")),
         "cut-off standby": on_r1(None, "Standby", None, NO_LINK),
         "healthy in Kubernetes": in_kubernetes(),
         "rejected edit": in_kubernetes(

@@ -55,31 +55,30 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
-def test_feature_without_a_value_gets_a_warning(file: Path) -> None:
+def test_feature_without_a_value_gets_a_warning(file: Path, caplog: pytest.LogCaptureFixture) -> None:
     file.write_text(MANIFEST.replace("      services:", "      connectionSync:\n      services:"))
     desired = manifest_reader.load(file, "r1", {})
     assert desired.config.groups[0].connection_sync is None
-    assert any("spec.groups[0].connectionSync" in warning for warning in desired.file_warnings)
+    assert "spec.groups[0].connectionSync" in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("secret", "mode", "count"),
+    ("secret", "mode", "is_risky"),
     [
-        (STRONG_SECRET, 0o600, 0),
-        (STRONG_SECRET, 0o640, 0),
-        (STRONG_SECRET, 0o644, 1),
-        ("S3cr#t", 0o600, 1),
-        ("S3cr#t", 0o604, 1),
+        (STRONG_SECRET, 0o600, False),
+        (STRONG_SECRET, 0o640, False),
+        (STRONG_SECRET, 0o644, True),
+        ("S3cr#t", 0o600, True),
+        ("S3cr#t", 0o604, True),
     ],
 )
-def test_weak_or_readable_secret_gets_a_warning(file: Path, secret: str, mode: int, count: int) -> None:
+def test_weak_or_readable_secret_gets_a_warning(file: Path, secret: str, mode: int, is_risky: bool) -> None:
     file.write_text(MANIFEST.replace("S3cr#t", secret))
     file.chmod(mode)
-    warnings: list[str] = []
-    standalone_config.load(file, "r1", warn=warnings.append)
-    assert len(warnings) == count
-    assert secret not in "".join(warnings)
-    assert (f"{mode:04o}" in "".join(warnings).replace(str(file), "")) is bool(mode & stat.S_IROTH)
+    warning = standalone_config.load(file, "r1").secret_warning
+    assert bool(warning) is is_risky
+    assert secret not in warning
+    assert (f"{mode:04o}" in warning.replace(str(file), "")) is bool(mode & stat.S_IROTH)
 
 
 def test_mounted_secret_gets_no_warning_for_its_mode(tmp_path: Path) -> None:
@@ -90,9 +89,7 @@ def test_mounted_secret_gets_no_warning_for_its_mode(tmp_path: Path) -> None:
     (version / "cluster.yaml").chmod(0o644)
     (tmp_path / "..data").symlink_to(version.name)
     (tmp_path / "cluster.yaml").symlink_to("..data/cluster.yaml")
-    warnings: list[str] = []
-    standalone_config.load(tmp_path / "cluster.yaml", "r1", warn=warnings.append)
-    assert warnings == []
+    assert standalone_config.load(tmp_path / "cluster.yaml", "r1").secret_warning == ""
 
 
 def test_check_before_a_reload_repeats_no_warning(file: Path, capsys: pytest.CaptureFixture[str]) -> None:

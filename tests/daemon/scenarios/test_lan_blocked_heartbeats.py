@@ -61,6 +61,8 @@ def test_peer_behind_a_firewall_is_reported_until_it_is_heard(tmp_path: Path, mc
             router.exec("nft", "delete table inet t")
         network.all_hear_all()
         assert blocked_peers(network["r1"]) == blocked_peers(network["r2"]) == []
+        for router in network.routers.values():
+            assert "duplicate address" not in diagnoses(router, "Answer")
 
 
 def test_foreign_host_is_not_taken_for_a_peer_that_is_off(tmp_path: Path) -> None:

@@ -93,6 +93,7 @@ def test_one_mistake_has_one_advice(observed: World, subject: str, fix: str, gol
         ("r1 is down: check it.", "r1 is down."),
         ("Group a, b and c: r1 is down: set `x: y`.", "Group a, b and c: r1 is down."),
         ("spec.a[0] and spec.b: r1 is off (e: f (g. h)): check it.", "spec.a[0] and spec.b: r1 is off (e: f (g. h))."),
+        ("Group a: connection sync on r2: it has no NAT: load it.", "Group a: connection sync on r2: it has no NAT."),
         ("r1 waits for 10.0.0.1. If this lasts, check it.", "r1 waits for 10.0.0.1."),
         ("spec.deadInterval: must be longer.", "spec.deadInterval: must be longer."),
         ("Group a: fe80::1 does not reply.", "Group a: fe80::1 does not reply."),

@@ -166,7 +166,7 @@ def causes(log: Log) -> set[str]:
     """Return the causes that the decisions since the last call name. Only these terms must survive a rewording."""
     decisions = "\n".join(record.getMessage() for record in log.records if record.name == journal.__name__)
     log.clear()
-    return set(re.findall(r"eth\d|pause|split brain|stopped|crash", decisions))
+    return set(re.findall(r"eth\d|pause|split brain|shut down|crash", decisions))
 
 
 @pytest.mark.parametrize(
@@ -206,7 +206,7 @@ def test_partition_is_a_split_brain_unless_the_members_vote(quorum: Quorum, name
 
 @pytest.mark.parametrize(
     ("end", "level", "cause"),
-    [(Host.terminate, "INFO", "stopped"), (Host.kill, "WARNING", "crash"), (Host.freeze, "WARNING", "crash")],
+    [(Host.terminate, "INFO", "shut down"), (Host.kill, "WARNING", "crash"), (Host.freeze, "WARNING", "crash")],
 )
 def test_stopped_peer_is_told_from_a_failed_one(
     end: Callable[[Host], None], level: str, cause: str, caplog: Log
@@ -217,7 +217,7 @@ def test_stopped_peer_is_told_from_a_failed_one(
     world.run(10_000)
     (record,) = (record for record in caplog.records if record.name == problem_log.__name__)
     assert record.levelname == level
-    assert re.findall("stopped|crash", record.getMessage()) == [cause]
+    assert re.findall("shut down|crash", record.getMessage()) == [cause]
     assert causes(caplog) == {cause}
 
 

@@ -130,7 +130,7 @@ def liveness(cluster: ClusterStatus, member: str) -> str | None:
 def _departure(cluster: ClusterStatus, member: str) -> str:
     for peer in cluster.peers:
         if peer.name == member and peer.state == Liveness.LEFT:
-            return "its daemon has crashed or hangs" if peer.has_failed else "its daemon was stopped"
+            return f"its heartbeat daemon {'has crashed or hangs' if peer.has_failed else 'has shut down'}"
     return ""
 
 

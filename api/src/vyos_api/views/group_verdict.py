@@ -11,8 +11,16 @@ import dataclasses
 from collections.abc import Callable, Iterable
 
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.problems import causes_first, stops_service, without_advice
-from vyos_api.states_and_reasons import EDIT_OVERDUE, OWNING, LinkProblem, ProblemKind, State, VerifiedReason
+from vyos_api.problems import causes_first, is_about_owner, stops_service, without_advice
+from vyos_api.states_and_reasons import (
+    EDIT_OVERDUE,
+    OWNING,
+    FailoverEffect,
+    LinkProblem,
+    ProblemKind,
+    State,
+    VerifiedReason,
+)
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
 
 _Describe = Callable[[Problem], str]
@@ -56,7 +64,8 @@ def sentence(group: GroupSummary, failover: str, remark: str) -> str:
 
 
 def _cause(problem: Problem) -> str:
-    return without_advice(problem.message)
+    needs_command = problem.kind == ProblemKind.SERVICE and problem.effect == FailoverEffect.IMPAIRS_SERVICE
+    return problem.message if needs_command else without_advice(problem.message)  # a repair alone does not end it
 
 
 def _identity(problem: Problem) -> str:
@@ -71,7 +80,7 @@ def _clauses(group: GroupSummary, failover: str, remark: str, describe: _Describ
     owners = [member.name for member in group.members if member.state in OWNING and member.state != State.GIVING]
     if len(owners) > 1:
         clauses = [f"split brain: {' and '.join(owners)} each own the group", remark]
-    elif group.owner is None:
+    elif group.owner is None or _is_suspended_and_cut_off(group):
         clauses = [_without_owner(group, describe), remark]
     else:
         clauses = [_service(group, describe), failover, remark]
@@ -92,6 +101,12 @@ def _is_cut_off(group: GroupSummary) -> bool:
     """Return whether the queried member has no heartbeat link, so that the silence of its peers means nothing."""
     reported = problems(group.members)
     return any(problem.kind == ProblemKind.HEARTBEAT and problem.member == group.node for problem in reported)
+
+
+def _is_suspended_and_cut_off(group: GroupSummary) -> bool:
+    """Return whether the queried member only remembers that it is the owner. A peer has probably taken over."""
+    is_suspended = any(member.name == group.node and member.state == State.SUSPENDED for member in group.members)
+    return is_suspended and _is_cut_off(group)
 
 
 def _service(group: GroupSummary, describe: _Describe) -> str:
@@ -153,8 +168,9 @@ def _why_absent(group: GroupSummary, member: MemberSummary) -> str:
         return "is not heard and may have another secret"
     if member.departure:
         return f"is down ({member.departure})"
-    if member.presence is not Presence.HEARD and _is_cut_off(group):
-        return "is not heard"
+    has_address_conflict = any(map(is_about_owner, problems(group.members)))  # the member may be the other holder
+    if member.presence is Presence.GONE:
+        return "is not heard" if has_address_conflict or _is_cut_off(group) else "is down or unreachable"
     return "has not been heard" if member.presence is Presence.UNHEARD else _why_away(member)
 
 

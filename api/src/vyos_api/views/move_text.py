@@ -12,14 +12,14 @@ from vyos_api.agent.control_protocol import Move
 from vyos_api.states_and_reasons import MoveKind, Reason
 
 _CAUSES: Mapping[str, str] = {
-    Reason.PEER_DEAD: "the heartbeats of {previous} stopped arriving",
+    Reason.PEER_DEAD: "no heartbeat had arrived from {previous} for its dead interval",
     Reason.FAST_TAKEOVER: "{previous} stopped replying to pings",
     Reason.FALSE_TAKEOVER: "{previous} undid a false takeover",
     Reason.PEER_RELEASED: "{previous} released the group",
     Reason.FAILBACK: "{owner} is preferred, and autoFailback is on",
     Reason.LINK_LOST: "an interface of {previous} went down",
     Reason.SETTLED: "the two had not heard each other",
-    Reason.LEAVING: "the daemon of {previous} was stopped",
+    Reason.LEAVING: "the daemon of {previous} has shut down",
     Reason.REMOVED: "{previous} was removed from the group",
     Reason.HEARTBEATS_REFUSED: "{previous} could not send heartbeats",
     Reason.ADD_FAILED: "{previous} could not add an address",

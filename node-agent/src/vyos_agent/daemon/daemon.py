@@ -100,7 +100,7 @@ class Daemon:
         self.file_unread = False
         """Whether there is an initial manifest that has not been read. It may have a cluster that Kubernetes lacks."""
         self._previous_file: DesiredCluster | None = None
-        """The cluster whose `file_warnings` were logged last."""
+        """The cluster that `warn_of_secret` got last."""
         self._state = state
         self._self_check = SelfCheck(node, state, self.tuning)
         self._saved: tuple[DesiredCluster, ...] = ()
@@ -354,14 +354,13 @@ class Daemon:
         self._state.save_units(units)
         self._report_revision.compare_soon()
 
-    def log_file_warnings(self, desired: DesiredCluster) -> None:
-        """Log the manifest's warnings, except those that the previous manifest had with the same secret."""
+    def warn_of_secret(self, desired: DesiredCluster) -> None:
+        """Log the warning about a manifest's secret, unless the previous manifest had the same one and secret."""
         previous = self._previous_file
         self._previous_file = desired
-        logged = previous.file_warnings if previous is not None and previous.keys == desired.keys else ()
-        for warning in desired.file_warnings:
-            if warning not in logged:
-                logger.warning("%s", warning)
+        is_repeat = previous and previous.keys == desired.keys and previous.secret_warning == desired.secret_warning
+        if desired.secret_warning and not is_repeat:
+            logger.warning("%s", desired.secret_warning)
 
     def reject_file(self, message: str) -> None:
         """Log that the manifest is invalid, and report that for its cluster until the next `configure`."""

@@ -150,7 +150,7 @@ async def _run(
             if options.initial_config is not None:
                 await _apply_file(options, daemon)
         else:
-            daemon.log_file_warnings(desired)
+            daemon.warn_of_secret(desired)
             await daemon.configure(DesiredClusters((desired,), (), from_file=True))
         if file_error:
             daemon.reject_file(file_error)
@@ -190,7 +190,7 @@ def _watch_guardian(parent: int, shutdown: _Shutdown) -> None:
 
     def ended() -> None:
         loop.remove_reader(pidfd)
-        shutdown.request(End.STOPPED, "the guardian has ended")
+        shutdown.request(End.STOPPED, "the guardian has ended", logging.WARNING)
 
     try:
         pidfd = syscalls.pidfd_open(parent)
@@ -214,12 +214,12 @@ class _Shutdown:
         self.requested: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.end = End.STOPPED
 
-    def request(self, end: End, why: str) -> None:
-        """Leave all clusters and end as requested."""
+    def request(self, end: End, why: str, level: int = logging.INFO) -> None:
+        """Leave all clusters and end as requested. `why` is logged at this level."""
         if self.end is End.BROKEN:
             return
         if not self.requested.done():
-            logger.info("%s: leaving", why)
+            logger.log(level, "%s: leaving", why)
             self.requested.set_result(None)
             self.end = end
         elif self.end is End.RESTART:
@@ -247,7 +247,7 @@ async def _apply_file(options: argparse.Namespace, daemon: Daemon) -> bool:
             return True
         if not _is_member(desired):
             logger.warning("%s no longer names %s: handing over its groups", path, desired.config.node)
-        daemon.log_file_warnings(desired)
+        daemon.warn_of_secret(desired)
         await daemon.configure(DesiredClusters((desired,), (), from_file=True))
     except manifest_reader.FileError as error:
         daemon.reject_file(str(error))

@@ -55,7 +55,7 @@ class DecisionExplainer:
             case Reason.PEER_LEFT if decision.peer and self._member.node.members.has_failed(decision.peer):
                 return f"The daemon of {decision.peer} has crashed or hangs, and its guardian has released the group."
             case Reason.PEER_LEFT:
-                return f"The daemon of {decision.peer} was stopped, or no longer serves this cluster."
+                return f"The daemon of {decision.peer} has shut down, or no longer serves this cluster."
         fault = self._fault_of_owner(decision) if decision.before in OWNING else ""
         return f"{fault}." if fault else ""
 

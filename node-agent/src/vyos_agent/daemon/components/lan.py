@@ -200,11 +200,16 @@ class LanComponent(Component):
         checklist = heartbeat_advice.checklist(self._member.desired.config)
         if peer := self._unheard_peers.with_mac(mac):
             return f"{peer} at {host}, which is a split brain", f"its heartbeats do not arrive, so {checklist}"
-        is_virtual = host == address.mac
-        if peers := [peer for peer in self._unheard() if is_virtual or self._record.may_have(peer, mac)]:
-            holder = (
-                f"{host}, which is a split brain if that is {' or '.join(peers)}, and otherwise a duplicate address"
-            )
+        # A conflict stays reported for some seconds after its peer is heard again.
+        peers = [peer.name for peer in self._member.node.peers()]
+        if peer := next((peer for peer in peers if mac in self._record.macs.get(peer, ())), None):
+            return f"{peer} at {host}, which is a split brain", f"if this lasts, remove the address from {peer}"
+        suspects = [peer for peer in self._unheard() if self._record.may_have(peer, mac)]
+        if host == address.mac:  # all members use the virtual MAC address
+            suspects = self._unheard() or peers
+        if suspects:
+            names = " or ".join(suspects)
+            holder = f"{host}, which is a split brain if that is {names}, and otherwise a duplicate address"
             return holder, f"remove it from a foreign host, or {checklist}"
         return f"the host {host}, which is a duplicate address", "remove it there, or take it out of the cluster"
 

@@ -54,8 +54,8 @@ class ServiceComponent(Component):
                     group=report.name,
                     reason=DegradedReason.SERVICE_FAILED,
                     effect=FailoverEffect.IMPAIRS_SERVICE,
-                    message=f"a host service failed when {me} last ran it ({failures[report.name]}), and counts as "
-                    "failed until vyos-cluster force active there, or a drill, has tested it: repair it first",
+                    message=f"a host service failed when {me} last ran it ({failures[report.name]}): repair it, then "
+                    "clear this with vyos-cluster force active there, or with vyos-cluster drill",
                     cause=failures[report.name],
                 )
         for group, units in self.units.forbidden.items():

@@ -76,8 +76,8 @@ class DesiredCluster:
     """Addresses without a configured interface; `core` has the interface that was found."""
     deferred: tuple[control_protocol.Problem, ...] = ()
     """The edits that cannot be applied yet. `config` and `core` do not contain them (`kernel/deferred_edits.py`)."""
-    file_warnings: tuple[str, ...] = dataclasses.field(default=(), compare=False)
-    """What is probably a mistake in the manifest file, such as a weak secret. This is only logged."""
+    secret_warning: str = dataclasses.field(default="", compare=False)
+    """How others could learn the secret in the manifest file, if they could. This is only logged."""
 
     @property
     def uid(self) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import logging
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -15,6 +16,8 @@ from pathlib import Path
 
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster
+
+logger = logging.getLogger(__name__)
 
 READ_S = 60.0
 """Timeout for reading a manifest. Python starts in 0.5 s on an idle router, and much more slowly on a busy one."""
@@ -43,8 +46,9 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCl
         raise FileError(f"{path}: cannot be read: the process that reads it ended with {done.returncode}") from None
     if "error" in reply:
         raise FileError(str(reply["error"]))
+    for warning in reply.get("warnings", ()):
+        logger.warning("%s: %s", path, warning)
     desired = configure_request.read([reply], node)
     if desired.rejected:
         raise FileError(f"{path}: {desired.rejected[0].message}")
-    warnings = tuple(f"{path}: {warning}" for warning in reply.get("warnings", ()))
-    return dataclasses.replace(desired.clusters[0], file_warnings=warnings)
+    return dataclasses.replace(desired.clusters[0], secret_warning=reply.get("secretWarning", ""))

@@ -6,6 +6,7 @@ API's models need more memory than the whole daemon.
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import shlex
 import stat
@@ -47,8 +48,6 @@ def load(
         manifest = manifest_file.read(text)
         for warning in manifest.warnings:
             warn(warning)
-        if risks := list(_secret_risks(path, mode, manifest.secret)):
-            warn("; also, ".join(risks))
         config = node_config_render.render(manifest.cluster, node, peers, departing=(node,))
         if config.unicast:
             _check_peer_addresses(path, config, peers or {})
@@ -57,7 +56,9 @@ def load(
             raise FileError(_lines(path, [f"spec.quorum: {text}"]))
         key = Key(KEY_ID, "send", heartbeat_key.heartbeat_key(manifest.secret, config.cluster))
         key_set = KeySet(config.uid, (key,))
-        return configure_request.validate(config, key_set, {}, node)
+        desired = configure_request.validate(config, key_set, {}, node)
+        risks = "; also, ".join(_secret_risks(path, mode, manifest.secret))
+        return dataclasses.replace(desired, secret_warning=f"{path}: {risks}" if risks else "")
     except FileError:
         raise
     except (manifest_file.ManifestError, ConfigError, ValueError) as error:
@@ -112,7 +113,9 @@ def main() -> None:
         return
     config = node_config.to_dict(desired.config)
     key_set = node_config.to_dict(desired.keys)
-    json.dump({"config": config, "keys": key_set, "warnings": warnings}, sys.stdout)
+    json.dump(
+        {"config": config, "keys": key_set, "warnings": warnings, "secretWarning": desired.secret_warning}, sys.stdout
+    )
 
 
 if __name__ == "__main__":

@@ -144,7 +144,7 @@ class _Edit:
         return msgspec.structs.replace(check, probe=msgspec.structs.replace(check.probe, interface=old.interface))
 
     def _report(self, group: Group, name: str, cause: str, interface: str | None = None) -> None:
-        fix = "Correct the field, or the node"
+        fix = "correct the field, or the node"
         if interface is not None and not self._exists(interface):
             fix += f"; {name_advice.if_named_differently(interface)}"
         self.deferred.append(
@@ -154,7 +154,7 @@ class _Edit:
                 state=ProgrammedReason.DEFERRED,
                 group=group.name,
                 effect=FailoverEffect.IMPAIRS_SERVICE,
-                message=f"{self._me} does not apply {name}: {cause}. {fix}",
+                message=f"{self._me} does not apply {name}, because {cause}: {fix}",
                 cause=cause,
             )
         )

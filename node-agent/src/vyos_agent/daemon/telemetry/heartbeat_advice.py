@@ -34,7 +34,7 @@ def with_message(config: NodeConfig, problem: Problem, has_failed: Callable[[str
     if problem.state == Liveness.LEFT and has_failed(problem.name):
         message = f"the daemon of {problem.name} has crashed or hangs, as its guardian reports: read its log"
     elif problem.state == Liveness.LEFT:
-        message = f"{problem.name} has left the cluster: its daemon was stopped, or no longer serves this cluster"
+        message = f"{problem.name} has left the cluster: its daemon has shut down, or no longer serves this cluster"
         cause = STOPPED
     else:
         silence = f"for {config.dead_ms / 1000:g} s" if problem.state == Liveness.DEAD else "since its start"

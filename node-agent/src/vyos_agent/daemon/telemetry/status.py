@@ -196,7 +196,7 @@ def _of_standbys(
         if name == me:
             continue
         is_not_ready = Obstacle.NOT_READY in group.obstacles.get(name, Obstacle.NONE)
-        not_ready = f"{name} reports that it is not ready: {hint}"
+        not_ready = f"{name} reports a problem: {hint}"  # the fault may be that of a link to this member
         if not standby.candidate:
             message = not_ready if is_not_ready else f"{name} is not a candidate: {hint}"
             yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, message)

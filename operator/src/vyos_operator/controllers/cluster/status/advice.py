@@ -15,10 +15,9 @@ import re
 from collections.abc import Iterable, Iterator
 
 _IF_THIS_LASTS = "If this lasts"
-_QUOTED = re.compile(r"\([^()]*\)|`[^`]*`")
-"""An error or a command, whose colons and periods do not belong to the sentence around it."""
+_COMMAND = re.compile(r"`[^`]*`")
 _SENTENCE = re.compile(r"\S.*?(?:\.(?= )|$)", re.DOTALL)
-_LABELS = re.compile(r"(?:(?:\w+ )?[^\s:]+(?:(?:, | and )[^\s:]+)*(?: more)?: )*")
+_LABELS = re.compile(r"(?:(?:\w+ |connection sync on )?[^\s:]+(?:(?:, | and )[^\s:]+)*(?: more)?: )*")
 """Fields or groups before the fact, such as `spec.interfaces[0]: ` or `Group lan and wan: `."""
 
 
@@ -65,7 +64,16 @@ def _sentences(message: str) -> list[str]:
 
 
 def _masked(text: str) -> str:
-    """Return a text of the same length, with underscores in place of what is quoted."""
-    while _QUOTED.search(text):  # parentheses may be nested
-        text = _QUOTED.sub(lambda quoted: "_" * len(quoted[0]), text)
-    return text
+    """Return a text of the same length, with underscores in place of commands and of errors in parentheses.
+
+    Their colons and periods do not belong to the sentence around them.
+    """
+    characters = list(_COMMAND.sub(lambda command: "_" * len(command[0]), text))
+    openings = []
+    for position, character in enumerate(characters):
+        if character == "(":
+            openings.append(position)
+        elif character == ")" and openings:
+            start = openings.pop()
+            characters[start : position + 1] = "_" * (position + 1 - start)
+    return "".join(characters)
