@@ -76,6 +76,8 @@ def test_golden_verdicts(golden: Golden) -> None:
         "cut-off owner": on_r1("r1", "Owner", None, NO_LINK),
         "cut-off suspended owner": on_r1("r1", "Suspended", None, NO_LINK),
         "conflict with an unheard member": on_r1("r1", "Owner", None, problem("Answer", "TwoMACs", "RisksOutage")),
+        "minority": on_r1(None, "Standby", None, problem("Quorum", "Missing", "BlocksTakeover", "NoQuorum")),
+        "all away": on_r1(None, "Standby", None, maintenance=["r1"]),
         "cut-off standby": on_r1(None, "Standby", None, NO_LINK),
         "healthy in Kubernetes": in_kubernetes(),
         "rejected edit": in_kubernetes(

@@ -200,3 +200,23 @@ def test_crashed_daemon_is_not_reported_like_a_stopped_one(start: Start) -> None
 
     assert message_after(Host.kill).count("crashed") == 2  # in the verdict, and as the cause of the move
     assert "crashed" not in message_after(Host.terminate)
+
+
+def test_loss_of_a_faulty_third_member_does_not_read_like_its_repair(start: Start) -> None:
+    world = start(("r1", "r2", "r3"), checks=[check()])
+    world.hosts["r3"].check("g", "web", passes=False)
+    world.run(SENT_MS)
+    world.hosts["r3"].power_off()
+    world.run(2 * SENT_MS)
+    assert [("r3" in text, is_healthy) for text, is_healthy in sent(world, "r1")] == [(True, False), (True, True)]
+
+
+def test_outage_during_maintenance_is_sent_as_promptly_as_any_other(start: Start) -> None:
+    world = start(maintenance=["r2"])
+    world.run(QUIET_MS)
+    assert len(sent(world, "r2")) == 1
+    world.hosts["r1"].power_off()
+    world.run(2 * SENT_MS)
+    ((text, is_healthy),) = sent(world, "r2")
+    assert "r1" in text
+    assert not is_healthy

@@ -16,6 +16,7 @@ from vyos_api.states_and_reasons import (
     EDIT_OVERDUE,
     OWNING,
     FailoverEffect,
+    FailoverReason,
     LinkProblem,
     ProblemKind,
     State,
@@ -46,12 +47,13 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     rejection = f"{group.node} has rejected an edit of its configuration" if has_rejection else ""
     overdue = [without_advice(notice.message) for notice in group.notices if notice.reason == EDIT_OVERDUE]
 
-    def clauses(describe: _Describe) -> list[str]:
-        return _clauses(group, why_no_failover(group, describe) or ready, rejection, describe)
-
-    outline = clauses(_identity)
+    # Without the absences, the loss of a faulty third member would read like its repair. They are not in the outline,
+    # so that the steps of its boot send no messages.
+    ready_despite_absences = "; ".join(filter(None, (ready, _absences(group))))
+    clauses = _clauses(group, why_no_failover(group, _cause) or ready_despite_absences, rejection, _cause)
+    outline = _clauses(group, why_no_failover(group, _identity) or ready, rejection, _identity)
     return Verdict(
-        sentence=_join(group, clauses(_cause) + overdue),
+        sentence=_join(group, clauses + overdue),
         outline=_join(group, outline + overdue),
         is_healthy=outline == [_serves(group), ready],
         owner=group.owner,
@@ -92,9 +94,13 @@ def _without_owner(group: GroupSummary, describe: _Describe) -> str:
         return "the owner is unknown, because a member does not report"
     if any(member.state == State.LISTENING for member in group.members):
         return "no member serves yet"
-    state = f"{group.node} cannot tell who serves" if _is_cut_off(group) else "no member serves"
-    cause = next((problem for problem in problems(group.members) if problem.endangers_failover), None)
-    return state if cause is None else f"{state} ({cause.reason}): {describe(cause)}"
+    reported = problems(group.members)
+    is_in_minority = any(problem.kind == ProblemKind.QUORUM and problem.member == group.node for problem in reported)
+    state = f"{group.node} cannot tell who serves" if _is_cut_off(group) or is_in_minority else "no member serves"
+    cause = next((problem for problem in reported if problem.endangers_failover), None)
+    if cause is not None and cause.reason != FailoverReason.NO_STANDBY:
+        return f"{state} ({cause.reason}): {describe(cause)}"
+    return ": ".join(filter(None, (state, _absences(group))))
 
 
 def _is_cut_off(group: GroupSummary) -> bool:
@@ -135,8 +141,7 @@ def why_no_failover(group: GroupSummary, describe: _Describe = _cause) -> str:
     standbys = [member for member in group.members if member.name != group.owner]
     present = [member for member in standbys if not _why_away(member)]
     if not present:
-        absences = ", ".join(f"{member.name} {_why_absent(group, member)}" for member in standbys)
-        return f"no standby could take over: {absences}"
+        return f"no standby could take over: {_absences(group)}"
     in_service = (member for member in group.members if member.name == group.owner or member in present)
     dangers = [problem for problem in problems(in_service) if problem.endangers_failover]
     if dangers:
@@ -155,6 +160,12 @@ def takeover(group: GroupSummary) -> str:
     """Return a clause that names the standbys that could take over."""
     standbys = (member.name for member in group.members if member.name != group.owner and not _why_away(member))
     return f"{' or '.join(standbys)} could take over"
+
+
+def _absences(group: GroupSummary) -> str:
+    """Return a clause that says which members are not standbys now, and why; "" if all but the owner are."""
+    absent = (member for member in group.members if member.name != group.owner and _why_away(member))
+    return ", ".join(f"{member.name} {_why_absent(group, member)}" for member in absent)
 
 
 def _why_absent(group: GroupSummary, member: MemberSummary) -> str:

@@ -40,8 +40,8 @@ class VerdictDamper:
     """Decides when the verdict of one group is reported.
 
     A standby that boots is first down, then starting, then not in sync, and then ready. Only the last step is news. So
-    a change from or to a healthy verdict is due when it has lasted SETTLE_S. Any other difference from the reported
-    verdict is due after TRANSIT_S, even if it never settles.
+    a change from or to a healthy verdict, or of the owner, is due when it has lasted SETTLE_S. Any other difference
+    from the reported verdict is due after TRANSIT_S, even if it never settles.
     """
 
     def __init__(self, verdict: Verdict, now_s: float) -> None:
@@ -83,7 +83,9 @@ class VerdictDamper:
             return now_s >= self._retry_s
         if self.verdict.is_healthy:
             return self._reported is not None and self._is_settled(now_s)
-        return (self._was_healthy and self._is_settled(now_s)) or now_s - self._agreed_s >= TRANSIT_S
+        has_other_owner = self._reported is not None and self.verdict.owner != self._reported.owner
+        is_news = self._was_healthy or has_other_owner
+        return (is_news and self._is_settled(now_s)) or now_s - self._agreed_s >= TRANSIT_S
 
     def begin_run(self, now_s: float) -> None:
         """Record that the hook starts for `verdict`."""
