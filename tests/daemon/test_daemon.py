@@ -535,7 +535,7 @@ async def test_status_answer(desk: Desk) -> None:
     groups = reply["clusters"][0]["groups"]
     assert groups[0]["addresses"] == ["192.168.0.123/24/eth0"]
     assert reply["clusters"][0]["interfaces"] == {"eth0": True}
-    assert reply["clusters"][0]["peers"] == [{"name": "r2", "state": "Unheard", "links": []}]
+    assert reply["clusters"][0]["peers"] == [{"name": "r2", "state": "Unheard", "links": [], "hasFailed": False}]
     assert (groups[0]["owner"], groups[0]["state"], groups[0]["handover"]) == ("r1", "Owner", None)
     assert [(c["name"], c["rank"], c["candidate"]) for c in groups[0]["candidates"]] == [
         ("r1", 0, True),
