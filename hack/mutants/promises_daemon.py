@@ -62,7 +62,7 @@ _GUARDIAN = (
         "release-without-guardian",
         "concepts.md: a daemon whose guardian is killed hands its groups over before it exits",
         _DAEMON + "program.py",
-        'shutdown.request(End.STOPPED, "the guardian has ended")',
+        'shutdown.request(End.STOPPED, "the guardian has ended", logging.WARNING)',
         "os._exit(1)",
         "daemon/scenarios/test_guardian.py::test_daemon_hands_over_if_its_guardian_dies",
     ),
