@@ -302,7 +302,8 @@ class History:
 
     def total_ms(self, address: Address, since: int, wanted: Callable[[frozenset[str]], bool]) -> int:
         """Return for how long the holders matched the condition `wanted`."""
-        spans = [*self.spans.get(address, [(0, frozenset())]), (self._world.now, frozenset())]
+        nobody = frozenset[str]()
+        spans = [*self.spans.get(address, [(0, nobody)]), (self._world.now, nobody)]
         return sum(
             max(0, end - max(begin, since)) for (begin, held), (end, _) in itertools.pairwise(spans) if wanted(held)
         )

@@ -57,6 +57,8 @@ def comments(text: str) -> list[tuple[int, int]]:
     positions = []
     end = 0
     for token in yaml.scan(text, Loader):
+        assert token.start_mark is not None, "the scanner marks every token"
+        assert token.end_mark is not None
         between = text[end : token.start_mark.index]
         positions += [_position(text, end + match.start()) for match in _COMMENT.finditer(between)]
         end = token.end_mark.index

@@ -55,7 +55,7 @@ def cluster(
     # Include zeros, so that the first dropped frame of each kind is visible as an increase.
     drops = {drop.value: status.drops.get(drop.value, 0) for drop in Drop}
     return protocol.ClusterMetrics(
-        **msgspec.structs.asdict(status) | {"groups": groups, "drops": drops},
+        **msgspec.structs.asdict(msgspec.structs.replace(status, groups=groups, drops=drops)),
         transitions=transitions.moves(frozenset(group.name for group in groups)),
         send_errors={path: dict(counts) for path, counts in errors.items()},
         silences=silences,

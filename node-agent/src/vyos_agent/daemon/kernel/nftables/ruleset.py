@@ -109,8 +109,9 @@ class Ruleset:
 
     async def tables(self) -> Tables:
         """Return the current tables. Raises OSError."""
-        self.latest = await self._run(self._read)
-        return self.latest
+        tables: Tables = await self._run(self._read)
+        self.latest = tables
+        return tables
 
     async def close(self) -> None:
         """Stop watching, and remove the daemon's tables."""
