@@ -32,6 +32,7 @@ validation:
 
 nav:
   - Home: index.md
+  - How failover works: concepts.md
   - Get started:
       - start.md
       - floating-ip.md
@@ -67,12 +68,12 @@ nav:
       - monitoring-systemd.md
       - security.md
   - Reference:
-      - concepts.md
       - fields.md
       - cli.md
       - conditions.md
-      - matrix.md
-      - healthy-owner.md
+      # These two begin with a comment, which hides their titles from mkdocs
+      - What clients lose in each fault: matrix.md
+      - What clients notice of routine events: healthy-owner.md
       - limits.md
       - benchmarks.md
       - stability.md

@@ -22,7 +22,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: edge-psk
+  name: seed-psk  # not edge-psk, so that this published secret cannot overwrite yours
   namespace: vyos-cluster  # the namespace of the Helm release: only the operator reads it, not the agents
 stringData:
   secret: "S3cr#t"
@@ -37,7 +37,7 @@ spec:
   deadInterval: 20000
   monitorDeadInterval: 20000
   preSharedSecret:
-    secretKeyRef: {name: edge-psk, key: secret}
+    secretKeyRef: {name: seed-psk, key: secret}
   groups:
     - name: cluster
       primary: node1

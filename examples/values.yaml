@@ -1,4 +1,4 @@
-# Values of the chart for a gateway. First label the routers:
+# The recommended values of the chart. First label the routers:
 #   kubectl label nodes node1 node2 cluster.vyos.io/router=true
 agents:
   # Agents can change the network of their node, so only the routers run one.

@@ -150,7 +150,7 @@ def test_chart_installs_on_the_oldest_kubernetes(monkeypatch: pytest.MonkeyPatch
 def test_upgrade_uninstall_and_install_again(api: ApiServer) -> None:
     release(api, "upgrade", "--set=operator.logFormat=json")
     api.kubectl("create", "secret", "generic", "edge-psk", "--from-literal=secret=x", f"-n{RELEASE_NAMESPACE}")
-    cluster = (CHART.parents[1] / "examples/seed.yaml").read_text().split("---\n")[-1]
+    cluster = (CHART.parents[1] / "examples/cluster.yaml").read_text()
     api.kubectl("create", "-f", "-", stdin=cluster)
     helm("uninstall", NAME, "--no-hooks", f"--namespace={RELEASE_NAMESPACE}", f"--kubeconfig={api.kubeconfig}")
     assert "edge" in api.kubectl("get", "vyosclusters")

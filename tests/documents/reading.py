@@ -9,6 +9,7 @@ The line above the fence states which tests run it:
     <!-- run: demo -->                     a test runs it in the shell of `make demo KEEP=1` (e2e/test_demo.py)
     <!-- run: demo without NAT -->         the same, while the standby lacks its NAT rule
     <!-- run: testbed -->                   a test runs it on three routers under Kubernetes (e2e/test_documents.py)
+    <!-- run: readme -->                   the same, with the recommended values (e2e/test_readme_values.py)
     <!-- run: tutorial -->                 a test runs it, and the page starts its own testbed (e2e/test_tutorial.py)
     <!-- run: node1, node2 -->             a test runs it on these fresh machines (e2e/test_tutorial_two_machines.py)
     <!-- run: values -->                   also workstation, client, owner: see e2e/test_floating_ip.py

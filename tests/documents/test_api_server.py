@@ -5,6 +5,7 @@ Each page starts without the chart. For a page that does not install it, the ste
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ import pytest
 
 from chart.helm import helm
 from documents import reading
+from documents.reading import Fence
 from documents.running import marked, playground, run
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
@@ -24,6 +26,7 @@ from vyos_api import names
 pytestmark = pytest.mark.apiserver
 HOW = "api server"
 START = "docs/install.md"
+CREATES_SECRET = "create secret generic edge-psk"
 NODES = ("node1", "node2", "node3")
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
 MAIN_PAGES = {"README.md", "docs/operations.md"}
@@ -37,11 +40,11 @@ def environment(api: ApiServer, home: Path) -> dict[str, str]:
     return {"KUBECONFIG": str(api.kubeconfig), "PATH": path, "NO_PROXY": "*", **places}
 
 
-def follow(page: str, api: ApiServer, folder: Path) -> str:
-    """Run the commands of a page, and return their output."""
+def follow(page: str, api: ApiServer, folder: Path, blocks: list[Fence]) -> str:
+    """Run these blocks of a page, and return their output."""
     folder.mkdir()
     home = folder.parent / f"{folder.name}-helm"
-    return run(marked(page, HOW, "here"), playground(page, folder), **environment(api, home))
+    return run(blocks, playground(page, folder), **environment(api, home))
 
 
 @pytest.fixture(scope="module")
@@ -73,6 +76,10 @@ def bare(api: ApiServer) -> Iterator[ApiServer]:
     "page", [pytest.param(page, marks=() if page in MAIN_PAGES else pytest.mark.e2e_long) for page in PAGES]
 )
 def test_documented_commands_work(bare: ApiServer, page: str, tmp_path: Path) -> None:
-    if not any("helm install" in block.text for block in marked(page, HOW)):
-        follow(START, bare, tmp_path / "before")
-    follow(page, bare, tmp_path / "page")
+    blocks = marked(page, HOW, "here")
+    if not any("helm install" in block.text for block in blocks):
+        installation = marked(START, HOW, "here")
+        if any(CREATES_SECRET in block.text for block in blocks):  # the page continues where the chart is installed
+            installation = list(itertools.takewhile(lambda block: CREATES_SECRET not in block.text, installation))
+        follow(START, bare, tmp_path / "before", installation)
+    follow(page, bare, tmp_path / "page", blocks)

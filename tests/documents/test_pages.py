@@ -50,6 +50,27 @@ def test_first_manifest_means_the_same_as_the_vyos_block_beside_it(page: str) ->
     shown = yaml.safe_load(manifest.text)
     converted["spec"]["preSharedSecret"] = shown["spec"]["preSharedSecret"]  # VyOS has no name for the Secret
     assert parse(converted).spec == parse(shown).spec
+    assert shown == yaml.safe_load(reading.text("examples/cluster.yaml"))
+
+
+def test_home_page_has_the_commands_of_the_readme() -> None:
+    def commands(page: str) -> set[str]:
+        return {fence.text for fence in reading.fences(page) if fence.language in ("sh", "console")}
+
+    assert commands("docs/index.md") <= commands("README.md")
+
+
+def test_no_example_overwrites_a_secret_that_another_one_expects_from_the_user() -> None:
+    contained = set()
+    expected = set()
+    for path in ROOT.glob("examples/**/*.yaml"):
+        objects = yaml.safe_load_all(path.read_text())
+        secrets = {secret["metadata"]["name"] for secret in objects if secret.get("kind") == "Secret"}
+        contained |= secrets
+        expected |= set(re.findall(r"secretKeyRef: \{name: ([\w-]+)", path.read_text())) - secrets
+    assert contained
+    assert expected
+    assert contained.isdisjoint(expected)
 
 
 def specs(text: str) -> list[Spec]:

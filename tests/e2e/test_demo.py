@@ -71,7 +71,7 @@ def test_standby_without_nat_is_reported_as_the_readme_shows(home: Path) -> None
         "set -e; exec 2>&1",
         "on node1 nft flush chain inet gateway postrouting",
         "timeout 60 sh -c 'until kubectl get vyosclusters | grep -q NoNAT; do sleep 1; done'",
-        "timeout 60 sh -c 'until vyos-cluster explain | grep -q SNAT; do sleep 1; done'",
+        "timeout 60 sh -c 'until vyos-cluster status --node node1 | grep -q source.NAT; do sleep 1; done'",
         *(block.script for block in blocks),
         "on node1 nft -f examples/gateway.nft",
         "kubectl wait vyoscluster/gateway --for=condition=FailoverReady --timeout=60s",

@@ -1,14 +1,20 @@
-"""The README's values run its first manifest, and what they turn off names the value that turns it on."""
+"""The README's commands lead to a failover with its values, and what these turn off names the value for it."""
+
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 import yaml
 
 from documents import reading
-from testbed.product import NAMESPACE, Product, group, manifest, secret_for
+from documents.running import marked
+from e2e import pages
+from testbed.product import Product, group, manifest
 
 pytestmark = pytest.mark.e2e_long
 
 PAIR = ("node1", "node2")
+SHARED = "192.168.0.123"
 ADDRESS = "192.168.0.124/24/eth0"
 VALUE = "agents.hostServices.enabled"
 SCRIPT = {"name": "script", "exec": {"command": "healthy"}, "onFailure": "Release"}
@@ -20,19 +26,33 @@ NEED_SYSTEMD = (
 )
 
 
-@pytest.mark.timeout(400, func_only=True)
-def test_first_manifest_is_healthy_and_others_name_the_value(product: Product) -> None:
+@pytest.fixture
+def with_values(product: Product) -> Iterator[Product]:
     enabled = yaml.safe_load(reading.text("examples/values.yaml"))["agents"]["hostServices"]["enabled"]
-    first = yaml.safe_load(next(fence.text for fence in reading.fences("README.md") if fence.language == "yaml"))
-    secret = secret_for(first)
-    product.apply(secret)
+    product.upgrade(f"--set={VALUE}={enabled}")
+    yield product
+    product.upgrade(f"--set={VALUE}=true")
+
+
+@pytest.mark.timeout(400, func_only=True)
+def test_example_becomes_ready_and_fails_over(with_values: Product, tmp_path: Path) -> None:
+    testbed = with_values.testbed
+    apply, show = marked("README.md", "readme")
     try:
-        product.upgrade(f"--set={VALUE}={enabled}")
-        with product.cluster(first) as name:
-            product.wait_condition(name, "Degraded", "False")
-        for cluster in NEED_SYSTEMD:
-            with product.cluster(cluster, settle=False) as name:
-                print(product.wait_condition(name, "Degraded", says=VALUE)["message"])
+        pages.follow("README.md", with_values, tmp_path / "apply", [apply])
+        for condition in ("Ready", "FailoverReady"):
+            with_values.wait_condition(pages.CLUSTER, condition)
+        pages.follow("README.md", with_values, tmp_path / "show", [show])
+        testbed.fault.power_off("node1")
+        testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, 60, "node2 to take over")
     finally:
-        product.upgrade(f"--set={VALUE}=true")
-        product.testbed.kubectl("delete", "secret", secret["metadata"]["name"], f"-n{NAMESPACE}")
+        testbed.mend()
+        with_values.wait_rollout()
+        pages.end(with_values)
+
+
+@pytest.mark.timeout(400, func_only=True)
+def test_features_that_need_systemd_name_the_value(with_values: Product) -> None:
+    for cluster in NEED_SYSTEMD:
+        with with_values.cluster(cluster, settle=False) as name:
+            print(with_values.wait_condition(name, "Degraded", says=VALUE)["message"])
