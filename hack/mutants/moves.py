@@ -50,7 +50,7 @@ MOVES = (
     Mutant(
         "releases-before-the-target-is-ready",
         "an owner that must give the group up waits for a target that is still releasing it",
-        "MovePolicy.choose",
+        "MovePolicy._for_hard_reason",
         "not targets and self._target_comes_soon(snap)",
         "False",
         _H + "test_leaving_owner_waits_for_the_former_owner_to_release",

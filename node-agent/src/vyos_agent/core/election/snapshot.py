@@ -184,6 +184,10 @@ class GroupSnapshot:
         peer = self.view.standings[member].peer
         return all(peer.is_heard_on(link) for link in self.address_links)
 
+    def frames_ms(self, member: MemberId) -> int:
+        """Return two keepalive intervals, in which a living member reports a fault that both share ([MOVE-1])."""
+        return 2 * max(self.node.config.keepalive_ms, self.view.standings[member].peer.keepalive_ms)
+
     def name(self, member: MemberId) -> str | None:
         """Return a member's name; None if the configuration does not name it."""
         return self.node.names.get(member)

@@ -9,6 +9,7 @@ away or kept. A failed host service is in between: any candidate may take the gr
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from vyos_agent.core.backoff import FailureBackoff
@@ -23,8 +24,6 @@ from vyos_agent.core.ownership.waits import NoMove
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import Reason, State
 
-MONITORS_KEEPALIVES = 2
-"""For how many keepalive intervals another member must be healthier before the group moves to it ([MOVE-1])."""
 CARRIER_MS = 200
 """The longest wait before a move if only link checks fail ([CHECK-7]). It can be short, because all members of a failed
 switch notice the failure together, and each sends a frame at once."""
@@ -38,6 +37,8 @@ YIELDED_MS = 2_000
 """How long an owner that must release the group waits for the previous owner to become a standby ([HAND-17]). This
 owner may be leaving, so the wait equals the reply timeout `handover.LEAVING_REPLY_MS`."""
 _STANDS_BY_SOON = frozenset({State.GIVING, State.YIELDING})
+_ONLY_DELAYS = frozenset({NoMove.BACKING_OFF, NoMove.CONFIRMING})
+"""The objections to a standby that is worth a move. They end with time."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -120,15 +121,8 @@ class MovePolicy:
     ) -> ProposedMove | NoMove | None:
         """Return the move that should begin now, or why none should. None is a short wait before a hard move."""
         self._due_ms = [*self.failed_handovers.due_ms(), self._declined_backoff.until_ms]
-        hard = self.hard_reason(group, me, snap)
-        if hard in _CONFIGURED and not self._successor_has_config(group, snap):
-            return None
-        if hard is Reason.SERVICE_FAILED:
-            return self._to_a_candidate(snap)
-        if hard is not None:
-            targets = handover.targets(snap, hard=True, tried=self._tried)
-            return None if not targets and self._target_comes_soon(snap) else _to_best(hard, targets)
-
+        if (hard := self.hard_reason(group, me, snap)) is not None:
+            return self._for_hard_reason(hard, group, snap)
         ready = handover.targets(snap, hard=False, tried=())
         if (requested := self._requested(group, ready, snap)) is not None:
             return requested
@@ -136,35 +130,103 @@ class MovePolicy:
             self._restart_watches()
             return NoMove.OVERRIDDEN
 
+        targets = handover.health_targets(group, snap)
+        objections = {standby.member: self._objection(standby, targets, snap) for standby in _standbys(snap)}
         # Track since when each member has been better, even during a backoff.
         self.recheck.update(snap)
-        health_targets = handover.health_targets(group, snap)
-        healthier = [candidate.member for candidate in health_targets if _is_worth_a_move(candidate, snap)]
-        self._healthier.update(healthier, snap.now)
-        self._outranking.update(_failback_targets(ready, health_targets, snap) if group.auto_failback else [], snap.now)
-        ready = [target for target in ready if self._may_try(target, snap, is_for_fault=False)]
-        health_targets = [
-            target
-            for target in health_targets
-            if self._may_try(target, snap, is_for_fault=target.lacks_fault_of(snap.mine))
-        ]
+        self._healthier.update((member for member, why in objections.items() if why in _ONLY_DELAYS), snap.now)
+        self._outranking.update(_failback_targets(ready, targets, snap) if group.auto_failback else [], snap.now)
+        return (
+            self._for_cordon(group, ready, snap)
+            or self._for_better_member(group, targets, snap)
+            or _closest_miss(objections.values())
+        )
 
+    def _for_hard_reason(self, reason: Reason, group: Group, snap: GroupSnapshot) -> ProposedMove | NoMove | None:
+        """Propose a move to any standby, or to none. None is a short wait for a better target."""
+        if reason in _CONFIGURED and not self._successor_has_config(group, snap):
+            return None
+        if reason is Reason.SERVICE_FAILED:
+            return self._to_a_candidate(snap)
+        targets = handover.targets(snap, hard=True, tried=self._tried)
+        return None if not targets and self._target_comes_soon(snap) else _to_best(reason, targets)
+
+    def _objection(self, standby: Candidate, targets: list[Candidate], snap: GroupSnapshot) -> NoMove:
+        """Return the first reason why a standby does not get the group at once for being healthier."""
+        mine = snap.mine
+        if not standby.is_healthier(mine):
+            return NoMove.OTHER_CHECKS if snap.with_other_checks else NoMove.NONE_HEALTHIER
+        if standby not in targets:
+            return NoMove.NOT_READY
+        if not standby.is_healthier(mine.passing(len(snap.recovering_checks))):  # [CHECK-11]
+            return NoMove.RECOVERING
+        if standby.health.cannot_forward and standby.health.damage >= mine.health.damage:  # [GATEWAY-3]
+            return NoMove.CANNOT_FORWARD
+        if not self._may_try(standby, snap, is_for_fault=standby.lacks_fault_of(mine)):
+            return NoMove.BACKING_OFF
+        return NoMove.CONFIRMING
+
+    def _for_cordon(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
+        """Propose a move away from a cordoned node."""
+        if not snap.node.config.standby:
+            return None
+        allowed = [target for target in ready if self._may_try(target, snap, is_for_fault=False)]
         # A member with only minor damage can be ready. A cordon is no reason to move there from a sounder owner.
-        as_sound = [
-            candidate for candidate in ready if not (candidate.health.minor_damage and snap.mine.is_sounder(candidate))
-        ]
-        if snap.node.config.standby and as_sound and self._successor_has_config(group, snap):
-            return ProposedMove(Reason.CORDONED, as_sound[0].member)
+        as_sound = [target for target in allowed if not (target.health.minor_damage and snap.mine.is_sounder(target))]
+        if as_sound and self._successor_has_config(group, snap):
+            return _to_best(Reason.CORDONED, as_sound)
+        return None
 
-        proposal = self._better(group, health_targets, snap)
-        if proposal is None:
-            self.own_recheck = OwnRecheck()
-            if any(target.member in healthier for target in health_targets):
-                return NoMove.CONFIRMING
-            return NoMove.BACKING_OFF if healthier else _why_none_is_worth_a_move(group, snap)
-        if self._awaits_own_recheck(proposal, group, snap):
+    def _for_better_member(
+        self, group: Group, targets: list[Candidate], snap: GroupSnapshot
+    ) -> ProposedMove | NoMove | None:
+        """Propose a move to the first target that has been better for long enough, in rank or in health."""
+        allowed = [
+            target for target in targets if self._may_try(target, snap, is_for_fault=target.lacks_fault_of(snap.mine))
+        ]
+        for target in allowed:
+            is_best = target is allowed[0]
+            result = self._for_failback(group, target, snap) or self._for_health(group, target, snap, is_best=is_best)
+            if result is not None:
+                return result
+        self.own_recheck = OwnRecheck()
+        return None
+
+    def _for_failback(self, group: Group, target: Candidate, snap: GroupSnapshot) -> ProposedMove | None:
+        """Propose a move to this target if it has outranked this owner for `failbackDelay` ([MOVE-1])."""
+        since_ms = self._outranking.since_ms(target.member)
+        if since_ms is None or _lacks_connections(target, group):
+            return None
+        # A switch may still block the port of a member that is not heard on the LANs ([MOVE-13]).
+        doubt_ms = 0 if snap.on_lans(target.member) else snap.node.config.init_dead_ms
+        if self._waits_until(since_ms + max(group.failback_delay_ms, doubt_ms), snap):
+            return None
+        return ProposedMove(Reason.FAILBACK, target.member)
+
+    def _for_health(
+        self, group: Group, target: Candidate, snap: GroupSnapshot, *, is_best: bool
+    ) -> ProposedMove | NoMove | None:
+        """Propose a move to this target if it has been healthier for long enough.
+
+        While this owner runs its checks again, the result is CONFIRMING, so that no worse target gets the group.
+        """
+        since_ms = self._healthier.since_ms(target.member)
+        if since_ms is None:
+            return None
+        checks_ms = self.recheck.wait_ms(target.member, since_ms, group, snap, is_best=is_best)
+        advantage = _advantage(target, group, snap, checks_ms)
+        if _lacks_connections(target, group) and not advantage.is_urgent:
+            return None
+        if self._waits_until(since_ms + advantage.wait_ms, snap):
+            return None
+        if self._awaits_own_recheck(target, group, snap):
             return NoMove.CONFIRMING
-        return proposal
+        return ProposedMove(advantage.reason, target.member)
+
+    def _waits_until(self, due_ms: int, snap: GroupSnapshot) -> bool:
+        """Have `choose` called again at this time. Returns whether it is still to come."""
+        self._due_ms.append(due_ms)
+        return snap.now < due_ms
 
     def _may_try(self, target: Candidate, snap: GroupSnapshot, *, is_for_fault: bool) -> bool:
         """Whether a soft move to a ready member may begin, other than on request ([MOVE-16])."""
@@ -174,12 +236,10 @@ class MovePolicy:
             return not self.failed_handovers.is_blocking(target.member, snap.now)
         return not self.failed_handovers.is_backing_off(target.member, snap.now)
 
-    def _awaits_own_recheck(self, proposal: ProposedMove, group: Group, snap: GroupSnapshot) -> bool:
+    def _awaits_own_recheck(self, target: Candidate, group: Group, snap: GroupSnapshot) -> bool:
         """Run the failed checks again if the move depends on them. Returns whether it must wait ([CHECK-11])."""
-        assert proposal.target is not None
-        target = snap.view.standings[proposal.target].candidate
         failed = [check for check in group.common_checks if check.name in snap.failed_checks]
-        if not target.is_healthier(snap.mine) or target.is_healthier(snap.mine.passing(len(failed))):
+        if target.is_healthier(snap.mine.passing(len(failed))):
             return False
         self.own_recheck.begin(failed, snap)
         self._due_ms.append(self.own_recheck.limit_ms)
@@ -243,32 +303,7 @@ class MovePolicy:
             return False
         if self._alone_ms is None:
             self._alone_ms = snap.now
-        limit_ms = self._alone_ms + YIELDED_MS
-        self._due_ms.append(limit_ms)
-        return snap.now < limit_ms
-
-    def _better(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
-        """Return a move to the best member that has been strictly better for long enough."""
-        for candidate in ready:
-            in_sync = candidate.in_sync or group.connection_sync is None
-            better_since_ms = self._healthier.since_ms(candidate.member)
-            has_rechecked = self.recheck.is_confirmed(candidate.member, better_since_ms, snap)
-            recovery_ms = self.recheck.recovery_ms(better_since_ms, group, snap)
-            is_best = candidate is ready[0]
-            advantage = _advantage(candidate, group, snap, recovery_ms, has_rechecked=has_rechecked, is_best=is_best)
-            # A switch may still block the port of a member that is not heard on the LANs ([MOVE-13]).
-            doubt_ms = 0 if snap.on_lans(candidate.member) else snap.node.config.init_dead_ms
-            waits = [(advantage.reason, self._healthier, advantage.wait_ms)] if in_sync or advantage.is_urgent else []
-            if in_sync:  # [SYNC-4]
-                waits.append((Reason.FAILBACK, self._outranking, max(group.failback_delay_ms, doubt_ms)))
-            for reason, watch, wait_ms in waits:
-                since_ms = watch.since_ms(candidate.member)
-                if since_ms is None:
-                    continue
-                if snap.now >= since_ms + wait_ms:
-                    return ProposedMove(reason, candidate.member)
-                self._due_ms.append(since_ms + wait_ms)
-        return None
+        return self._waits_until(self._alone_ms + YIELDED_MS, snap)
 
     def is_still_needed(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
         """Whether the reason for a move that has begun still holds, and no hard reason has replaced it."""
@@ -303,25 +338,19 @@ class _Advantage(NamedTuple):
     """Whether the move is worth the connections that the other member lacks."""
 
 
-def _advantage(
-    candidate: Candidate, group: Group, snap: GroupSnapshot, recovery_ms: int, *, has_rechecked: bool, is_best: bool
-) -> _Advantage:
-    """Return the reason for a move to a healthier member, by the criterion in which it is ahead of this owner."""
+def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, checks_ms: int) -> _Advantage:
+    """Return the reason for a move to a healthier member, by the criterion in which it is ahead of this owner.
+
+    `checks_ms` is the wait if that criterion is the number of passed checks.
+    """
     mine = snap.mine
-    peer = snap.view.standings[candidate.member].peer
-    frames_ms = MONITORS_KEEPALIVES * max(snap.node.config.keepalive_ms, peer.keepalive_ms)
+    frames_ms = snap.frames_ms(candidate.member)
     soon_ms = min(frames_ms, CARRIER_MS)
     match candidate.first_difference(mine):
         case Criterion.DAMAGE | Criterion.MINOR_DAMAGE if snap.damaged or snap.down:
             return _Advantage(Reason.PORT_FAILED, soon_ms)
         case Criterion.CHECKS if snap.check_lag_ms is not None:
-            if not has_rechecked:
-                return _Advantage(Reason.CHECK_FAILED, frames_ms + snap.check_lag_ms)
-            if is_best:
-                return _Advantage(Reason.CHECK_FAILED, recovery_ms)
-            # A better standby may still be running its check. The configured order decides, and not who is faster.
-            timeouts_ms = [check.timeout_ms for check in group.checks if check.name in snap.failed_checks]
-            return _Advantage(Reason.CHECK_FAILED, max(recovery_ms, frames_ms + max(timeouts_ms, default=0)))
+            return _Advantage(Reason.CHECK_FAILED, checks_ms)
         case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:
             return _Advantage(Reason.CHECK_FAILED, soon_ms)
         case Criterion.MONITORS:
@@ -338,16 +367,14 @@ def why_no_candidate(snap: GroupSnapshot) -> NoMove:
     return NoMove.NO_CANDIDATE if _standbys(snap) else NoMove.NO_STANDBY
 
 
-def _why_none_is_worth_a_move(group: Group, snap: GroupSnapshot) -> NoMove:
-    """Return the step of `MovePolicy.choose` at which the last standby was ruled out."""
-    standbys = _standbys(snap)
-    if not standbys:
-        return NoMove.NO_STANDBY
-    if not any(standby.is_healthier(snap.mine) for standby in standbys):
-        return NoMove.OTHER_CHECKS if snap.with_other_checks else NoMove.NONE_HEALTHIER
-    if not any(target.is_healthier(snap.mine) for target in handover.health_targets(group, snap)):
-        return NoMove.NOT_READY
-    return NoMove.RECOVERING if snap.recovering_checks else NoMove.CANNOT_FORWARD
+def _closest_miss(objections: Iterable[NoMove]) -> NoMove:
+    """Return the objection to the standby that is closest to getting the group."""
+    return max(objections, key=list(NoMove).index, default=NoMove.NO_STANDBY)
+
+
+def _lacks_connections(target: Candidate, group: Group) -> bool:
+    """Whether a move to this target would lose connections that the group syncs ([SYNC-4])."""
+    return group.connection_sync is not None and not target.in_sync
 
 
 def _standbys(snap: GroupSnapshot) -> list[Candidate]:
@@ -365,14 +392,6 @@ def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], s
         if not any(other.is_healthier(candidate) for other in health_targets):
             targets.append(candidate.member)
     return targets
-
-
-def _is_worth_a_move(candidate: Candidate, snap: GroupSnapshot) -> bool:
-    """Whether a member is healthier. If it is known not to forward, only less damage counts ([GATEWAY-3])."""
-    mine = snap.mine.passing(len(snap.recovering_checks))  # [CHECK-11]
-    if candidate.health.cannot_forward and candidate.health.damage >= mine.health.damage:
-        return False
-    return candidate.is_healthier(mine)
 
 
 def _may_be_on_lans(candidate: Candidate, snap: GroupSnapshot) -> bool:

@@ -51,23 +51,35 @@ class RecheckRequest:
             self.number = _new_number(snap)
         self._failed_since_ms = {name: self._failed_since_ms.get(name, snap.now) for name in failed}
 
-    def is_confirmed(self, member: MemberId, better_since_ms: int | None, snap: GroupSnapshot) -> bool:
+    def wait_ms(
+        self, target: MemberId, better_since_ms: int, group: Group, snap: GroupSnapshot, *, is_best: bool
+    ) -> int:
+        """Return for how long a target must have passed more checks than this owner before it gets the group."""
+        frames_ms = snap.frames_ms(target)
+        if not self._is_confirmed(target, better_since_ms, snap):
+            return frames_ms + (snap.check_lag_ms or 0)  # [CHECK-4]
+        recovery_ms = self._recovery_ms(better_since_ms, group, snap)
+        if is_best:
+            return recovery_ms  # [CHECK-10]
+        # A better standby may still be running its check. The configured order decides, and not who is faster.
+        timeouts_ms = [check.timeout_ms for check in group.checks if check.name in snap.failed_checks]
+        return max(recovery_ms, frames_ms + max(timeouts_ms, default=0))
+
+    def _is_confirmed(self, member: MemberId, better_since_ms: int, snap: GroupSnapshot) -> bool:
         """Whether a standby has passed its new run, and was better than this owner all the time.
 
         One that has become better since is only the first to recover from a failure that both have.
         """
-        if not self.number or better_since_ms is None or better_since_ms > self._since_ms:
+        if not self.number or better_since_ms > self._since_ms:
             return False
         return snap.view.standings[member].entry.recheck == self.number
 
-    def recovery_ms(self, better_since_ms: int | None, group: Group, snap: GroupSnapshot) -> int:
+    def _recovery_ms(self, better_since_ms: int, group: Group, snap: GroupSnapshot) -> int:
         """Return how long this owner may need to recover from an outage that a standby had too; else 0 ([CHECK-12]).
 
         Only the failures count that have put the target ahead, at `better_since_ms` or later. An older one, such as a
         spare link that is down on all members, has nothing to do with this move.
         """
-        if not self.number or better_since_ms is None:
-            return 0
         causes = {name for name, since_ms in self._failed_since_ms.items() if since_ms >= better_since_ms}
         if not causes <= self._recovered_on_standbys(group, snap):
             return 0

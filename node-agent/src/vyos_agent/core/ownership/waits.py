@@ -18,7 +18,10 @@ class NoClaim(enum.StrEnum):
 
 
 class NoMove(enum.StrEnum):
-    """Why an owner with a fault keeps its group."""
+    """Why an owner with a fault keeps its group.
+
+    The order matters: a later reason is closer to a move, and the owner reports the latest that applies to a standby.
+    """
 
     OTHER_HOLDER = "another member may still hold the addresses"
     OVERRIDDEN = "force --override is in effect"
