@@ -41,5 +41,38 @@ These terms sound alike, but differ. The last column says where each is decided.
     doubt      if frames are missing there; either end may be at fault                       ports.link_losses
     damage     if the fault is known to be this member's, which lowers its rank              ports.judge
 
+A standby cannot prove that it is repaired, so failures are remembered. Each of these is a `backoff.FailureBackoff`,
+which ends after 30 s, or up to an hour after repeated failures. The last two are in the daemon.
+
+    what failed               who remembers it             what it prevents                what ends it early
+    adding addresses, or a    that member                  being a candidate, unless it    `force active`; a passed
+    host service              (ownership.group)            awaits a trial                  trial
+
+    a handover                the owner                    soft moves to that target,      the target restarts, or
+                              (ownership.failed_handovers) except for a trial              becomes the owner
+
+    a hard move               the owner                    asking that target again after  a change of the owner
+                              (ownership.move_policy)      a failure of a host service
+
+    a port, which has cost    that member                  blaming that port again as      the port works again
+    its member the group      (ports.judge)                the owner
+
+    a port test               the standby                  another port test               no replies to the owner, if
+                              (ports.judge)                                                the standby had them last
+
+    a fast takeover           the member that took over    fast takeovers                  nothing
+                              (fast_takeover)
+
+    a route or a rule         the previous owner           passing the check of routes     an edit; a change of its
+                              (components.routing)         and rules                       links; owning the group
+
+    a check with when: Owner  the previous owner           passing that check              owning the group
+                              (health.scheduled_check)
+
+A failed forwarding check has no backoff: `ownership.forwarding` remembers it until there is a sign of a repair.
+
+A *trial* is the one more attempt that a member gets after a failed handover or forwarding check, if the owner has a
+fault. A *port test* is a move to a standby that can test its port only as the owner.
+
 A rule id such as [LEASE-7] refers to a rule in docs/protocol.md.
 """

@@ -230,6 +230,7 @@ class Groups:
         machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
         if machine.copy.in_doubt and not was_in_doubt:
             outcome.send_now = True  # the frame asks the owner for a reply
+        self._update_forwarding(machine, reported, node)
         snap = self._snapshot(machine, reported, node)
         self._await_old_owners(machine, node, peers)
 
@@ -239,7 +240,8 @@ class Groups:
         guards.decide(machine, snap)
         depends_on_role = machine.group.is_gateway or snap.mine.health.awaits_trial
         if machine.state is not state_before and depends_on_role:
-            snap = dataclasses.replace(snap, mine=self._own_candidate(machine, reported, node))
+            self._update_forwarding(machine, reported, node)
+            snap = dataclasses.replace(snap, mine=self._own_candidate(machine, node))
         self._snapshots[name] = snap
         if was_preparing and not machine.is_preparing:
             outcome.send_now = True  # addresses are added only after a frame
@@ -272,7 +274,7 @@ class Groups:
         return GroupSnapshot(
             node=node,
             view=reported,
-            mine=self._own_candidate(machine, reported, node),
+            mine=self._own_candidate(machine, node),
             judged=self._health.has_all_results(machine.group),
             healthy=self._health.checks.healthy(machine.group),
             prepared=name not in self._health.unprepared,
@@ -290,20 +292,23 @@ class Groups:
             address_links=node.config.address_links(machine.group),
         )
 
-    def _own_candidate(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
-        """Update the group's forwarding results, and return this node as a candidate with its complete health."""
+    def _update_forwarding(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> None:
+        """Update the group's forwarding results, on which `_own_candidate` depends."""
         group = machine.group
-        rank = max(0, machine.rank)
-        mine = self._health.candidate(node.me, rank, group, in_sync=machine.copy.in_sync)
-        claim = Claim(node.me, machine.epoch, rank)
+        claim = Claim(node.me, machine.epoch, max(0, machine.rank))
         gateway_health = self._health.gateways.get(group.name, GatewayHealth())
         of_ports = self._health.damage(group)
         is_doubted = any(port.is_doubted for port in self._health.ports_of(group).values())
         machine.forwarding.record_cause(
             group, node.now, is_present=bool(of_ports.total) or gateway_health.unfit, is_doubted=is_doubted
         )
-        machine.forwarding.update(group, machine.state, claim, mine.list_hash, reported, node.now, gateway_health)
+        list_hash = self._health.list_hash(group)
+        machine.forwarding.update(group, machine.state, claim, list_hash, reported, node.now, gateway_health)
 
+    def _own_candidate(self, machine: GroupMachine, node: NodeSnapshot) -> Candidate:
+        """Return this node as a candidate with its complete health."""
+        mine = self._health.candidate(node.me, max(0, machine.rank), machine.group, in_sync=machine.copy.in_sync)
+        of_ports = self._health.damage(machine.group)
         forwarding = machine.forwarding.health
         awaits_trial = machine.state not in OWNING and machine.backoff.awaits_trial(node.now)
         if forwarding.suspect:  # a failed handover must not outweigh a failed trial of the forwarding checks

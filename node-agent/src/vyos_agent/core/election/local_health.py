@@ -208,8 +208,12 @@ class LocalHealth:
             unserved=self.checks.unserved_count(group),
             favored=me in map(wire_id, group.favored),
         )
+        return Candidate(me, rank, health, self.list_hash(group), in_sync)
+
+    def list_hash(self, group: Group) -> int:
+        """Return the hash of the monitors and checks by which this node is ranked."""
         check_names = (*self.checks.own(group), *(check.name for check in group.forwarding_checks))
-        return Candidate(me, rank, health, list_hash(group.monitors, check_names), in_sync)
+        return list_hash(group.monitors, check_names)
 
     def has_all_results(self, group: Group) -> bool:
         """Whether every monitor and every check of the group has a result, and a gateway has been examined."""

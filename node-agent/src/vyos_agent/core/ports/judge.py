@@ -10,7 +10,7 @@ Each round yields one `_Finding`, and three equal ones in a row set or clear the
 * It is a standby that *cannot ask*, because it has no address on the link, as on an uplink with one public address.
   If the hosts reply to the owner, the fault must be the standby's (`_infer`).
 * It is the owner beside such a standby, and gets no replies. Only a move can show whether the standby would do better,
-  so the owner blames itself. That is a *trial* (`_needs_trial`). `_Trials` limits how often it is repeated.
+  so the owner blames itself. That is a *port test* (`_needs_port_test`). `_PortTests` limits its repeats.
 
 `PortSurvey` calls `update` after each round.
 """
@@ -46,7 +46,7 @@ class _Finding(enum.Enum):
 
 
 @dataclasses.dataclass(slots=True)
-class _Trials:
+class _PortTests:
     """When a damaged standby that cannot ask clears its damage, so that it gets the group and can test its port.
 
     For example, the provider's router dies. The owner r1 gets no replies and blames itself, so the group moves to r2.
@@ -71,7 +71,7 @@ class PortJudge:
         self._evidence = evidence
         self._damping = Damping(fall=CONFIRM_ROUNDS, rise=CONFIRM_ROUNDS)
         """Its `passes` is False after enough WORSE findings, True after enough GOOD ones, and None before either."""
-        self._trials = _Trials(served_last=owns)
+        self._port_tests = _PortTests(served_last=owns)
         self._after_move = FailureBackoff()
         """Runs after damage has cost this member the group. Until it ends, it does not blame itself as the owner.
         Otherwise, a fault that seems to follow the group would move it back and forth ([PORT-12])."""
@@ -87,14 +87,14 @@ class PortJudge:
         """Update `damage` after a round."""
         evidence = self._evidence
         if evidence.mine.leads and self._has_steady_neighbor():
-            self._trials.served_last = True
+            self._port_tests.served_last = True
 
         finding = self._compare()
         if finding is None:
             if evidence.leader is not None and _cannot_ask(evidence.report):
                 finding = self._infer(evidence.leader)
-                self._await_trial(evidence.leader, now)
-            elif self._needs_trial():
+                self._await_port_test(evidence.leader, now)
+            elif self._needs_port_test():
                 finding = _Finding.WORSE
             else:
                 finding = _Finding.UNCLEAR
@@ -122,7 +122,7 @@ class PortJudge:
         self._damping.assume()
         self.damage = Damage.NONE
         self._evidence.rounds.silent = 0
-        self._trials.due_ms = None
+        self._port_tests.due_ms = None
 
     # -- the normal case
 
@@ -173,11 +173,11 @@ class PortJudge:
             return _Finding.GOOD
         return _Finding.WORSE
 
-    def _await_trial(self, owner: PortReport, now: int) -> None:
+    def _await_port_test(self, owner: PortReport, now: int) -> None:
         """Clear the damage if the owner's port seems no better, and it is this standby's turn."""
         if any(map(_is_nearly_lossless, owner.replies)):
-            self._trials.served_last = False
-            self._trials.due_ms = None
+            self._port_tests.served_last = False
+            self._port_tests.due_ms = None
             return
         owner_gets_replies = any(replies.replied and not replies.fails for replies in owner.replies)
         if owner_gets_replies or not self.damage:
@@ -185,29 +185,29 @@ class PortJudge:
 
         has_asked = any(replies.asked > ENOUGH_REQUESTS for replies in owner.replies)
         has_no_reply = has_asked and not any(replies.replied for replies in owner.replies)
-        if self._trials.served_last and has_no_reply and now >= self._trials.next_return_ms:
-            self._trials.next_return_ms = now + BACKOFF_MS
+        if self._port_tests.served_last and has_no_reply and now >= self._port_tests.next_return_ms:
+            self._port_tests.next_return_ms = now + BACKOFF_MS
             self._clear()
             return
 
-        if self._trials.due_ms is None:
-            self._trials.backoff.fail(now)
-            self._trials.due_ms = self._trials.backoff.until_ms
-        # On a LAN, a trial shows nothing unless this standby knows of a host that could reply.
-        if now >= self._trials.due_ms and (self._evidence.only_next_hops or self._evidence.proposed):
+        if self._port_tests.due_ms is None:
+            self._port_tests.backoff.fail(now)
+            self._port_tests.due_ms = self._port_tests.backoff.until_ms
+        # On a LAN, a port test shows nothing unless this standby knows of a host that could reply.
+        if now >= self._port_tests.due_ms and (self._evidence.only_next_hops or self._evidence.proposed):
             self._clear()
 
     # -- the owner beside such a standby
 
-    def _needs_trial(self) -> bool:
-        """Whether this owner lacks so many replies that a standby is worth a trial."""
+    def _needs_port_test(self) -> bool:
+        """Whether this owner lacks so many replies that a standby is worth a port test."""
         evidence = self._evidence
         if not evidence.mine.leads or not any(map(_cannot_ask, evidence.of_peers)):
             return False
         if evidence.only_next_hops:
             asked = [replies for replies in evidence.replies.values() if replies.asked]
             return bool(asked) and all(replies.fails for replies in asked)
-        # Clients may be asleep. Then a trial would show nothing, and only cut the group's other networks off.
+        # Clients may be asleep. Then a port test would show nothing, and only cut the group's other networks off.
         has_lost_clients = evidence.rounds.had_traffic and not (
             evidence.rounds.had_reply or evidence.mine.never_reached
         )
