@@ -1,5 +1,10 @@
 """The kopf handlers. Each watch event updates the cache, whose tables tell the controllers what has changed.
 
+    kubectl apply of a VyosCluster -> update_cache, below -> controllers/cluster/watches.py queues its name
+    -> ClusterController.reconcile writes a ConfigMap for each member, and the status
+
+There is no `@kopf.on.create`, because a VyosCluster also depends on Nodes, Secrets and pods.
+
 kopf logs in and watches, but never writes: see docs/decisions/0022-kopf-watches.md.
 """
 
