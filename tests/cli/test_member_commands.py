@@ -199,9 +199,10 @@ def test_empty_group_name_is_rejected(fake_daemon: Daemon, command: tuple[str, .
 
 
 def on(owner: str, epoch: int, r2: dict[str, Any] | None = None, **changes: Any) -> dict[str, Any]:
-    """Return a group without host services as R1 sees it. The defaults have only the fields of 0.4."""
+    """Return a group without host services as R1 sees it."""
     states = {"R1": "Standby", "R2": "Standby", owner: "Owner"}
-    rows = row("R1", states["R1"]), row("R2", states["R2"], **(r2 or {}))
+    fields: dict[str, dict[str, Any]] = {"R1": {}, "R2": {}, owner: {"holdsAddresses": True}}
+    rows = row("R1", states["R1"], **fields["R1"]), row("R2", states["R2"], **fields["R2"] | (r2 or {}))
     return group(owner, *rows, state=states["R1"], epoch=epoch, resources=["192.168.0.123/24/eth0"]) | changes
 
 

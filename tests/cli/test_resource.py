@@ -21,7 +21,8 @@ FAILED = problem(
     "web",
     "Failed",
     group="cluster",
-    message="port 80: Connection refused",
+    message="health check web fails on r1 (port 80: Connection refused): correct this there, or change the check",
+    cause="port 80: Connection refused",
     effect="ImpairsService",
     reason="CheckFailed",
 )
@@ -180,7 +181,7 @@ def test_members_have_the_order_of_placement_spread() -> None:
 def test_service_without_a_local_pod_is_a_failed_check() -> None:
     """The spec does not have this check, so its name comes from the members' reports."""
     failed = problem(
-        "Check", "Service default/web", "Failed", group="cluster", message="status 503, not 200 to 399", effect="None"
+        "Check", "Service default/web", "Failed", group="cluster", cause="status 503, not 200 to 399", effect="None"
     )
     nodes = [entry("r1", "Standby", "r2", failed, checks="0/1"), entry("r2", "Owner", "r2", checks="1/1")]
     resource = cluster([spec("r1", "r2")], groups=[record("r2")], nodes=nodes)

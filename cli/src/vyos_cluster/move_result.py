@@ -131,8 +131,6 @@ class MoveJudge:
             # A result may never come, for example if the group was moved because the only other member is broken.
             stage = Stage.SERVING if elapsed_s < group.forwarding_ms / 1000 else Stage.SUCCEEDED
             return MoveResult(stage, f"no standby has confirmed that {owner} forwards the traffic")
-        if has_services(group) and not direct and candidate_of(group, owner).holds_addresses is None:
-            return MoveResult(Stage.SUCCEEDED, f"a daemon of 0.4 cannot see whether the host services run on {owner}")
         return MoveResult(Stage.SUCCEEDED)
 
     def _fault(self, group: GroupStatus, owner: str, *, direct: bool) -> str:
@@ -163,10 +161,7 @@ class MoveJudge:
 def lacking(group: GroupStatus, owner: str, *, direct: bool) -> str:
     """Return what an owner still needs to serve a group, as a clause. `direct` means that its own daemon reports."""
     member = candidate_of(group, owner)
-    holds_addresses = member.holds_addresses
-    if holds_addresses is None:  # a daemon of 0.4 knows only its own addresses
-        holds_addresses = not direct or has_all_addresses(group)
-    if not holds_addresses:
+    if member.holds_addresses is False:
         return f"{owner} does not hold all addresses"
     has_started = group.service_state == Serving.RUNNING and set(group.undecided).isdisjoint(group.services)
     if member.awaits_services or (direct and has_services(group) and not has_started):

@@ -45,7 +45,7 @@ CONFIRMATION = {
     Force.STANDBY: "Attempting to release cluster resources",
 }
 """The texts of VyOS's `force cluster active` and `force cluster standby`."""
-OVERRIDE_LIMITS = "--override needs 0.4 on both members, and does not outrank the quorum or onFailure: Release"
+OVERRIDE_LIMITS = "--override does not outrank the quorum or onFailure: Release"
 ERRORS = (control_client.ControlError, CommandError)
 
 GroupKey = tuple[str, str]

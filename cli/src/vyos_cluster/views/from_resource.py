@@ -179,10 +179,10 @@ class ReportedGroup:
         )
 
     def _causes(self, member: str, kind: ProblemKind) -> dict[str, str]:
-        """Return the causes of a member's problems of one kind in this group, by name. 0.2 states only a message."""
+        """Return the causes of a member's problems of one kind in this group, by name."""
         stated = self.entries[member].problems if member in self.entries else None
         of_group = (problem for problem in stated or () if problem.group in ("", self.spec.name))
-        return {problem.name: problem.cause or problem.message for problem in of_group if problem.kind == kind}
+        return {problem.name: problem.cause for problem in of_group if problem.kind == kind}
 
     def _is_decided(self, member: str, name: str) -> bool:
         return member in self.entries and name not in self.entries[member].undecided(self.spec.name)
