@@ -26,7 +26,12 @@ from vyos_api.states_and_reasons import Serving, State
 KEY = bytes(range(32))
 CLUSTER_ID = b"spec-cluster-uid"
 SHARED = Address("192.0.2.123", 24, "eth0")
-K, D, INIT = 500, 3000, 6000
+K = 500
+"""`keepaliveInterval`, in milliseconds."""
+D = 3000
+"""`deadInterval`, in milliseconds."""
+INIT = 6000
+"""`initDeadInterval`, in milliseconds."""
 WAIT = INIT + 2_000 + K
 """How long a member waits for a port that may be blocked ([LINK-4])."""
 REPEATS_MS = 36_000

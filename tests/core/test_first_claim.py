@@ -16,13 +16,15 @@ def lose(lab: Lab, how: str) -> None:
     if how == "refused":
         lab.accepts = False
         lab.run(K)
+    elif how == "unnumbered":
+        lab.feed(LinkChanged("eth1", up=True, carries=False))
     else:
-        lab.feed(LinkChanged("eth1", how == "unnumbered", None if how == "down" else False))
+        lab.feed(LinkChanged("eth1", up=False))
 
 
 def mend(lab: Lab) -> None:
     lab.accepts = True
-    lab.feed(LinkChanged("eth1", True))
+    lab.feed(LinkChanged("eth1", up=True))
 
 
 @pytest.mark.rule("ELECT-14")

@@ -19,10 +19,12 @@ def test_candidates_are_reported_in_order_of_preference() -> None:
     c = lab.scripted_peer("c").set_state(State.STANDBY, monitors=1, candidate=False, list_hash=3)
     lab.meet(b, c)
     assert lab.node.report().groups[0].candidates == (
-        CandidateReport("b", State.STANDBY, 1, True, True, 2, 0),
-        CandidateReport("a", State.LISTENING, 0, True, False, 1, 0, worse_in="Monitors"),
-        CandidateReport("c", State.STANDBY, 2, False, False, None, worse_in="Preference"),
-        CandidateReport("d", None, 3, False, False, None),
+        CandidateReport("b", State.STANDBY, rank=1, candidate=True, ready=True, monitors=2, checks=0),
+        CandidateReport(
+            "a", State.LISTENING, rank=0, candidate=True, ready=False, monitors=1, checks=0, worse_in="Monitors"
+        ),
+        CandidateReport("c", State.STANDBY, rank=2, candidate=False, ready=False, monitors=None, worse_in="Preference"),
+        CandidateReport("d", state=None, rank=3, candidate=False, ready=False, monitors=None),
     )
     assert lab.node.report().monitors == {MONITORS[0]: True, MONITORS[1]: False}
 

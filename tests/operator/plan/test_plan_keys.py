@@ -41,6 +41,12 @@ def answered(before: World, send: int, accept: tuple[int, ...]) -> World:
     return reported(before, *entries, groups=(owned("node1"),))
 
 
+def rotation_begun() -> World:
+    """Return the world after the Secret has changed, and the operator has told both members to accept a second key."""
+    changed = dataclasses.replace(working(), secret=secret(secret="another"))
+    return carried_out(answered(changed, send=1, accept=(1,)))
+
+
 def ran(before: World, dead: dict[str, dict[str, int]] | None = None, **keys: tuple[int, tuple[int, ...]]) -> World:
     """Return the world after these members have reported their keys, and the peers that are dead for so many seconds.
 
@@ -107,7 +113,7 @@ class TestKeys:
 
     @pytest.mark.parametrize("state", ["Dead", "Left", "Unheard"])
     def test_dead_member_does_not_block_a_key_rotation(self, state: str) -> None:
-        begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
+        begun = rotation_begun()
         body = copy.deepcopy(dict(begun.cluster))
         entry = next(n for n in body["status"]["nodes"] if n["name"] == "node1")
         entry |= {
@@ -126,7 +132,7 @@ class TestKeys:
         Otherwise that member could not read frames with the new key. It would consider the sender dead, and two members
         would own the group.
         """
-        begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
+        begun = rotation_begun()
         half = dataclasses.replace(ran(begun, node1=(1, (1, 2))), **more)
         done = plan_for(half)
         assert "Secret/edge" not in names(done.apply), "node2 does not accept the new key yet"
@@ -142,7 +148,7 @@ class TestKeys:
 
     @pytest.mark.parametrize("more", GONE.values(), ids=GONE)
     def test_key_rotation_does_not_wait_for_a_member_that_its_peers_miss(self, more: dict[str, Any]) -> None:
-        begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
+        begun = rotation_begun()
         node2_dead = ran(begun, dead={"node1": {"node2": 9}}, node1=(1, (1, 2)))
         assert names(plan_for(dataclasses.replace(node2_dead, **more)).apply) == ["Secret/edge"]
 
@@ -151,7 +157,7 @@ class TestKeys:
 
         node2 is back, but node1 cannot withdraw its report, because its kube-sync does not run.
         """
-        begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
+        begun = rotation_begun()
         node2_dead = ran(begun, dead={"node1": {"node2": 9}}, node1=(1, (1, 2)))
         mute = Absence("has no running kube-sync", "start it", dead=False)
         done = plan_for(dataclasses.replace(node2_dead, agents={"node1": mute, "node2": None}))
@@ -167,7 +173,7 @@ class TestKeys:
     )
     def test_without_reporting_agents_no_key_is_removed(self, more: dict[str, Any], golden: Golden) -> None:
         """If no agent can report, the old key is kept: node2 may be alive, and still sends with it."""
-        begun = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
+        begun = rotation_begun()
         switched = carried_out(ran(begun, node1=(1, (1, 2)), node2=(1, (1, 2))))
         half = dataclasses.replace(ran(switched, node1=(2, (1, 2)), node2=(1, (1, 2))), **more)
         done = plan_for(half)
@@ -175,7 +181,7 @@ class TestKeys:
         golden(next_message(half, done, "Programmed"))
 
     def test_secret_deleted_during_a_rotation_changes_nothing(self) -> None:
-        now = carried_out(answered(dataclasses.replace(working(), secret=secret(secret="another")), 1, (1,)))
+        now = rotation_begun()
         done = plan_for(answered(dataclasses.replace(now, secret=None), 1, (1, 2)))
         assert conditions(done)["Accepted"] == ("False", "SecretNotFound")
         assert done.apply == ()
