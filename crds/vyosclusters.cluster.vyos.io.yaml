@@ -135,7 +135,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: 'type(self) == int ? self < 0 || self > 86400000 || self < 30000 : self.size() <= 20 && self.matches(''^(\\d{1,6}(\\.\\d+)?[smh]|\\d{1,8}ms)+$'') ? duration(self) < duration(''30s'') : !self.matches(''\\d{7}\\D'')'
               fastTakeover:
-                description: Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/tuning.md).
+                description: Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/tuning.md). Experimental (docs/stability.md).
                 properties:
                   timeout:
                     anyOf:
@@ -305,7 +305,7 @@ spec:
                 type: string
               placement:
                 default: Ordered
-                description: 'How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in which each member gets about the same number of groups, even after the loss of a member.'
+                description: 'How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in which each member gets about the same number of groups, even after the loss of a member. Spread is experimental (docs/stability.md).'
                 enum:
                 - Ordered
                 - Spread
@@ -316,7 +316,7 @@ spec:
                 type: boolean
               quorum:
                 default: None
-                description: 'Which side of a network partition may own groups. None: each side. Majority: only the side with more than half of the members. Witness: like Majority, but if the number of members is even, the Kubernetes API decides between two equal sides. Use Witness for two members.'
+                description: 'Which side of a network partition may own groups. None: each side. Majority: only the side with more than half of the members. Witness: like Majority, but if the number of members is even, the Kubernetes API decides between two equal sides. Use Witness for two members. Witness is experimental (docs/stability.md).'
                 enum:
                 - None
                 - Majority
@@ -873,7 +873,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     uplinks:
-                      description: Interfaces whose address comes from the provider, by DHCP or PPP, and belongs to the group. List the client's unit in services. With virtualMAC, an Ethernet uplink gets a macvlan for that client (docs/uplinks.md).
+                      description: Interfaces whose address comes from the provider, by DHCP or PPP, and belongs to the group. List the client's unit in services. With virtualMAC, an Ethernet uplink gets a macvlan for that client (docs/uplinks.md). Experimental (docs/stability.md).
                       items:
                         maxLength: 127
                         pattern: '^[a-zA-Z0-9_][-a-zA-Z0-9_.]*$'
@@ -932,7 +932,7 @@ spec:
                         reason: FieldValueInvalid
                         rule: '!has(self.vrid) || !has(self.address)'
                     namespaceSelector:
-                      description: 'The namespaces whose Services of type LoadBalancer may use the group''s addresses. {} means all. Default: none.'
+                      description: 'The namespaces whose Services of type LoadBalancer may use the group''s addresses. {} means all. Default: none. Experimental (docs/stability.md).'
                       properties:
                         matchLabels:
                           additionalProperties:
@@ -983,7 +983,7 @@ spec:
                           x-kubernetes-list-type: atomic
                       type: object
                     labelOwner:
-                      description: 'Whether the owner''s Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the group. It needs the chart''s value operator.ownerLabels.enabled (docs/kubernetes-services.md). Default: false.'
+                      description: 'Whether the owner''s Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the group. It needs the chart''s value operator.ownerLabels.enabled (docs/kubernetes-services.md). Default: false. Experimental (docs/stability.md).'
                       type: boolean
                   required:
                   - name

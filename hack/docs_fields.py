@@ -24,6 +24,7 @@ breaks it.
 
 * **duration**: {durations.HELP.removeprefix("a duration ")}. Fractions of a millisecond are refused.
 * **required**: the field has no default and must be set. A dash means that the field is unset by default.
+* **Experimental**: a later minor version [may change it](stability.md#what-is-experimental).
 * `null` means that the field is absent.
 
 The API server cannot check these rules within the cost limit for CEL, so the operator does (Accepted=False,

@@ -10,9 +10,11 @@ from typer.testing import CliRunner
 
 from documents import reading
 from documents.reading import ROOT
+from hack import docs_fields
 from testbed.programs import bins
 from vyos_api import lease_timing, names
 from vyos_api.models.v1alpha1 import Spec, parse
+from vyos_api.schema import crd
 from vyos_api.schema.durations import parse_ms
 from vyos_cluster.__main__ import app
 from vyos_cluster.vyos_config.host_access import needs_systemd
@@ -119,6 +121,14 @@ def test_page_of_two_machines_shows_the_files_that_it_installs() -> None:
     assert {file.read_text() for file in (ROOT / "examples/router").iterdir()} <= {block.text for block in blocks}
     manifests = [yaml.safe_load(block.text) for block in blocks if block.language == "yaml"]
     assert manifests == [yaml.safe_load(reading.text("examples/gateway.yaml"))]
+
+
+def test_reference_marks_the_fields_that_the_stability_page_calls_experimental() -> None:
+    section = reading.text("docs/stability.md").partition("## What is experimental")[2].partition("\n## ")[0]
+    listed = set(re.findall(r"`(spec\.[\w.\[\]]+)", section))
+    fields = docs_fields.fields("spec", crd.schema()["properties"]["spec"])
+    assert listed
+    assert {field.path for field in fields if "experimental" in field.description.lower()} == listed
 
 
 def test_interval_table_matches_the_code() -> None:

@@ -192,17 +192,20 @@ class Group(ApiModel):
     """Policy routing rules that the owner adds after the routes, and removes with the addresses."""
     uplinks: Annotated[Many[_UplinkName], Field(max_length=limits.UPLINKS), Ordered] | None = None
     """Interfaces whose address comes from the provider, by DHCP or PPP, and belongs to the group. List the client's
-    unit in services. With virtualMAC, an Ethernet uplink gets a macvlan for that client (docs/uplinks.md)."""
+    unit in services. With virtualMAC, an Ethernet uplink gets a macvlan for that client (docs/uplinks.md).
+    Experimental (docs/stability.md)."""
     connection_sync: ConnectionSync | None = None
     """Keeps connections through the owner alive when the group moves, including their NAT. {} turns it on."""
     virtual_mac: VirtualMac | None = Field(None, alias="virtualMAC")
     """Gives the group's addresses a MAC address that moves with them. {} derives one from the names of the cluster and
     the group. Firewall rules must then also name the new interface (docs/virtual-mac.md)."""
     namespace_selector: LabelSelector | None = None
-    """The namespaces whose Services of type LoadBalancer may use the group's addresses. {} means all. Default: none."""
+    """The namespaces whose Services of type LoadBalancer may use the group's addresses. {} means all. Default: none.
+    Experimental (docs/stability.md)."""
     label_owner: bool | None = None
     """Whether the owner's Node gets the label owner.cluster.vyos.io/CLUSTER.GROUP=true, so that pods can follow the
-    group. It needs the chart's value operator.ownerLabels.enabled (docs/kubernetes-services.md). Default: false."""
+    group. It needs the chart's value operator.ownerLabels.enabled (docs/kubernetes-services.md). Default: false.
+    Experimental (docs/stability.md)."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
@@ -297,7 +300,8 @@ class Spec(ApiModel):
     """A member that sends no heartbeats for this long is considered dead. Must be more than twice keepaliveInterval."""
     fast_takeover: FastTakeover | None = None
     """Lets the standby take over before deadInterval if the owner's kernel stops replying to pings, as after a power
-    failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/tuning.md)."""
+    failure. {} turns it on. It needs two members, two independent interfaces, and no quorum (docs/tuning.md).
+    Experimental (docs/stability.md)."""
     monitor_dead_interval: Annotated[Duration, DurationField("monitorDeadInterval", under=limits.INTERVAL_UNDER)] = (
         Duration(20_000, "20s")
     )
@@ -330,14 +334,15 @@ class Spec(ApiModel):
     packets for the addresses. Default: None without a quorum, and Lifetime with one."""
     placement: Literal["Ordered", "Spread"] = "Ordered"
     """How each group ranks its members. Ordered: the primary, then the secondaries in their order. Spread: an order in
-    which each member gets about the same number of groups, even after the loss of a member."""
+    which each member gets about the same number of groups, even after the loss of a member.
+    Spread is experimental (docs/stability.md)."""
     paused: bool = False
     """Whether the operator stops applying changes to the spec. The members keep their configuration, and fail over as
     usual."""
     quorum: Literal["None", "Majority", "Witness"] = "None"
     """Which side of a network partition may own groups. None: each side. Majority: only the side with more than half of
     the members. Witness: like Majority, but if the number of members is even, the Kubernetes API decides between two
-    equal sides. Use Witness for two members."""
+    equal sides. Use Witness for two members. Witness is experimental (docs/stability.md)."""
     conflict_policy: Literal["Refuse", "Report"] = "Refuse"
     """What happens if another host on the LAN has a shared address that no member has had before. Refuse: the host
     keeps it, and the owner of the group adds it when it is free. Report: the owner adds it anyway, and reports the

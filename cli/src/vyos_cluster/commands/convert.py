@@ -56,7 +56,7 @@ def command(
 
     vyos-cluster convert /config/config.boot | kubectl apply -f -
 
-    To convert VRRP, give the configurations of all routers, from VyOS or keepalived:
+    To convert VRRP (experimental), give the configurations of all routers, from VyOS or keepalived:
 
     vyos-cluster convert r1=r1/keepalived.conf r2=r2/keepalived.conf > edge.yaml
 
