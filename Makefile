@@ -76,7 +76,7 @@ check-files: setup
 	$(BIN)/python -m hack.mutants --check
 
 .PHONY: test
-test: setup ## test each part, and the chain from `helm install` to a failover, in ten minutes (PHASES: CONTRIBUTING.md)
+test: setup ## test each part, and the chain from `helm install` to a failover, in ten minutes (PHASES: docs/testing.md)
 	@exec $(BIN)/python -m hack.phases $(or $(PHASES),$(ESSENTIAL))
 	@echo 'Before a merge, `make test-all` adds the other simulations, scenarios and end-to-end tests.'
 
@@ -281,11 +281,11 @@ sbom: dist ## write the SBOMs (CycloneDX) of the images and the command line to 
 	done
 
 .PHONY: release
-release: setup ## build all files of a release in DIST (dist), and push nothing (CONTRIBUTING.md)
+release: setup ## build all files of a release in DIST (dist), and push nothing (docs/releasing.md)
 	@$(RELEASE)
 
 .PHONY: publish
-publish: setup ## build a release, and push its images and its chart to REGISTRY (CONTRIBUTING.md)
+publish: setup ## build a release, and push its images and its chart to REGISTRY (docs/releasing.md)
 	@$(RELEASE)
 
 RELEASE = $(BIN)/python -m hack.release $@ --dist "$(DIST)" $(call option,VERSION,version) \

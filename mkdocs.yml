@@ -81,6 +81,8 @@ nav:
       - architecture.md
       - protocol.md
       - control-socket.md
+      - testing.md
+      - releasing.md
       - decisions/README.md
 not_in_nav: |
   decisions/0*

@@ -1,8 +1,11 @@
 # The image of the operator. Build it in the root of the repository:
-#   buildah build -f operator/Dockerfile --build-arg BASE_IMAGE=python:3.11-slim-bookworm .
+#   docker build -f operator/Dockerfile .
 # In a clean checkout, add --label org.opencontainers.image.revision=$(git rev-parse HEAD).
-# BASE_IMAGE needs python3 (3.11 or later) with its venv module, and nothing else.
-ARG BASE_IMAGE=localhost/base-python:bookworm
+# For another base, add --build-arg BASE_IMAGE=NAME. It needs python3 (3.11 or later) with its venv module.
+ARG BASE_IMAGE=default-base
+
+# The default is a stage, because Dependabot reads only FROM lines.
+FROM python:3.11-slim-bookworm AS default-base
 
 # Images such as python:3.11-slim have no bytecode for the standard library, and a container cannot save any. Each
 # program and each probe would compile its imports again. A base that has bytecode stays as it is.

@@ -1,5 +1,5 @@
-# A tag such as v0.5.0 publishes the release, if `make test-all` passes. This workflow has never run.
-# CONTRIBUTING.md lists the repository's settings for it.
+# A tag such as v0.5.0 publishes the release, if `make test-all` passes.
+# docs/releasing.md lists the repository's settings for it.
 # Each job has only the permissions that it needs, and can be repeated by itself.
 name: release
 on:
@@ -11,12 +11,27 @@ defaults:
   run:
     shell: bash  # with pipefail
 jobs:
+  runner:
+    runs-on: ubuntu-24.04
+    steps:
+      - name: Fail at once if no machine can run `make test-all`
+        run: |
+          if [ "${SELF_HOSTED,,}" != true ]; then
+            echo "::error::A release needs 'make test-all' on a self-hosted runner. Register one," \
+              "set the repository's variable SELF_HOSTED to true (docs/testing.md), and repeat this workflow."
+            exit 1
+          fi
+        env:
+          SELF_HOSTED: ${{ vars.SELF_HOSTED }}
+
   test:
+    needs: runner
     uses: ./.github/workflows/test.yaml
     permissions:
       contents: read
 
   docs:
+    needs: runner
     runs-on: ubuntu-24.04
     permissions:
       contents: read
@@ -47,7 +62,7 @@ jobs:
       - id: login
         name: Log in to GitHub's registry
         run: |
-          : "${REGISTRY_HOST:?set this variable of the repository, as CONTRIBUTING.md says, and repeat the job}"
+          : "${REGISTRY_HOST:?set this variable of the repository, as docs/releasing.md says, and repeat the job}"
           registry=$REGISTRY_HOST/${GITHUB_REPOSITORY_OWNER,,}
           skopeo login "$REGISTRY_HOST" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           helm registry login "$REGISTRY_HOST" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"

@@ -1,5 +1,5 @@
-# Runs each night what is too long for a merge, on the machine of test.yaml. The simulator and the matrix draw new
-# seeds, and print how to repeat a failure. This workflow has never run (CONTRIBUTING.md).
+# Runs each night what is too long for a merge, on the self-hosted runner (docs/testing.md). The simulator and the
+# matrix draw new seeds, and print how to repeat a failure.
 name: scheduled
 on:
   schedule:
@@ -11,6 +11,7 @@ concurrency: scheduled
 jobs:
   long:
     name: make ${{ matrix.target }}
+    if: vars.SELF_HOSTED == 'true'
     runs-on: [self-hosted, vyos-cluster]
     timeout-minutes: 180
     strategy:

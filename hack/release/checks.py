@@ -30,7 +30,7 @@ def version(wanted: str, current: str) -> None:
     if wanted != current:
         raise TestbedError(
             f"VERSION={wanted}, but the version in {_VERSION_FILE} is {current}; change and commit it first "
-            "(CONTRIBUTING.md, section Release)"
+            "(docs/releasing.md)"
         )
 
 

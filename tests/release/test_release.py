@@ -11,6 +11,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
+import yaml
 
 from hack.release import archives, bases, checks, oci
 from hack.release.images import last_stage
@@ -137,6 +138,32 @@ def test_invalid_registry_is_rejected(path: str) -> None:
 @pytest.mark.parametrize("path", ["example.org", "example.org:5000/a-b/c_d.e", "localhost/a", "nas:5000", "192.0.2.1"])
 def test_valid_registry_is_accepted(path: str) -> None:
     assert Registry(path).repository("agent") == f"{path}/vyos-cluster-agent"
+
+
+@pytest.mark.parametrize("dockerfile", DOCKERFILES.values())
+def test_default_base_image_is_public_and_has_the_tested_python(dockerfile: str) -> None:
+    """Dependabot reads only FROM lines, so the default must be a stage."""
+    text = (ROOT / dockerfile).read_text()
+    (stage,) = re.findall(r"(?m)^ARG BASE_IMAGE=(.*)", text)
+    assert re.findall(rf"(?m)^FROM python:(\d+\.\d+)\S* AS {stage}$", text) == [environment.RELEASE]
+
+
+def test_self_hosted_jobs_need_the_variable_and_exclude_pull_requests() -> None:
+    workflows = [yaml.load(path.read_text(), yaml.BaseLoader) for path in ROOT.glob(".github/workflows/*.yaml")]
+    jobs = [(workflow["on"], job) for workflow in workflows for job in workflow["jobs"].values()]
+    self_hosted = [(events, job.get("if", "")) for events, job in jobs if "self-hosted" in job.get("runs-on", "")]
+    assert self_hosted
+    for events, condition in self_hosted:
+        assert "vars.SELF_HOSTED == 'true'" in condition
+        assert "pull_request" not in events or condition.startswith("github.event_name != 'pull_request' && ")
+
+
+@pytest.mark.parametrize(("value", "exit_code"), [("", 1), ("false", 1), ("true", 0)])
+def test_release_fails_at_once_without_a_self_hosted_runner(value: str, exit_code: int) -> None:
+    jobs = yaml.safe_load((ROOT / ".github/workflows/release.yaml").read_text())["jobs"]
+    assert [name for name, job in jobs.items() if "needs" not in job] == ["runner"]
+    (step,) = jobs["runner"]["steps"]
+    assert subprocess.call(["bash", "-ec", step["run"]], env=os.environ | {"SELF_HOSTED": value}) == exit_code
 
 
 @pytest.mark.e2e_long
