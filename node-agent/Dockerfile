@@ -3,14 +3,15 @@
 #   docker build -f node-agent/Dockerfile .
 # In a clean checkout, add --label org.opencontainers.image.revision=$(git rev-parse HEAD).
 # For another base, add --build-arg BASE_IMAGE=NAME. It needs python3 (3.11 or later) with its venv module.
-ARG BASE_IMAGE=default-base
+ARG BASE_IMAGE
 
-# The default is a stage, because Dependabot reads only FROM lines.
+# The default is a stage, because Dependabot reads only FROM lines. Its name is not in ARG, where buildah 1.28
+# would not find it.
 FROM python:3.11-slim-bookworm AS default-base
 
 # Images such as python:3.11-slim have no bytecode for the standard library, and a container cannot save any. Each
 # program and each probe would compile its imports again. A base that has bytecode stays as it is.
-FROM ${BASE_IMAGE} AS base
+FROM ${BASE_IMAGE:-default-base} AS base
 RUN stdlib=$(python3 -B -c 'import sysconfig; print(sysconfig.get_path("stdlib"))') && \
     if ! ls "$stdlib"/asyncio/__pycache__/*.pyc >/dev/null 2>&1; then \
       python3 -B -m compileall -q -f --invalidation-mode=unchecked-hash -x '/(site-packages|tests?)/' "$stdlib"; \

@@ -144,7 +144,7 @@ def test_valid_registry_is_accepted(path: str) -> None:
 def test_default_base_image_is_public_and_has_the_tested_python(dockerfile: str) -> None:
     """Dependabot reads only FROM lines, so the default must be a stage."""
     text = (ROOT / dockerfile).read_text()
-    (stage,) = re.findall(r"(?m)^ARG BASE_IMAGE=(.*)", text)
+    (stage,) = re.findall(r"(?m)^FROM \${BASE_IMAGE:-(.*)}", text)
     assert re.findall(rf"(?m)^FROM python:(\d+\.\d+)\S* AS {stage}$", text) == [environment.RELEASE]
 
 
