@@ -42,7 +42,7 @@ def answered(before: World, send: int, accept: tuple[int, ...]) -> World:
 
 
 def rotation_begun() -> World:
-    """Return the world after the Secret has changed, and the operator has told both members to accept a second key."""
+    """Return the world after the Secret has changed, and both members must accept a second key."""
     changed = dataclasses.replace(working(), secret=secret(secret="another"))
     return carried_out(answered(changed, send=1, accept=(1,)))
 

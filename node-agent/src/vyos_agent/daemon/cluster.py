@@ -208,7 +208,7 @@ class Cluster:
         self._report: control_protocol.ClusterReport | None = None
         """The cached report; None if it must be built again."""
         self._not_ready = NotReady(frozenset())
-        """What the core was last told about the problems in the report."""
+        """The last such event that was passed to the core."""
         self._revision = 0
         """The core's revision at the end of the last turn. A new revision invalidates the cached report."""
         self._profiles_revision = 0

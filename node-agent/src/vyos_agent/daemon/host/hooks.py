@@ -128,7 +128,6 @@ class Hooks:
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._reported: dict[str, str] = {}
         """Why each hook may not run, as it was logged."""
-        """The reasons for not running a file that were already logged."""
         self._check_failures: dict[tuple[str, ...], int] = {}
         """How many runs in a row have failed, for each check that fails. It only selects the run whose output is
         logged. The verdict is up to `Damping`, which also counts a missing executable as a failed run."""
