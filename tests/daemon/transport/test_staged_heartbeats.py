@@ -74,7 +74,7 @@ def test_endpoints_of_a_configuration() -> None:
 
 @pytest.fixture
 def former() -> OldEndpoints:
-    return OldEndpoints(dataclasses.replace(ENDPOINTS, key=OTHER_KEY), 7, None, since_s=0)  # type: ignore[arg-type]
+    return OldEndpoints(dataclasses.replace(ENDPOINTS, key=OTHER_KEY), 7, heartbeats=None, since_s=0)  # type: ignore[arg-type]
 
 
 def staged(former: OldEndpoints) -> Config:

@@ -196,16 +196,16 @@ def _of_standbys(
         if name == me:
             continue
         is_not_ready = Obstacle.NOT_READY in group.obstacles.get(name, Obstacle.NONE)
-        not_ready = f"{name} reports a problem: {hint}"  # the fault may be that of a link to this member
+        problem_text = f"{name} reports a problem: {hint}"  # the fault may be that of a link to this member
         if not standby.candidate:
-            message = not_ready if is_not_ready else f"{name} is not a candidate: {hint}"
+            message = problem_text if is_not_ready else f"{name} is not a candidate: {hint}"
             yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, message)
         elif standby.worse_in in _FAULTS:
             message = f"{name} ranks lower, because {_FAULTS[standby.worse_in]}: {hint}"
             yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, message)
         elif is_not_ready:
             # With this kind, it does not stop a drill, which is how a repaired host service is tested.
-            stated = problem(name, unhealthy, FailoverEffect.RISKS_OUTAGE, not_ready)
+            stated = problem(name, unhealthy, FailoverEffect.RISKS_OUTAGE, problem_text)
             yield msgspec.structs.replace(stated, kind=ProblemKind.FAILOVER, state=NOT_READY, reason=unhealthy)
         if danger := standby_rules.not_in_sync(in_sync=standby.in_sync, has_sync_problem=name in sync_problems):
             message = f"connection sync on {name}: {sync_problems.get(name, 'it is not in sync')}"
