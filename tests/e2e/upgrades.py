@@ -4,6 +4,6 @@ from __future__ import annotations
 
 from testbed.product import AGENTS_NAMESPACE
 
-PREVIOUS = "0e3d32aa"
-"""The commit of 0.4.0, and the tag of its images."""
+PREVIOUS = "a2f9abf0"
+"""The commit of 0.5.0, and the tag of its images."""
 PODS = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
