@@ -154,6 +154,7 @@ long-newest:
 	@# the first build takes longer than a test may
 	@$(TESTBED) bins
 	$(PHASE) -n 2 -m "apiserver and not (e2e or $(LONG))"
+	@$(MAKE) --no-print-directory e2e
 
 .PHONY: sim
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it

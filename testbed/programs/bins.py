@@ -1,7 +1,6 @@
 """Installs Kubernetes and helm from conda-forge, and etcd from there and from Debian.
 
-conda-forge does not have the Kubernetes of docs/two-machines.md. Of that version, only the API server is built from
-source. The other programs then have the default version.
+conda-forge does not have the Kubernetes of docs/two-machines.md, so the programs of that version are built from source.
 """
 
 import os
@@ -21,11 +20,12 @@ from testbed.shell import TestbedError, exit_code, progress, run, step
 
 KUBERNETES = "v1.34.3"  # the default version
 OLDEST = "1.31"  # the oldest version that the chart allows, as a value of CHOICE
-_API_SERVER_MODULE = HERE / "programs/kube-apiserver"
-NEWEST: str = re.findall(r"k8s\.io/kubernetes (v\S+)", (_API_SERVER_MODULE / "go.mod").read_text())[0]
+_GO_MODULE = HERE / "programs/kubernetes"
+NEWEST: str = re.findall(r"k8s\.io/kubernetes (v\S+)", (_GO_MODULE / "go.mod").read_text())[0]
 CHOICE = "TESTBED_KUBERNETES"  # environment variable that selects the version, for example 1.31 or newest
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet")
-_PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm", "helm", "etcd")
+_KUBERNETES_PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm")
+_OTHER_PROGRAMS = ("helm", "etcd")
 _ETCD_SUITE = "trixie"  # it has etcd 3.5; Debian 12 and conda-forge have 3.4, which Kubernetes no longer supports
 _HELM = "kubernetes-helm[sha256='fe3c66055645592d83f85603ad03392cb1df5fa205786f6b3dd5e8548009a899']"  # 3.19.0
 _OLD_ETCD = "etcd[sha256='0ecaf7feef2caa0eb0d9f7fb5054c40a54d269167020ec870f8697617361e8a4']"  # 3.4.16
@@ -47,7 +47,7 @@ _PACKAGES = {
 
 
 def version() -> str:
-    """Return the version of the API server, which TESTBED_KUBERNETES selects."""
+    """Return the version of Kubernetes, which TESTBED_KUBERNETES selects."""
     wanted = os.environ.get(CHOICE)
     if not wanted:
         return KUBERNETES
@@ -62,8 +62,8 @@ def bins() -> Path:
     if version() in _PACKAGES:
         return _from_conda(version())
     others = _from_conda(KUBERNETES)
-    key = digest(others.name, (_API_SERVER_MODULE / "go.sum").read_text())
-    return _cached(f"{NEWEST}-{key}", lambda folder: _build_api_server(folder, others))
+    key = digest(others.name, (_GO_MODULE / "go.sum").read_text())
+    return _cached(f"{NEWEST}-{key}", lambda folder: _build_newest(folder, others))
 
 
 def etcd_program() -> Path:
@@ -94,16 +94,23 @@ def _from_conda(release: str) -> Path:
     return _cached(f"{release}-{digest(*packages)}", lambda folder: _install(folder, packages))
 
 
-def _build_api_server(folder: Path, others: Path) -> None:
-    """Fill the subdirectory bin with the newest API server, and with the other programs of the directory `others`."""
-    progress(f"building kube-apiserver {NEWEST} from source; this takes 11 minutes of CPU time, once per machine")
-    shutil.copytree(others, folder / "bin", ignore=shutil.ignore_patterns("kube-apiserver"), copy_function=os.link)
-    # Without these, it reports v0.0.0, which the chart rejects
+def _build_newest(folder: Path, others: Path) -> None:
+    """Fill the subdirectory bin with the newest Kubernetes, and with helm and etcd of the directory `others`."""
+    progress(f"building Kubernetes {NEWEST} from source; this takes half an hour of CPU time, once per machine")
+    out = folder / "bin"
+    out.mkdir()
+    for program in _OTHER_PROGRAMS:
+        (out / program).hardlink_to(others / program)
+    # Without these, the programs report v0.0.0, which the chart rejects
     major, minor, _ = NEWEST.removeprefix("v").split(".")
     variables = {"gitVersion": NEWEST, "gitMajor": major, "gitMinor": minor}
     flags = " ".join(f"-X k8s.io/component-base/version.{name}={value}" for name, value in variables.items())
-    env = {**os.environ, "CGO_ENABLED": "0"}  # as in Kubernetes' releases
-    golang.build(_API_SERVER_MODULE, "k8s.io/kubernetes/cmd/kube-apiserver", flags, folder / "bin/kube-apiserver", env)
+    env = {
+        **os.environ,
+        "CGO_ENABLED": "0",
+    }  # static programs, which run on the nodes' Debian as well as on this machine
+    for program in _KUBERNETES_PROGRAMS:
+        golang.build(_GO_MODULE, f"k8s.io/kubernetes/cmd/{program}", flags, out / program, env)
 
 
 def _unpack_etcd(folder: Path) -> None:
@@ -124,7 +131,7 @@ def _install(folder: Path, packages: tuple[str, ...]) -> None:
         # -P: this directory's modules must not hide those of a library
         run(str(environment / "bin/python"), "-P", str(HERE / "programs/conda.py"), str(folder), *packages)
     for program in (folder / "bin").iterdir():
-        if program.name not in _PROGRAMS:
+        if program.name not in (*_KUBERNETES_PROGRAMS, *_OTHER_PROGRAMS):
             program.unlink()
 
 

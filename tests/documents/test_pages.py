@@ -146,5 +146,5 @@ def test_interval_table_matches_the_code() -> None:
 
 def test_tutorial_installs_the_kubernetes_whose_api_server_is_tested() -> None:
     (minor_version,) = re.findall(r"/stable-([\d.]+)\.txt", (ROOT / "docs/two-machines.md").read_text())
-    assert bins.NEWEST.startswith(f"v{minor_version}."), "update testbed/programs/kube-apiserver/go.mod"
+    assert bins.NEWEST.startswith(f"v{minor_version}."), "update testbed/programs/kubernetes/go.mod"
     assert bins.NEWEST.removeprefix("v") in (ROOT / "docs/install.md").read_text()
