@@ -209,6 +209,13 @@ quiet placed
 """Nothing is lost, but no reply of b arrives within the timeout of 20 ms, so a takes over ([FAST-3])."""
 SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
 """The first result of a check takes longer than the dead interval ([CHECK-3])."""
+UNIT_WAITS_FOR_A_STUCK_ONE = """\
+scenario 979097836/8/fast
++77 unit-stuck a 2-ssh.service 8343
++36 partition b|a 4137
+quiet settled
+"""
+"""After the partition, a must stop ssh before dhcpd, so dhcpd runs on both members for longer ([SERVICE-2])."""
 
 
 @pytest.mark.parametrize(
@@ -229,6 +236,7 @@ SLOW_REQUIRED_CHECK = "scenario 545879022/2/fast"
         pytest.param(OWNER_SKIPS_A_REVERTED_MOVE, id="owner skips a reverted move", marks=pytest.mark.e2e_long),
         pytest.param(NETWORK_SLOWER_THAN_FAST_TAKEOVER, id="network slower than fast takeover"),
         pytest.param(SLOW_REQUIRED_CHECK, id="slow required check"),
+        pytest.param(UNIT_WAITS_FOR_A_STUCK_ONE, id="unit waits for a stuck one"),
     ],
 )
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:

@@ -97,9 +97,21 @@ def for_services(world: World, unit: str, x: Host, y: Host, since: int) -> Excus
         systemd, dead = host.systemd, not host.runs or host.up_ms > world.now - limits.dead_ms
         if unit in systemd.jobs and unit in systemd.stuck and (since < world.now or dead):
             excuses.append(Excuse(NEVER, "does not stop"))
+        elif since < world.now and _waits_for_stuck_unit(world, host, unit):
+            excuses.append(Excuse(NEVER, "does not stop"))
         elif systemd.unstuck_ms > since:
             excuses.append(Excuse(systemd.unstuck_ms + stop_ms, "does not stop"))
     return _longest(excuses, since)
+
+
+def _waits_for_stuck_unit(world: World, host: Host, unit: str) -> bool:
+    """Return whether the host is stopping a stuck unit that must stop before this one ([SERVICE-2])."""
+    stuck_jobs = host.systemd.stuck.intersection(host.systemd.jobs)
+    for group in world.groups.values():
+        if unit in group.units:
+            later_units = group.units[group.units.index(unit) + 1 :]
+            return not stuck_jobs.isdisjoint(later_units)
+    return False
 
 
 def _longest(excuses: Iterable[Excuse | None], since: int) -> Excuse:
