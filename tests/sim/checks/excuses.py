@@ -95,9 +95,9 @@ def for_services(world: World, unit: str, x: Host, y: Host, since: int) -> Excus
     for host in (x, y):
         # A stuck unit prolongs an overlap. It begins one only if its member may count as dead ([SERVICE-3]).
         systemd, dead = host.systemd, not host.runs or host.up_ms > world.now - limits.dead_ms
-        if unit in systemd.jobs and unit in systemd.stuck and (since < world.now or dead):
-            excuses.append(Excuse(NEVER, "does not stop"))
-        elif since < world.now and _waits_for_stuck_unit(world, host, unit):
+        is_stuck = unit in systemd.jobs and unit in systemd.stuck
+        prolongs = since < world.now and (is_stuck or _waits_for_stuck_unit(world, host, unit))
+        if prolongs or (is_stuck and dead):
             excuses.append(Excuse(NEVER, "does not stop"))
         elif systemd.unstuck_ms > since:
             excuses.append(Excuse(systemd.unstuck_ms + stop_ms, "does not stop"))
