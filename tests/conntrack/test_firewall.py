@@ -166,24 +166,10 @@ def test_wildcard_that_misses_a_shortened_name_is_reported(match: str, pattern: 
 @pytest.mark.parametrize(
     ("script", "is_reported"),
     [
-        (rule("oifname { eth1, eth1v7v4 } drop"), True),
-        (rule("accept", "chain d { iifname { eth1, eth1v7v4 } reject; };"), True),
-        (rule("oifname != { eth1, eth1v7v4 } accept"), True),
-        (rule("oifname { eth1, eth1v7v4 } ip6 saddr fd00::/8 drop"), True),
-        (rule("oifname { eth1, eth1v7v4 } meta nfproto != ipv4 drop"), True),
-        (rule("oifname { eth1, eth1v7v6 } ip saddr 10.0.0.0/8 drop"), True),
-        (rule("oifname { eth1, eth1v7v4 } drop").replace("inet", "ip6"), True),
         (rule("oifname { eth1, eth1v8v4, eth1v8v6 } drop"), True),
-        (rule("oifname { eth1, eth1v7v4 } drop").replace("inet", "ip"), False),
-        (rule("oifname { eth1, eth1v7v4 } ip saddr 10.0.0.0/8 drop"), False),
-        (rule("oifname { eth1, eth1v7v6 } meta nfproto ipv6 drop"), False),
-        (rule("oifname { eth1, eth1v7v4 } udp dport != 67 accept"), False),
         (rule("oifname { eth1, eth1v7v4 } masquerade"), False),
-        (rule("oifname { eth1, eth1v7v4 } meta protocol ip drop"), False),
-        (rule("oifname { eth1, eth1v7v4 } ct original ip daddr 10.0.0.1 drop"), False),
-        (rule("oifname { eth1, eth1v7v4 } jump d", "chain d { accept; };"), False),
-        (rule("oifname { eth1, eth1v7v4 } counter"), False),
-        (rule("oifname != { eth1, eth1v7v4 } drop"), False),
+        (rule("oifname != { eth1, eth1v7v4 } return; snat ip to 203.0.113.2"), False),
+        (rule("oifname { eth1, eth1v7v4 } udp dport 67 drop"), False),
         (rule("oifname vmap { eth1 : accept, eth1v7v4 : accept }"), False),
         (rule("oifname vmap { eth0 : accept, * : drop }"), False),
         (rule('oifname vmap { "eth0*" : accept, * : drop }'), False),
@@ -200,5 +186,5 @@ def test_wildcard_that_misses_a_shortened_name_is_reported(match: str, pattern: 
     ],
     ids=itertools.count(),
 )
-def test_chain_needs_the_macvlan_of_each_ip_version_that_it_blocks(script: str, is_reported: bool) -> None:
+def test_chain_that_matches_the_interface_needs_one_of_its_macvlans(script: str, is_reported: bool) -> None:
     assert bool(advice(script, dual_stack("eth1"))) == is_reported

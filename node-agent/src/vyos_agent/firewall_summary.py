@@ -26,8 +26,6 @@ class RuleSummary(msgspec.Struct, frozen=True):
     """The addresses, ports and other values that the rule compares or assigns."""
     source_nat: bool
     uses_conntrack: bool
-    blocked_versions: frozenset[int]
-    """The IP versions in which the rule is known to block packets of its interfaces."""
 
 
 class Firewall(msgspec.Struct, frozen=True):

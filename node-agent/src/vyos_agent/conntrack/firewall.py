@@ -41,8 +41,6 @@ ELEMENTS_MAX = 2_048
 _LARGE = Elements(b"large")
 _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
 """Matches the rules that network plugins and Docker add to the built-in chains of iptables."""
-_IP_VERSIONS = {"inet": frozenset([4, 6]), "ip": frozenset([4]), "ip6": frozenset([6])}
-"""The IP versions that a table sees, by its family."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 _DORMANT = 1
 """The flag of a table that is switched off."""
@@ -111,16 +109,9 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
     return firewall
 
 
-def _summary(rule: NftRule, versions_of_table: frozenset[int]) -> RuleSummary:
+def _summary(rule: NftRule) -> RuleSummary:
     uses_conntrack = any(name == "ct" for name, _ in rule.expressions)
-    versions = frozenset([rule.version]) if rule.version else versions_of_table
-    return RuleSummary(
-        interfaces=frozenset(rule.interfaces),
-        constants=frozenset(rule.constants),
-        source_nat=rule.source_nat,
-        uses_conntrack=uses_conntrack,
-        blocked_versions=versions if rule.blocks else frozenset(),
-    )
+    return RuleSummary(frozenset(rule.interfaces), frozenset(rule.constants), rule.source_nat, uses_conntrack)
 
 
 def _content(rule: NftRule) -> list[tuple[str, list[tuple[int, bytes]]]]:
@@ -173,9 +164,8 @@ class _Table:
         earlier = firewall.digests.get(title)  # all anonymous chains of a table have the same title
         hook_policy_type = [chain.get(kind) for kind in (_CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE)]
         firewall.digests[title] = digest((title, earlier, hook_policy_type, [_content(rule) for rule in rules]))
-        if versions := _IP_VERSIONS.get(_FAMILIES.get(self._family, "")):
-            summarized = (rule for rule in rules if rule.interfaces or rule.source_nat)
-            firewall.rules[title] = [_summary(rule, versions) for rule in summarized]
+        if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
+            firewall.rules[title] = [_summary(rule) for rule in rules if rule.interfaces or rule.source_nat]
 
     def add_sets(self, firewall: Firewall) -> None:
         for name, kind in self._compared_sets.items():

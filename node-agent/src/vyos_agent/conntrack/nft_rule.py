@@ -29,15 +29,6 @@ from vyos_agent.netlink.nft_messages import pack, text
 
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
 """The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""
-_META_IP_VERSIONS = {
-    (15, bytes([socket.AF_INET])): 4,
-    (15, bytes([socket.AF_INET6])): 6,
-    (1, b"\x08\x00"): 4,
-    (1, b"\x86\xdd"): 6,
-}
-"""The IP version by meta key (nfproto, protocol) and value. In an inet table, nft adds the first to `ip saddr`."""
-_CT_IP_VERSIONS = {19: 4, 20: 4, 21: 6, 22: 6}
-"""The IP version of the ct keys that load an address, as in `ct original ip daddr`."""
 _FIB_OIF = (1).to_bytes(4)
 _SNAT = bytes(4)
 _PORTS_SPECIFIED = 2
@@ -51,11 +42,8 @@ _DEVICE_REGISTER = {"fwd": 1, "dup": 2}
 _EXPRESSION_NAME = 1
 _EXPRESSION_DATA = 2
 _META_KEY = 2
-_CT_KEY = 2
 _FIB_RESULT = 2
-_CMP_OPERATOR = 2
 _CMP_DATA = 3
-_LOOKUP_FLAGS = 5
 _NAT_TYPE = 1
 _IMMEDIATE_REGISTER = 1
 _IMMEDIATE_DATA = 2
@@ -71,10 +59,6 @@ _EXTENSION_NAME = 1
 _EXTENSION_INFO = 3
 _RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
 """The contents of the verdict NFT_RETURN."""
-_ACCEPT = pack({_DATA_VERDICT: {_VERDICT_CODE: 1}})[4:]
-"""The contents of the verdict NF_ACCEPT."""
-_DROP = pack({_DATA_VERDICT: {_VERDICT_CODE: 0}})[4:]
-"""The contents of the verdict NF_DROP."""
 _IPSET_INDEX_BYTES = 2
 # struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h.
 _IPSET_REQUEST = struct.Struct("=II32s")
@@ -113,22 +97,6 @@ class NftRule:
     """The sets that the rule adds to."""
     ipsets: set[str] = dataclasses.field(default_factory=set)
     """The ipsets that the rule matches."""
-    version: int | None = None
-    """The IP version to which the rule is restricted, if any."""
-    excludes_interfaces: bool = False
-    """Whether the rule names the interfaces to which it does not apply, as in `iifname != eth1`."""
-
-    @property
-    def blocks(self) -> bool:
-        """Whether the rule drops or rejects packets of its interfaces, or accepts those of all others.
-
-        A jump or a verdict map does not count: it may only accept, and a correct ruleset must not be reported.
-        """
-        name, operands = self.expressions[-1]
-        verdict = operands[_IMMEDIATE_DATA] if name == "immediate" else b""
-        if self.excludes_interfaces:
-            return verdict.endswith((_ACCEPT, _RETURN))
-        return name == "reject" or verdict.endswith(_DROP)
 
     @property
     def only_returns(self) -> bool:
@@ -147,8 +115,6 @@ def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
         operands = dict(nested(fields.get(_EXPRESSION_DATA, b"")))
         if name in ("counter", "last") or (name == "match" and text(operands[_EXTENSION_NAME]) == "comment"):
             continue
-        if loaded and _is_negated(name, operands):
-            rule.excludes_interfaces = True
         if name == "cmp":
             _compare(rule, operands, loaded)
         elif name in _SET_NAME and _SET_NAME[name] in operands:
@@ -187,20 +153,6 @@ def _loaded_property(name: str, operands: dict[int, bytes]) -> str:
     return ""
 
 
-def _is_negated(name: str, operands: dict[int, bytes]) -> bool:
-    """Return whether an expression is a comparison or a set lookup with !=. For ==, the attribute is zero."""
-    attribute = {"cmp": _CMP_OPERATOR, "lookup": _LOOKUP_FLAGS}.get(name)
-    return attribute is not None and any(operands.get(attribute, b""))
-
-
-def _compared_version(rule: NftRule, value: bytes) -> int | None:
-    """Return the IP version that a comparison of the last expression so far with `value` selects, if any."""
-    name, operands = rule.expressions[-1]
-    if name != "meta":
-        return None
-    return _META_IP_VERSIONS.get((int.from_bytes(operands[_META_KEY]), value))
-
-
 def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
     """Normalize the operands of a comparison in place, and record its value in `rule`."""
     value = dict(nested(operands[_CMP_DATA]))[_DATA_VALUE]
@@ -211,8 +163,6 @@ def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
         rule.interfaces.add("*")
     elif loaded:  # a name without its NUL is a prefix
         rule.interfaces.add(text(value) if b"\0" in value else f"{text(value)}*")
-    elif rule.expressions and not _is_negated("cmp", operands):
-        rule.version = _compared_version(rule, value) or rule.version
     rule.constants.add(value)
 
 
@@ -232,8 +182,6 @@ def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
         operands[flags] = (int.from_bytes(operands.pop(flags, b"")) & ~_PORTS_SPECIFIED).to_bytes(4)
     elif name in _DEVICE_REGISTER:
         _drop_assignments(rule, operands.get(_DEVICE_REGISTER[name]))
-    elif name == "ct":
-        rule.version = _CT_IP_VERSIONS.get(int.from_bytes(operands[_CT_KEY]), rule.version)
     elif name == "quota":  # omit the depleted flag and the bytes consumed
         operands[_QUOTA_FLAGS] = bytes([operands[_QUOTA_FLAGS][-1] & _QUOTA_INVERTED])
         operands[_QUOTA_CONSUMED] = b""

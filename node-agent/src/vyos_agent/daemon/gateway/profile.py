@@ -415,7 +415,7 @@ def _unmatched_macvlans(group: Group, me: str, mine: LocalProfile, heartbeat_por
     The advice is to add exact names. "eth0*" would miss a macvlan whose name is shortened, and would extend an accept
     rule to eth0.100. The names belong into one set, because two rules `iifname != NAME accept` accept everything.
     """
-    by_parent = _macvlan_versions(group, mine.profile)
+    by_parent = _macvlan_names(group, mine.profile)
     if not by_parent:
         return
 
@@ -425,38 +425,31 @@ def _unmatched_macvlans(group: Group, me: str, mine: LocalProfile, heartbeat_por
         for chain, rules in mine.firewall.rules.items()
     }
     for parent, macvlans in by_parent.items():
-        chains = [chain for chain, rules in client_rules.items() if _misses_macvlan(rules, parent, macvlans)]
+        chains = [chain for chain, rules in client_rules.items() if _misses_macvlans(rules, parent, macvlans)]
         if chains:
-            names = " and ".join(f'"{name}"' for name in sorted(macvlans))
+            names = " and ".join(f'"{name}"' for name in macvlans)
             hint = f"write {names} into one set with {parent} in each rule of {_listed(chains)}"
             message = f"the firewall rules for {parent} miss a macvlan on {me}: {hint}"
             yield problem(FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, parent, message)
 
 
-def _misses_macvlan(rules: list[RuleSummary], parent: str, macvlans: Mapping[str, set[int]]) -> bool:
-    """Return whether a chain matches an interface, but none of its macvlans, or not one on which it should block.
+def _misses_macvlans(rules: list[RuleSummary], parent: str, macvlans: list[str]) -> bool:
+    """Return whether a chain matches an interface, but none of its macvlans.
 
-    A chain that accepts DHCP or does NAT needs only the macvlan for IPv4. One that drops all packets needs both.
+    One macvlan is enough, because a chain for DHCP or NAT needs only the one for IPv4, and its rules need not say so.
     """
-    for_parent = [rule for rule in rules if _matches(parent, rule.interfaces)]
-    if not for_parent:
-        return False
-    missed = [name for name in macvlans if not any(_matches(name, rule.interfaces) for rule in rules)]
-    if len(missed) == len(macvlans):
-        return True
-    return any(macvlans[name] & rule.blocked_versions for name in missed for rule in for_parent)
+    patterns = frozenset(pattern for rule in rules for pattern in rule.interfaces)
+    return _matches(parent, patterns) and not any(_matches(name, patterns) for name in macvlans)
 
 
-def _macvlan_versions(group: Group, mine: Profile) -> dict[str, dict[str, set[int]]]:
-    """Return the IP versions of a group's macvlans, by parent and by name. An uplink such as ppp0 has no macvlan."""
-    uses = [_use(address) for address in group.addresses]
-    on_ethernet = {number for number, link in mine.uplinks.items() if link.mac}
-    uses += [use for number, use in uplinks(group).items() if number in on_ethernet]
-    by_parent: dict[str, dict[str, set[int]]] = {}
-    for use in sorted(uses):
-        if use.device != use.interface:
-            macvlans = by_parent.setdefault(use.interface, {})
-            macvlans.setdefault(use.device, set()).add(use.version)
+def _macvlan_names(group: Group, mine: Profile) -> dict[str, list[str]]:
+    """Return the names of a group's macvlans, by parent interface. An uplink without Ethernet (ppp0) has none."""
+    with_mac = {number for number, link in mine.uplinks.items() if link.mac}
+    on_ethernet = {use.interface for number, use in uplinks(group).items() if number in with_mac}
+    by_parent: dict[str, list[str]] = {}
+    for macvlan in sorted(group.macvlans):
+        if not macvlan.of_uplink or macvlan.interface in on_ethernet:
+            by_parent.setdefault(macvlan.interface, []).append(macvlan.name)
     return by_parent
 
 
