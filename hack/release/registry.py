@@ -49,10 +49,16 @@ class Registry:
                 try:
                     self._copy(layout, f"{repository}@{oci.digest(layout)}", _TIMEOUT_S)
                 except TestbedError as error:
-                    raise TestbedError(
-                        f"cannot push to {repository}; check REGISTRY, log in with `skopeo login {self._host}` or "
-                        f"`docker login`, or set PLAIN_HTTP=1 if it has no TLS\n{error}"
-                    ) from None
+                    raise TestbedError(f"cannot push to {repository}; {self._push_advice(error)}\n{error}") from None
+
+    def _push_advice(self, error: TestbedError) -> str:
+        # Outside a login session, skopeo looks for logins in /run/containers, which may be only root's.
+        if "auth.json: permission denied" in str(error):
+            return "skopeo cannot read its logins: run `export XDG_RUNTIME_DIR=$(mktemp -d)`, and try again"
+        return (
+            f"check REGISTRY, log in with `skopeo login {self._host}` or `docker login`, "
+            "or set PLAIN_HTTP=1 if it has no TLS"
+        )
 
     def has_chart(self) -> bool:
         """Return whether this version of the chart is published. Raises TestbedError if helm has no access."""

@@ -59,6 +59,7 @@ def run_seed(product: Product, user: User, dist: Path) -> None:
         ("make install", "REGISTRY="),
         (f"make publish REGISTRY={REGISTRY}", "PLAIN_HTTP=1"),
         (f"XDG_RUNTIME_DIR=$HOME/none make install {TARGET}", "skopeo login"),
+        (f"XDG_RUNTIME_DIR=/root make install {TARGET}", "export XDG_RUNTIME_DIR"),
         (f"HELM_CONFIG_HOME=$HOME/none make publish {TARGET}", "helm registry login"),
         (f"KUBECONFIG=/none make install {TARGET}", "KUBECONFIG"),
         (f"make install {TARGET} VALUES=examples/values.yaml", "cluster.vyos.io/router=true"),
