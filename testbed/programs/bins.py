@@ -105,10 +105,8 @@ def _build_newest(folder: Path, others: Path) -> None:
     major, minor, _ = NEWEST.removeprefix("v").split(".")
     variables = {"gitVersion": NEWEST, "gitMajor": major, "gitMinor": minor}
     flags = " ".join(f"-X k8s.io/component-base/version.{name}={value}" for name, value in variables.items())
-    env = {
-        **os.environ,
-        "CGO_ENABLED": "0",
-    }  # static programs, which run on the nodes' Debian as well as on this machine
+    # Static programs run on the nodes' Debian as well as on this machine
+    env = {**os.environ, "CGO_ENABLED": "0"}
     for program in _KUBERNETES_PROGRAMS:
         golang.build(_GO_MODULE, f"k8s.io/kubernetes/cmd/{program}", flags, out / program, env)
 

@@ -74,6 +74,7 @@ def test_endpoints_of_a_configuration() -> None:
 
 @pytest.fixture
 def former() -> OldEndpoints:
+    # `heartbeats` holds the sockets, which these tests do not need
     return OldEndpoints(dataclasses.replace(ENDPOINTS, key=OTHER_KEY), 7, heartbeats=None, since_s=0)  # type: ignore[arg-type]
 
 
