@@ -22,7 +22,9 @@ from daemon.support.lan_pair import SHARED6
 from testbed.lan.mistakes import MISTAKES, example, shell
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
+from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.agent.node_config import Route
+from vyos_api.states_and_reasons import NOT_READY
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod
@@ -142,6 +144,22 @@ def test_drill_on_the_owner_waits_for_the_host_service(routers: Lan, target_host
     target_host.service("vpn", *FAILS_SLOWLY)
     assert command(routers["r1"], "drill").exit_code == 3
     assert routers["r1"].state() == "Owner"
+
+
+@long
+def test_drill_on_the_owner_disproves_the_failure_of_a_repaired_service(routers: Lan, target_host: hosts.Host) -> None:
+    """The owner hears only that the standby has a problem. test_failover_ready.py has one that a move does not end."""
+    target_host.service("vpn", "ExecStart=/bin/false")
+    assert force(routers["r1"], "standby") == (3, 0)
+    target_host.service("vpn", RUNS)
+
+    def problems_of_the_standby() -> list[str]:
+        status = agent_pod.ask(routers["r1"].socket, StatusRequest(), StatusAnswer)
+        return [problem.state for problem in status.clusters[0].groups[0].standby_problems]
+
+    wait(lambda: problems_of_the_standby() == [NOT_READY], "the end of the back-off", 60)
+    assert command(routers["r1"], "drill").exit_code == 0
+    assert not problems_of_the_standby()
 
 
 @long

@@ -11,7 +11,8 @@ runs one *trial* for each standby. With the owner r1 and the standby r2:
    host service that had failed on r2 has now started there.
 
 Over Kubernetes, each standby is asked to take the group, and reports its own checks. A socket reaches only one daemon.
-That daemon can hand the group only to the best other member, whose state it knows only from heartbeats.
+That daemon can hand the group only to the best other member, whose state it knows only from heartbeats. They may
+report that the standby has a problem (NOT_READY), but not which. The moves have disproved it if that report then ends.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ from vyos_api.agent.control_protocol import (
     StatusRequest,
 )
 from vyos_api.states_and_reasons import (
+    NOT_READY,
     OWNING,
     FailoverEffect,
     FailoverReason,
@@ -293,6 +295,8 @@ class GroupDrill:
     def _judge(self, trial: Trial, before: Sequence[Problem]) -> None:
         """Add the problems to a trial. It fails if one endangered a failover, unless the moves have disproved it."""
         try:
+            if any(problem.state == NOT_READY for problem in before):
+                self._await_end_of_report(trial.member)
             after = self._problems(trial.member)
         except ERRORS as error:
             trial.messages.append(str(error))
@@ -306,12 +310,23 @@ class GroupDrill:
 
         if trial.move_ms is not None:  # a member that has just given the group back is not in sync yet
             # Selecting by the effect, LosesConnections, would also hide lasting faults such as missing NAT rules.
-            after = [problem for problem in after if problem.state != FailoverReason.NOT_IN_SYNC]
+            after = [problem for problem in after if problem.state not in (FailoverReason.NOT_IN_SYNC, NOT_READY)]
         problems = {_identity(problem): problem for problem in (*standing, *after)}
         trial.messages += map(problem_line, problems.values())
         suspect = trial.member if trial.returned else self._owner
         if trial.result is DrillOutcome.FAILED and suspect not in self._daemons:
             trial.messages.append(f"vyos-cluster status on {suspect} has the details")
+
+    def _await_end_of_report(self, member: str) -> None:
+        """Wait up to READY_S until a standby's heartbeats report no problem. Raises one of ERRORS.
+
+        The heartbeats of an owner never report one, so those from before the move back must expire first. Then the
+        report may stand for a short problem that the move has caused, such as conntrack entries that are not in sync.
+        """
+        time.sleep(STALE_S)
+        for _ in _polls(READY_S):
+            if not any(problem.state == NOT_READY for problem in self._problems(member)):
+                return
 
     def _end_if_interrupted(self) -> None:
         if self._interrupted():
@@ -373,6 +388,8 @@ class GroupDrill:
                         observed += from_daemon.problems(status.node, cluster, group)
 
         observed = [problem for problem in observed if not _is_outranked_by_command(problem)]
+        if member in self._daemons:  # its own daemon has named the problems for which NOT_READY stands
+            observed = [problem for problem in observed if problem.state != NOT_READY]
         _, group_name = self._names
         problems = (*of_member(member, group_name, observed), *of_member(self._owner, group_name, observed))
         # A failed forwarding check is stated twice. The statement with the effect comes last, so that it is kept.
@@ -383,7 +400,7 @@ class GroupDrill:
 def _is_outranked_by_command(problem: Problem) -> bool:
     """Return whether a problem only says that the members wait or back off. The drill tests the move itself."""
     is_wait = problem.state in (FailoverReason.OVERRIDDEN, FailoverReason.CHECKING)
-    return is_wait or problem.kind == ProblemKind.FAILOVER
+    return is_wait or (problem.kind == ProblemKind.FAILOVER and problem.state != NOT_READY)
 
 
 def _is_service_failure(problem: Problem) -> bool:
@@ -391,7 +408,7 @@ def _is_service_failure(problem: Problem) -> bool:
 
 
 def _is_tested_by_move(problem: Problem) -> bool:
-    return problem.effect == FailoverEffect.RANKS_LOWER or _is_service_failure(problem)
+    return problem.effect == FailoverEffect.RANKS_LOWER or problem.state == NOT_READY or _is_service_failure(problem)
 
 
 def _identity(problem: Problem) -> tuple[str, str, str, str]:
