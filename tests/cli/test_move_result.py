@@ -25,9 +25,11 @@ from testbed.lan.waiting import wait
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.agent.node_config import Route
 from vyos_api.states_and_reasons import NOT_READY
+from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod
+from vyos_cluster.connect.kubectl import Kubectl
 
 __all__ = ["routers"]
 pytestmark = pytest.mark.netns
@@ -136,6 +138,27 @@ def test_over_kubernetes_the_target_gives_the_reason(
     target_host.service("vpn", *FAILS_SLOWLY)
     failed = CliRunner().invoke(app, ["force", "standby", "--api", "--node=r1"])
     assert (failed.exit_code, "vpn.service" in failed.stderr) == (3, True)
+
+
+@long
+def test_drill_over_kubernetes_ends_the_back_off_of_a_repaired_service(
+    routers: Lan, target_host: hosts.Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Until the move, the owner says that the standby is no candidate."""
+    monkeypatch.setattr(group_drill, "of_node", lambda kubectl, node: AgentPod(kubectl, node, "", ""))
+    monkeypatch.setattr(AgentPod, "ask", lambda pod, *request: agent_pod.ask(routers[pod.node].socket, *request))
+
+    def drill() -> group_drill.Trial:
+        owner = AgentPod(Kubectl(), "r1", "", "")
+        (trial,) = group_drill.GroupDrill(owner, "edge", "cluster", 30, lambda: False).run()
+        return trial
+
+    target_host.service("vpn", "ExecStart=/bin/false")
+    for _ in range(2):  # the second drill begins during the back-off
+        assert drill().result == "Failed"
+    target_host.service("vpn", RUNS)
+    trial = drill()
+    assert (trial.result, trial.messages) == ("Passed", [])
 
 
 @long

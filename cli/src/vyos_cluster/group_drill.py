@@ -408,7 +408,12 @@ def _is_service_failure(problem: Problem) -> bool:
 
 
 def _is_tested_by_move(problem: Problem) -> bool:
-    return problem.effect == FailoverEffect.RANKS_LOWER or problem.state == NOT_READY or _is_service_failure(problem)
+    """Return whether a successful move disproves a problem, provided that nobody reports it afterwards."""
+    # Heartbeats do not say why a standby is unhealthy. The cause may be a back-off, which the move ends.
+    is_unhealthy_peer = problem.kind == ProblemKind.PEER and problem.state == FailoverReason.STANDBY_UNHEALTHY
+    if is_unhealthy_peer or problem.state == NOT_READY:
+        return True
+    return problem.effect == FailoverEffect.RANKS_LOWER or _is_service_failure(problem)
 
 
 def _identity(problem: Problem) -> tuple[str, str, str, str]:
