@@ -171,7 +171,7 @@ def test_drill_on_the_owner_waits_for_the_host_service(routers: Lan, target_host
 
 @long
 def test_drill_on_the_owner_disproves_the_failure_of_a_repaired_service(routers: Lan, target_host: hosts.Host) -> None:
-    """The owner hears only that the standby has a problem. test_failover_ready.py has one that a move does not end."""
+    """The owner hears only that the standby has a problem, and mentions that. The next drill has nothing to mention."""
     target_host.service("vpn", "ExecStart=/bin/false")
     assert force(routers["r1"], "standby") == (3, 0)
     target_host.service("vpn", RUNS)
@@ -181,8 +181,10 @@ def test_drill_on_the_owner_disproves_the_failure_of_a_repaired_service(routers:
         return [problem.state for problem in status.clusters[0].groups[0].standby_problems]
 
     wait(lambda: problems_of_the_standby() == [NOT_READY], "the end of the back-off", 60)
-    assert command(routers["r1"], "drill").exit_code == 0
-    assert not problems_of_the_standby()
+    for messages in (1, 0):
+        (trial,) = json.loads(command(routers["r1"], "drill", "--output=json").stdout)
+        assert (trial["result"], len(trial["messages"])) == ("Passed", messages)
+        wait(lambda: not problems_of_the_standby(), "a standby without problems")
 
 
 @long

@@ -11,8 +11,7 @@ runs one *trial* for each standby. With the owner r1 and the standby r2:
    host service that had failed on r2 has now started there.
 
 Over Kubernetes, each standby is asked to take the group, and reports its own checks. A socket reaches only one daemon.
-That daemon can hand the group only to the best other member, whose state it knows only from heartbeats. They may
-report that the standby has a problem (NOT_READY), but not which. The moves have disproved it if that report then ends.
+That daemon can hand the group only to the best other member, whose state it knows only from heartbeats.
 """
 
 from __future__ import annotations
@@ -140,6 +139,7 @@ class GroupDrill:
         try:
             ready = self._await_ready(trial.member)
             before = self._lasting_problems(trial.member)
+            self._mention_unknown_problem(trial, ready)
             began_s = time.monotonic()
             self._move_out(trial.member, ready.epoch or 0)
             trial.move_ms = _since_ms(began_s)
@@ -178,6 +178,18 @@ class GroupDrill:
         if candidate_of(group, member).state != State.STANDBY:
             return False
         return any(_is_service_failure(problem) for problem in self._problems(member) if problem.member == member)
+
+    def _mention_unknown_problem(self, trial: Trial, group: GroupStatus) -> None:
+        """Add a message if a standby that is known only from its heartbeats reports a problem.
+
+        That does not fail the trial. Heartbeats do not say which problem it is, so nothing shows whether the moves have
+        disproved it: the same report stands for a host service that once failed, and for a slow resync after the drill.
+        """
+        if trial.member in self._daemons:
+            return
+        if any(problem.member == trial.member and problem.state == NOT_READY for problem in group.standby_problems):
+            advice = "vyos-cluster status there shows whether it remains"
+            trial.messages.append(f"{trial.member} reported a problem before the moves: {advice}")
 
     def _move_out(self, member: str, epoch: int) -> None:
         """Move the group to a member. A request cannot be withdrawn, so this waits even after an interruption."""
@@ -295,8 +307,6 @@ class GroupDrill:
     def _judge(self, trial: Trial, before: Sequence[Problem]) -> None:
         """Add the problems to a trial. It fails if one endangered a failover, unless the moves have disproved it."""
         try:
-            if any(problem.state == NOT_READY for problem in before):
-                self._await_end_of_report(trial.member)
             after = self._problems(trial.member)
         except ERRORS as error:
             trial.messages.append(str(error))
@@ -310,23 +320,12 @@ class GroupDrill:
 
         if trial.move_ms is not None:  # a member that has just given the group back is not in sync yet
             # Selecting by the effect, LosesConnections, would also hide lasting faults such as missing NAT rules.
-            after = [problem for problem in after if problem.state not in (FailoverReason.NOT_IN_SYNC, NOT_READY)]
+            after = [problem for problem in after if problem.state != FailoverReason.NOT_IN_SYNC]
         problems = {_identity(problem): problem for problem in (*standing, *after)}
         trial.messages += map(problem_line, problems.values())
         suspect = trial.member if trial.returned else self._owner
         if trial.result is DrillOutcome.FAILED and suspect not in self._daemons:
             trial.messages.append(f"vyos-cluster status on {suspect} has the details")
-
-    def _await_end_of_report(self, member: str) -> None:
-        """Wait up to READY_S until a standby's heartbeats report no problem. Raises one of ERRORS.
-
-        The heartbeats of an owner never report one, so those from before the move back must expire first. Then the
-        report may stand for a short problem that the move has caused, such as conntrack entries that are not in sync.
-        """
-        time.sleep(STALE_S)
-        for _ in _polls(READY_S):
-            if not any(problem.state == NOT_READY for problem in self._problems(member)):
-                return
 
     def _end_if_interrupted(self) -> None:
         if self._interrupted():
@@ -388,8 +387,6 @@ class GroupDrill:
                         observed += from_daemon.problems(status.node, cluster, group)
 
         observed = [problem for problem in observed if not _is_outranked_by_command(problem)]
-        if member in self._daemons:  # its own daemon has named the problems for which NOT_READY stands
-            observed = [problem for problem in observed if problem.state != NOT_READY]
         _, group_name = self._names
         problems = (*of_member(member, group_name, observed), *of_member(self._owner, group_name, observed))
         # A failed forwarding check is stated twice. The statement with the effect comes last, so that it is kept.
@@ -400,7 +397,7 @@ class GroupDrill:
 def _is_outranked_by_command(problem: Problem) -> bool:
     """Return whether a problem only says that the members wait or back off. The drill tests the move itself."""
     is_wait = problem.state in (FailoverReason.OVERRIDDEN, FailoverReason.CHECKING)
-    return is_wait or (problem.kind == ProblemKind.FAILOVER and problem.state != NOT_READY)
+    return is_wait or problem.kind == ProblemKind.FAILOVER
 
 
 def _is_service_failure(problem: Problem) -> bool:
@@ -411,9 +408,7 @@ def _is_tested_by_move(problem: Problem) -> bool:
     """Return whether a successful move disproves a problem, provided that nobody reports it afterwards."""
     # Heartbeats do not say why a standby is unhealthy. The cause may be a back-off, which the move ends.
     is_unhealthy_peer = problem.kind == ProblemKind.PEER and problem.state == FailoverReason.STANDBY_UNHEALTHY
-    if is_unhealthy_peer or problem.state == NOT_READY:
-        return True
-    return problem.effect == FailoverEffect.RANKS_LOWER or _is_service_failure(problem)
+    return is_unhealthy_peer or problem.effect == FailoverEffect.RANKS_LOWER or _is_service_failure(problem)
 
 
 def _identity(problem: Problem) -> tuple[str, str, str, str]:

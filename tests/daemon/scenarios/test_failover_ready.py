@@ -56,7 +56,8 @@ def test_condition_and_commands_agree(tmp_path: Path, name: str) -> None:
         for router in routers.routers[:2]:
             codes = (0,) if is_ready else (4,)
             wait(lambda r=router, c=codes: exit_code(r, "status", "--require-ready") in c, "the same", REPORT_S)  # type: ignore[misc]
-        assert exit_code(routers.routers[0], "drill") == (0 if is_ready else 3)
+        # A drill on the owner cannot judge a problem that only the standby sees
+        assert exit_code(routers.routers[1], "drill") == (0 if is_ready else 3)
 
 
 def test_cluster_without_a_heartbeat_link_is_not_ready(tmp_path: Path) -> None:

@@ -204,7 +204,7 @@ def _of_standbys(
             message = f"{name} ranks lower, because {_FAULTS[standby.worse_in]}: {hint}"
             yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, message)
         elif is_not_ready:
-            # The `drill` of 0.5.0 ignores this kind. With any other, it would fail for a repaired host service.
+            # With this kind, it does not stop a drill, which is how a repaired host service is tested.
             stated = problem(name, unhealthy, FailoverEffect.RISKS_OUTAGE, problem_text)
             yield msgspec.structs.replace(stated, kind=ProblemKind.FAILOVER, state=NOT_READY, reason=unhealthy)
         if danger := standby_rules.not_in_sync(in_sync=standby.in_sync, has_sync_problem=name in sync_problems):
