@@ -69,6 +69,14 @@ def target_host(routers: Lan, tmp_path: Path) -> Iterator[hosts.Host]:
         yield machines["r2"]
 
 
+@pytest.fixture
+def agent_pods(routers: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The sockets replace `kubectl exec`, which tests/e2e/test_remote_control.py covers."""
+    for module in (agent_pod, group_drill):  # the drill has imported the function by name
+        monkeypatch.setattr(module, "of_node", lambda kubectl, node: AgentPod(kubectl, node, "", ""))
+    monkeypatch.setattr(AgentPod, "ask", lambda pod, *request: agent_pod.ask(routers[pod.node].socket, *request))
+
+
 def test_rejected_address(routers: Lan) -> None:
     run(routers)
     reject_addresses(routers["r2"])
@@ -127,12 +135,8 @@ def test_host_service(
 
 
 @long
-def test_over_kubernetes_the_target_gives_the_reason(
-    routers: Lan, target_host: hosts.Host, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """The sockets replace `kubectl exec`, which tests/e2e/test_remote_control.py covers."""
-    monkeypatch.setattr(agent_pod, "of_node", lambda kubectl, node: AgentPod(kubectl, node, "", ""))
-    monkeypatch.setattr(AgentPod, "ask", lambda pod, *request: agent_pod.ask(routers[pod.node].socket, *request))
+@pytest.mark.usefixtures("agent_pods")
+def test_over_kubernetes_the_target_gives_the_reason(target_host: hosts.Host) -> None:
     for node in ("r1", "r2"):
         assert CliRunner().invoke(app, ["force", "standby", "--api", f"--node={node}"]).exit_code == 0
     target_host.service("vpn", *FAILS_SLOWLY)
@@ -141,12 +145,9 @@ def test_over_kubernetes_the_target_gives_the_reason(
 
 
 @long
-def test_drill_over_kubernetes_ends_the_back_off_of_a_repaired_service(
-    routers: Lan, target_host: hosts.Host, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.usefixtures("agent_pods")
+def test_drill_over_kubernetes_ends_the_back_off_of_a_repaired_service(target_host: hosts.Host) -> None:
     """Until the move, the owner says that the standby is no candidate."""
-    monkeypatch.setattr(group_drill, "of_node", lambda kubectl, node: AgentPod(kubectl, node, "", ""))
-    monkeypatch.setattr(AgentPod, "ask", lambda pod, *request: agent_pod.ask(routers[pod.node].socket, *request))
 
     def drill() -> group_drill.Trial:
         owner = AgentPod(Kubectl(), "r1", "", "")
