@@ -1,7 +1,7 @@
 """Run a real systemd for one test: a user manager and its dbus-daemon, isolated in namespaces.
 
-It has its own PID, mount and cgroup namespaces, below a separate cgroup in a hierarchy without controllers. A systemd
-that saw the machine's cgroups would move all of the machine's processes into its own.
+It has its own PID, mount and cgroup namespaces, below a separate cgroup. A systemd that saw the machine's cgroups would
+move all of the machine's processes into its own. It uses the version of cgroups that the machine has.
 """
 
 from __future__ import annotations
@@ -17,13 +17,15 @@ from pathlib import Path
 
 from testbed import requirements
 from testbed.lan.waiting import wait
+from testbed.machines import cgroups
 
-CGROUPS = Path("/sys/fs/cgroup/systemd")
-"""The named hierarchy of systemd on machines with cgroup v1 or "hybrid" cgroups."""
-INSIDE = """
-mount -t tmpfs none /sys/fs/cgroup
-mkdir /sys/fs/cgroup/systemd
-mount -t cgroup -o none,name=systemd none /sys/fs/cgroup/systemd
+CGROUPS = cgroups.ROOT if cgroups.IS_V2 else cgroups.ROOT / "systemd"
+"""The hierarchy in which systemd tracks processes. With cgroup v1 or "hybrid" cgroups, it has a named one."""
+CGROUP_TYPE = "cgroup2" if cgroups.IS_V2 else "cgroup -o none,name=systemd"
+INSIDE = f"""
+mount -t tmpfs none {cgroups.ROOT}
+mkdir -p {CGROUPS}
+mount -t {CGROUP_TYPE} none {CGROUPS}
 mount -t tmpfs none /run
 mkdir -p /run/systemd/system /run/user
 mount --bind "$1" /run/user
@@ -156,7 +158,7 @@ def possible() -> str:
     if requirements.lacks_root():
         return "root is needed for the cgroups of systemd"
     if not os.access(CGROUPS / "cgroup.procs", os.W_OK):
-        return f"there is no {CGROUPS}"
+        return f"there is no writable {CGROUPS}"
     if not os.access("/lib/systemd/systemd", os.X_OK) or not os.access("/usr/bin/dbus-daemon", os.X_OK):
         return "systemd and dbus-daemon are not installed"
     return ""
