@@ -5,6 +5,7 @@ a missing package or network namespace is a failure. `make test` ends with the r
 """
 
 import gc
+import logging
 import os
 import signal
 from collections.abc import Generator, Iterator
@@ -234,3 +235,14 @@ def _on_terminal(request: pytest.FixtureRequest) -> AbstractContextManager[None]
     manager = request.config.pluginmanager.getplugin("capturemanager")
     through: AbstractContextManager[None] = manager.global_and_fixture_disabled()
     return through
+
+
+@pytest.fixture
+def root_logger() -> Iterator[logging.Logger]:
+    """Return the root logger, and restore its handlers and its level after the test."""
+    root = logging.getLogger()
+    handlers = root.handlers[:]
+    level = root.level
+    yield root
+    root.handlers[:] = handlers
+    root.setLevel(level)

@@ -23,10 +23,10 @@ from vyos_agent.daemon.config import standalone_config
 from vyos_agent.daemon.config.configure_request import check_no_collision
 from vyos_api import lease_timing
 from vyos_api.agent.node_config import ConfigError
+from vyos_api.escaping import printable
 from vyos_cluster.__main__ import app
 from vyos_cluster.linting import manifest_lint
 from vyos_cluster.linting.advice import AdviceRule
-from vyos_cluster.output.diagnostics import printable
 
 ROOT = Path(__file__).resolve().parents[2]
 SIX = CLEAN.replace("[eth0, eth1]", "[eth0]").replace("        - 192.168.0.123/24/eth0\n", "")

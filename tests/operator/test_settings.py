@@ -3,7 +3,6 @@
 import io
 import json
 import logging
-from collections.abc import Iterator
 
 import pytest
 from kubernetes.aio.client import ApiException
@@ -53,14 +52,6 @@ def test_error_names_the_variable(change: dict[str, str], message: str) -> None:
     with pytest.raises(SettingsError) as caught:
         settings.from_environment({**GOOD, **change})
     assert str(caught.value).startswith(message)
-
-
-@pytest.fixture
-def root_logger() -> Iterator[logging.Logger]:
-    root = logging.getLogger()
-    before = (root.handlers[:], root.level)
-    yield root
-    root.handlers[:], root.level = before[0], before[1]
 
 
 def test_json_lines(root_logger: logging.Logger) -> None:

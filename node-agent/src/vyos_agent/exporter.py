@@ -13,7 +13,7 @@ import sys
 from vyos_agent.kube_sync import http_server
 from vyos_agent.kube_sync.metrics import CONTENT_TYPE, DaemonPage
 from vyos_agent.kube_sync.settings import Settings
-from vyos_api.runtime import env_settings
+from vyos_api.runtime import env_settings, log_format
 
 SOCKET = "/run/vyos-cluster/metrics.sock"
 USAGE = """usage: vyos-cluster-exporter [--help | --version]
@@ -35,7 +35,10 @@ def main() -> None:
     except env_settings.SettingsError as error:
         print(error, file=sys.stderr)
         sys.exit(env_settings.BAD_USAGE)
-    logging.basicConfig(level=level, format="%(message)s")
+    handler = logging.StreamHandler()
+    handler.setFormatter(log_format.TextFormatter())
+    logging.basicConfig(level=level, handlers=[handler])
+    sys.excepthook = log_format.print_uncaught
     metrics = DaemonPage(socket)
 
     async def page() -> http_server.Response:

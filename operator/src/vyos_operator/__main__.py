@@ -16,7 +16,7 @@ from kubernetes.aio import client
 from kubernetes.aio.config import ConfigException
 
 from vyos_api import __version__
-from vyos_api.runtime import env_settings
+from vyos_api.runtime import env_settings, log_format
 from vyos_api.runtime.env_settings import SettingsError
 from vyos_operator import handlers, logs
 from vyos_operator.controllers.manager import Manager
@@ -58,6 +58,7 @@ def main() -> None:
     except SettingsError as error:
         sys.exit(f"vyos-cluster-operator: {error}")
     logs.configure(settings.log_format)
+    sys.excepthook = log_format.print_uncaught
     # Needed by `_cancel_at_signal`. The handlers that kopf installs would stop only a part of this process.
     signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     with contextlib.suppress(asyncio.CancelledError):

@@ -9,7 +9,7 @@ from typing import TextIO
 from kubernetes.aio.client import ApiException
 from kubernetes.aio.leaderelection.resourcelock import leaselock
 
-from vyos_api.runtime.log_format import JsonFormatter
+from vyos_api.runtime.log_format import JsonFormatter, TextFormatter
 
 TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 
@@ -17,7 +17,7 @@ TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 def configure(log_format: str, stream: TextIO | None = None) -> None:
     """Log to `stream` (default: stderr) at level INFO. At DEBUG, kopf would log whole objects, including secrets."""
     handler = logging.StreamHandler(stream or sys.stderr)
-    handler.setFormatter(JsonFormatter() if log_format == "json" else logging.Formatter(TEXT_FORMAT))
+    handler.setFormatter(JsonFormatter() if log_format == "json" else TextFormatter(TEXT_FORMAT))
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(logging.INFO)

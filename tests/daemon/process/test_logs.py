@@ -10,7 +10,6 @@ import os
 import re
 import threading
 import time
-from collections.abc import Iterator
 
 import pytest
 
@@ -19,14 +18,7 @@ from vyos_agent.daemon.process import logs
 from vyos_api.runtime import log_format
 
 logger = logging.getLogger("vyos_agent.test")
-
-
-@pytest.fixture(autouse=True)
-def root() -> Iterator[None]:
-    before, level = logging.getLogger().handlers[:], logging.getLogger().level
-    yield
-    logging.getLogger().handlers[:] = before
-    logging.getLogger().setLevel(level)
+pytestmark = pytest.mark.usefixtures("root_logger")
 
 
 class Pipe:
@@ -121,7 +113,7 @@ def test_only_the_journal_gets_priorities(is_journal: bool, monkeypatch: pytest.
     log = logs.configure("DEBUG", "text", pipe.stream)
     for level in (logging.DEBUG, logging.INFO, logging.WARNING):
         logger.log(level, "one line")
-    logger.error("two\nlines")
+    logger.error("two lines", exc_info=ValueError())
     log.finish()
     pipe.read()
     pipe.close()

@@ -14,6 +14,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from vyos_api.escaping import printable
 from vyos_api.states_and_reasons import FailoverEffect, WitnessAnswer
 
 TIMEOUT_MS = 30_000
@@ -91,6 +92,14 @@ class Problem(Message, frozen=True):
     """The reason for a condition; empty if that is `state`."""
     member: str = ""
     """The member that has the problem; empty if that is the observer."""
+
+    def __post_init__(self) -> None:
+        """Escape the texts, which may quote systemd, a peer or a reply to a check.
+
+        msgspec also calls this after `decode` and `replace`, so it covers the problems of an older daemon.
+        """
+        msgspec.structs.force_setattr(self, "message", printable(self.message))
+        msgspec.structs.force_setattr(self, "cause", printable(self.cause))
 
     @property
     def endangers_failover(self) -> bool:

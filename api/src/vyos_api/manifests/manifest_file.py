@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from vyos_api import names
+from vyos_api.escaping import printable
 from vyos_api.manifests import yaml_documents
 from vyos_api.models import v1alpha1
 from vyos_api.models.v1alpha1 import VyosCluster
@@ -22,6 +23,9 @@ FIRST_GENERATION = 1
 
 class ManifestError(ValueError):
     """The file cannot be used. The message has one line for each invalid field, and quotes no secret."""
+
+    def __init__(self, *lines: str) -> None:
+        super().__init__("\n".join(map(printable, lines)))
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -42,7 +46,7 @@ def read(text: str, default_secret: bytes | None = None) -> Manifest:
     try:
         cluster = v1alpha1.parse(clusters[0])
     except validation_errors.InvalidObject as error:
-        raise ManifestError("\n".join(error.problems)) from None
+        raise ManifestError(*error.problems) from None
     generation = cluster.metadata.generation or FIRST_GENERATION
     metadata = cluster.metadata.model_copy(update={"uid": names.FILE_UID, "generation": generation})
     secret = _secret(cluster, secrets, default_secret)

@@ -11,6 +11,7 @@ import dataclasses
 from collections.abc import Callable, Iterable
 
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.escaping import printable
 from vyos_api.problems import causes_first, is_about_owner, stops_service, without_advice
 from vyos_api.states_and_reasons import (
     EDIT_OVERDUE,
@@ -75,7 +76,7 @@ def _identity(problem: Problem) -> str:
 
 
 def _join(group: GroupSummary, clauses: Iterable[str]) -> str:
-    return f"{group.cluster}/{group.name}: {'; '.join(clauses)}."
+    return printable(f"{group.cluster}/{group.name}: {'; '.join(clauses)}.")
 
 
 def _clauses(group: GroupSummary, failover: str, remark: str, describe: _Describe) -> list[str]:

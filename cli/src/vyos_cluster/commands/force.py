@@ -22,6 +22,7 @@ from vyos_api.agent.control_protocol import (
     StatusAnswer,
     StatusRequest,
 )
+from vyos_api.escaping import printable
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, State
 from vyos_api.views import from_daemon
 from vyos_api.views.group_summary import IN_TRANSITION, of_member, problem_line
@@ -31,7 +32,7 @@ from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
 from vyos_cluster.connect.target import Selection, Target
 from vyos_cluster.move_result import REFRESH_MS, MoveJudge, Stage, has_services
-from vyos_cluster.output.diagnostics import CommandError, printable
+from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED
 

@@ -17,6 +17,7 @@ from typing import Any
 from vyos_api import limits, names
 from vyos_api.agent import collisions, node_config_render
 from vyos_api.agent.node_config import Address, NodeConfig
+from vyos_api.escaping import printable
 from vyos_api.keys import secret_strength
 from vyos_api.manifests import manifest_file
 from vyos_api.models import services, v1alpha1
@@ -26,7 +27,7 @@ from vyos_cluster.connect import options
 from vyos_cluster.linting import advice
 from vyos_cluster.linting.advice import AdviceRule
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import InvalidInput, Place, printable
+from vyos_cluster.output.diagnostics import InvalidInput, Place
 from vyos_cluster.output.reading import ManifestObject
 
 ERROR = "error"

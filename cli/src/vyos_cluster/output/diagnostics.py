@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 import enum
 
+from vyos_api.escaping import printable
+
 
 class CommandError(Exception):
     """A command cannot be carried out. The message gives the reason."""
@@ -82,8 +84,3 @@ class InvalidInput(ValueError):
     def lines(self, file: str = "") -> list[str]:
         """Return FILE:LINE:COLUMN: text for each error, as compilers print it."""
         return [printable(f"{at.text(file)}: {text}") for at, text in sorted(self.errors)]
-
-
-def printable(text: str) -> str:
-    """Escape control characters, which could manipulate the terminal. Input files are untrusted."""
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)

@@ -10,8 +10,8 @@ from typing import Annotated, assert_never
 import typer
 from rich.table import Table
 
+from vyos_api.escaping import printable
 from vyos_api.manifests import yaml_writer
-from vyos_cluster.output.diagnostics import printable
 
 NOT_CONFIGURED = "Clustering is not configured\n"
 """The text that VyOS prints if there is no cluster."""

@@ -7,11 +7,11 @@ from rich.text import Text
 
 from vyos_api import limits
 from vyos_api.agent.control_protocol import StatusAnswer
+from vyos_api.escaping import printable
 from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness
 from vyos_api.views import from_daemon
 from vyos_api.views.group_summary import check_title
-from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import abridged, table
 from vyos_cluster.views import connection_sync, member_votes
 

@@ -10,11 +10,11 @@ from typing import Any
 import msgspec
 
 from vyos_api.agent.control_protocol import CandidateReport, ClusterStatus, GroupStatus
+from vyos_api.escaping import printable
 from vyos_api.names import owner_label
 from vyos_api.states_and_reasons import AddressProblem, Arming, ConditionType, RankingCriterion, reason_text
 from vyos_api.views import from_daemon
 from vyos_api.views.group_summary import of_member, problem_line
-from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import columns
 from vyos_cluster.views import member_votes
 from vyos_cluster.views.from_resource import ReportedGroup

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from vyos_api.agent.control_protocol import Votes
+from vyos_api.escaping import printable
 from vyos_api.states_and_reasons import WitnessState
-from vyos_cluster.output.diagnostics import printable
 
 
 def lines(votes: Mapping[str, Votes]) -> list[str]:

@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from vyos_api.escaping import printable
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.views.group_summary import Presence
 from vyos_cluster.connect.target import ALL, Selection
-from vyos_cluster.output.diagnostics import printable
 from vyos_cluster.output.formats import abridged, table
 from vyos_cluster.views import connection_sync, from_resource, member_votes
 from vyos_cluster.views.from_resource import ReportedGroup

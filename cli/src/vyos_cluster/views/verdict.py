@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from vyos_api.escaping import printable
 from vyos_api.models.status import Condition
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.states_and_reasons import AcceptedReason, ConditionType, ProgrammedReason
@@ -41,7 +42,7 @@ def of_resources(groups: Sequence[GroupSummary], clusters: Iterable[VyosCluster]
                 failover = f"the cluster is not ready for a failover ({unmet[ConditionType.FAILOVER_READY].reason})"
             verdicts.append(group_verdict.sentence(group, failover, _why_not_ready(unmet)))
         prefix = f"{cluster.metadata.name}: " if len(selected) < len(groups) else ""
-        messages += (prefix + message for message in _messages_with_conditions(selected, cluster))
+        messages += (printable(prefix + message) for message in _messages_with_conditions(selected, cluster))
     return _text(verdicts, messages)
 
 

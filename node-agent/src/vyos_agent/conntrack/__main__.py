@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import resource
 import signal
@@ -42,6 +43,7 @@ from vyos_agent.sync_protocol import (
     SyncReport,
 )
 from vyos_api.agent.control_protocol import ConnectionCounts
+from vyos_api.runtime import log_format
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 HEAP_MAX = 160 << 20
@@ -233,6 +235,10 @@ def main() -> None:
         Path("/proc/self/comm").write_text("connections")
         Path("/proc/self/oom_score_adj").write_text("1000")
     socket_buffers.logger.disabled = True  # the daemon logs it from the reports, in its own format
+    handler = logging.StreamHandler()  # asyncio logs the exceptions of tasks, and stderr is the daemon's log
+    handler.setFormatter(log_format.TextFormatter())
+    logging.basicConfig(handlers=[handler])
+    sys.excepthook = log_format.print_uncaught
     asyncio.run(_run(), debug=False)
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 import time
-import traceback
 from collections.abc import Collection, Iterator
 
 from pyroute2.netlink import NETLINK_NETFILTER
@@ -18,6 +18,7 @@ from vyos_agent.conntrack import firewall, nat
 from vyos_agent.netlink import nft_messages
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_agent.sync_protocol import FirewallReading, SyncConfig
+from vyos_api.runtime import log_format
 
 POLL_S = 5.0
 """How often the kernel is asked for changes without an event. iptables-legacy sends none."""
@@ -100,8 +101,8 @@ class Rulesets:
             except OSError:  # a table was replaced meanwhile, or the kernel lacks nftables
                 previous = self._readings.get(ignored)
                 readings[ignored] = FirewallReading(ignored, previous.firewall if previous else None, is_outdated=True)
-            except Exception:  # an unforeseen rule must not end the connection sync
-                traceback.print_exc()
+            except Exception as error:  # an unforeseen rule must not end the connection sync
+                print(log_format.traceback_text(error), file=sys.stderr)
                 readings[ignored] = FirewallReading(ignored, None, has_failed=True)
         return nat.read(), readings, time.thread_time() - began_s
 

@@ -364,7 +364,9 @@ class Daemon:
 
     def reject_file(self, message: str) -> None:
         """Log that the manifest is invalid, and report that for its cluster until the next `configure`."""
-        logger.error("the file is invalid; the previous configuration stays in use:\n%s", message)
+        logger.error("the file is invalid; the previous configuration stays in use:")
+        for line in message.splitlines():
+            logger.error("%s", line)
         running = (supervisor.desired for supervisor in self._staying().values())
         self._rejected = (
             *(rejection for rejection in self._rejected if rejection.uid != FILE_UID),

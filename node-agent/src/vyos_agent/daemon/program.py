@@ -36,7 +36,9 @@ from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent.node_config import ConfigError
+from vyos_api.escaping import printable
 from vyos_api.host_units import HostUnits
+from vyos_api.runtime import log_format
 
 logger = logging.getLogger("vyos_agent.heartbeat")
 
@@ -63,6 +65,7 @@ def main(argv: Sequence[str] | None = None, plans: ReleasePlans | None = None) -
     """Run until a signal or a request ends the daemon. Returns the exit code. `plans` is shared with the guardian."""
     options = command_line.parse(argv)
     log = logs.configure(options.log_level, options.log_format)
+    sys.excepthook = log_format.print_uncaught
     try:
         return _check(options) if options.check else _serve(options, plans)
     finally:
@@ -96,7 +99,7 @@ def _serve(options: argparse.Namespace, plans: ReleasePlans | None) -> int:
     try:
         end = asyncio.run(_run(options, desired, plans, file_error), debug=False)
     except StartupError as error:
-        print(f"vyos-cluster-heartbeat: {error}", file=sys.stderr)
+        print(printable(f"vyos-cluster-heartbeat: {error}"), file=sys.stderr)
         return 1
     if end is End.RESTART:
         return guardian.RESTART
@@ -275,7 +278,9 @@ def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
         config = desired.config
         text = f"{config.node} is not a member of {config.cluster} (members: {', '.join(config.members)})"
         raise ValueError(
-            f"{options.config}: {text}; name it in primary or secondaries, or correct the host name or --node"
+            printable(
+                f"{options.config}: {text}; name it in primary or secondaries, or correct the host name or --node"
+            )
         )
     return desired
 

@@ -17,7 +17,7 @@ from vyos_agent.kube_sync.settings import Settings, from_environment
 from vyos_api import __version__
 from vyos_api.runtime import env_settings
 from vyos_api.runtime.env_settings import SettingsError
-from vyos_api.runtime.log_format import JsonFormatter
+from vyos_api.runtime.log_format import JsonFormatter, TextFormatter, print_uncaught
 
 logger = logging.getLogger(__name__)
 
@@ -43,6 +43,7 @@ def main() -> None:
         print(f"vyos-cluster-kube-sync: {error}", file=sys.stderr)
         sys.exit(2)
     _set_up_logging(settings)
+    sys.excepthook = print_uncaught
     sys.exit(asyncio.run(_run(settings, api)))
 
 
@@ -82,7 +83,7 @@ def _set_up_logging(settings: Settings) -> None:
         logging.getLogger(name).setLevel(logging.WARNING)
 
 
-class _Text(logging.Formatter):
+class _Text(TextFormatter):
     """Formats records as text with times in UTC, as in the status."""
 
     converter = staticmethod(time.gmtime)

@@ -26,6 +26,7 @@ from vyos_agent.daemon.config import resolve as configs
 from vyos_api import names
 from vyos_api.agent import collisions, control_protocol, node_config
 from vyos_api.agent.node_config import ConfigError, File, Group, KeySet, NodeConfig
+from vyos_api.escaping import printable
 from vyos_api.limits import EPOCH_MAX, NODE_ADDRESSES
 
 logger = logging.getLogger(__name__)
@@ -273,4 +274,4 @@ def _identity(config: object) -> Identity:
 
 def _reject_invalid(config: object, message: str) -> RejectedCluster:
     identity = _identity(config)
-    return RejectedCluster(identity.cluster, identity.uid, identity.generation, message)
+    return RejectedCluster(printable(identity.cluster), identity.uid, identity.generation, printable(message))

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_api.escaping import printable
 
 logger = logging.getLogger(__name__)
 
@@ -25,6 +26,9 @@ READ_S = 60.0
 
 class FileError(ValueError):
     """A manifest that cannot be used; the message has one line for each invalid field."""
+
+    def __init__(self, *lines: str) -> None:
+        super().__init__("\n".join(map(printable, lines)))
 
 
 def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCluster:
@@ -45,7 +49,7 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCl
     except ValueError:
         raise FileError(f"{path}: cannot be read: the process that reads it ended with {done.returncode}") from None
     if "error" in reply:
-        raise FileError(str(reply["error"]))
+        raise FileError(*str(reply["error"]).splitlines())
     for warning in reply.get("warnings", ()):
         logger.warning("%s: %s", path, warning)
     desired = configure_request.read([reply], node)

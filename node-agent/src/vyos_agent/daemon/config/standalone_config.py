@@ -53,7 +53,7 @@ def load(
             _check_peer_addresses(path, config, peers or {})
         if config.quorum == "Witness":
             text = "Witness needs the Kubernetes API, which a file cannot name; use Majority or None"
-            raise FileError(_lines(path, [f"spec.quorum: {text}"]))
+            raise FileError(*_lines(path, [f"spec.quorum: {text}"]))
         key = Key(KEY_ID, "send", heartbeat_key.heartbeat_key(manifest.secret, config.cluster))
         key_set = KeySet(config.uid, (key,))
         desired = configure_request.validate(config, key_set, {}, node)
@@ -61,8 +61,10 @@ def load(
         return dataclasses.replace(desired, secret_warning=f"{path}: {risks}" if risks else "")
     except FileError:
         raise
-    except (manifest_file.ManifestError, ConfigError, ValueError) as error:
-        raise FileError(_lines(path, str(error).splitlines())) from None
+    except manifest_file.ManifestError as error:
+        raise FileError(*_lines(path, str(error).splitlines())) from None
+    except (ConfigError, ValueError) as error:
+        raise FileError(f"{path}: {error}") from None
 
 
 def _secret_risks(path: Path, mode: int, secret: bytes) -> Iterator[str]:
@@ -92,11 +94,11 @@ def _check_peer_addresses(path: Path, config: node_config.NodeConfig, peers: Map
             f"the address of {', '.join(unknown)} is unknown: without Kubernetes, use spec.unicastAddresses instead, "
             f"or give --peer {peer}=ADDRESS"
         )
-    raise FileError(_lines(path, [f"spec.unicast: {text}"]))
+    raise FileError(*_lines(path, [f"spec.unicast: {text}"]))
 
 
-def _lines(path: Path, problems: list[str]) -> str:
-    return "\n".join(f"{path}: {problem}" for problem in problems)
+def _lines(path: Path, problems: list[str]) -> list[str]:
+    return [f"{path}: {problem}" for problem in problems]
 
 
 def main() -> None:

@@ -36,6 +36,7 @@ from pathlib import Path
 from typing import Protocol
 
 from vyos_agent.daemon.process import realtime
+from vyos_api.escaping import printable
 from vyos_api.host_units import ENABLE_HINT
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import HookEvent
@@ -80,9 +81,9 @@ class HookCall:
         return [str(path), self.event, self.cluster, self.group]
 
     def environment(self) -> dict[str, str]:
-        """Return the whole environment of the executable."""
+        """Return the whole environment of the executable. Each value is one line, as the header of a mail must be."""
         facts = {"EVENT": str(self.event), "CLUSTER": self.cluster, "GROUP": self.group, **self.facts}
-        return {**AS_ROOT, **{f"VYOS_CLUSTER_{name}": value for name, value in facts.items()}}
+        return {**AS_ROOT, **{f"VYOS_CLUSTER_{name}": printable(value) for name, value in facts.items()}}
 
 
 _Queue = collections.deque[tuple[HookCall, asyncio.Future[HookResult]]]

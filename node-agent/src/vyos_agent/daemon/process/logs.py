@@ -16,7 +16,7 @@ import threading
 from typing import TextIO
 
 from vyos_agent.daemon.process import realtime
-from vyos_api.runtime.log_format import JsonFormatter
+from vyos_api.runtime.log_format import JsonFormatter, TextFormatter
 
 LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR")
 FORMATS = ("text", "json")
@@ -38,9 +38,9 @@ def configure(level: str, log_format: str, stream: TextIO | None = None) -> Queu
     stream = stream or sys.stderr
     handler = logging.StreamHandler(stream)
     if _is_journal(stream):  # it records the time and the level itself
-        handler.setFormatter(_WithPriority(JsonFormatter() if log_format == "json" else logging.Formatter()))
+        handler.setFormatter(_WithPriority(JsonFormatter() if log_format == "json" else TextFormatter()))
     else:
-        handler.setFormatter(JsonFormatter() if log_format == "json" else logging.Formatter(TEXT_FORMAT))
+        handler.setFormatter(JsonFormatter() if log_format == "json" else TextFormatter(TEXT_FORMAT))
     queued = Queued(handler)
     queued.addFilter(_RateLimit())
     root = logging.getLogger()
