@@ -15,9 +15,8 @@ from kubernetes.aio import client
 from kubernetes.aio.leaderelection import leaderelection
 from kubernetes.aio.leaderelection.resourcelock import leaselock
 
+from virtual_time import run
 from vyos_operator.kube.election import LEASE_S, RENEW_S, RETRY_S, Election
-
-from ..virtual import run
 
 HOUR_S = 3600.0
 ANSWER_S = 0.01

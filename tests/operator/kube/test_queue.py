@@ -6,9 +6,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from virtual_time import run
 from vyos_operator.kube import workqueue
-
-from ..virtual import run
 
 
 def drive(

@@ -6,10 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from virtual_time import run
 from vyos_operator.kube import resources, workqueue
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Overloaded
 
-from ..virtual import run
 from ..watched import Watched, body
 from ..worlds import NOW, secret
 

@@ -16,6 +16,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from kubernetes.aio import client
 
+import virtual_time
 from testbed.lan.waiting import until
 from testbed.ports import reserve_port
 from vyos_operator import handlers
@@ -27,8 +28,6 @@ from vyos_operator.kube.kube_client import ApiError, KubeClient, Unreachable
 from vyos_operator.kube.resources import Ref, ResourceWatch
 from vyos_operator.kube.watch_audit import WatchAudit
 from vyos_operator.kube.workqueue import Retry
-
-from .. import virtual
 
 NODES = ResourceWatch(resources.NODES, None)
 
@@ -60,7 +59,7 @@ def setting(lists: Lists, *shown: dict[str, dict[str, str]]) -> tuple[WatchAudit
 
 def test_complete_watch_passes_the_audit() -> None:
     audit, _, liveness = setting(Lists({"a": ("u", "1")}), node("a", 1))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert liveness.problems == {}
 
 
@@ -72,7 +71,7 @@ def test_watch_that_lags_briefly_passes_the_audit() -> None:
         asyncio.get_running_loop().call_later(1, cache.put, resources.NODES, node("b", 3))
         await audit.check(NODES)
 
-    virtual.run(script())
+    virtual_time.run(script())
     assert liveness.problems == {}
 
 
@@ -83,7 +82,7 @@ def test_frequently_changing_object_passes_the_audit() -> None:
         asyncio.get_running_loop().call_later(1, cache.put, resources.NODES, node("a", 8))
         await audit.check(NODES)
 
-    virtual.run(script())
+    virtual_time.run(script())
     assert liveness.problems == {}
 
 
@@ -92,18 +91,18 @@ def test_watch_with_missed_changes_fails_the_probe_until_it_catches_up(
     shown: list[dict[str, dict[str, str]]], caplog: pytest.LogCaptureFixture
 ) -> None:
     audit, cache, liveness = setting(Lists({"a": ("u", "2")}), *shown)
-    virtual.run(audit.check(NODES))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert len(liveness.problems) == 1
     assert len([r for r in caplog.records if r.levelname == "ERROR"]) == 1
     cache.put(resources.NODES, node("a", 2))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert liveness.problems == {}
 
 
 def test_object_with_a_missed_deletion_is_removed() -> None:
     audit, cache, liveness = setting(Lists({}), node("ghost", 1))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert cache.versions(NODES) == {}
     assert liveness.problems == {}
 
@@ -116,14 +115,14 @@ def test_objects_of_several_namespaces_are_distinguished() -> None:
         body["metadata"]["namespace"] = namespace
         cache.put(resources.SERVICES, body)
     assert cache.versions(services) == {"one/web": ("u", "1"), "two/web": ("u", "1")}
-    virtual.run(audit.check(services))
+    virtual_time.run(audit.check(services))
     assert cache.versions(services) == {"one/web": ("u", "1")}
     assert liveness.problems == {}
 
 
 def test_object_created_after_the_list_is_kept() -> None:
     audit, cache, _ = setting(Lists({}, {"new": ("u", "5")}), node("new", 5))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert cache.versions(NODES) == {"new": ("u", "5")}
 
 
@@ -135,18 +134,18 @@ def test_deleted_object_with_a_finalizer_is_kept(monkeypatch: pytest.MonkeyPatch
     cache.put(resources.CONFIG_MAPS, {"kind": "ConfigMap", "metadata": meta})
     leaving = {"kind": "ConfigMap", "metadata": meta | {"resourceVersion": "2", "deletionTimestamp": "2026"}}
     monkeypatch.setattr(api, "request", AsyncMock(return_value=leaving))
-    virtual.run(api.delete(Ref(resources.CONFIG_MAPS, "agents", "edge.node1", "u")))
+    virtual_time.run(api.delete(Ref(resources.CONFIG_MAPS, "agents", "edge.node1", "u")))
     assert cache.versions(ResourceWatch(resources.CONFIG_MAPS, "agents")) == {"edge.node1": ("u", "2")}
 
 
 @pytest.mark.parametrize("error", [Unreachable("list of nodes: TimeoutError"), ApiError("list", 500, "InternalError")])
 def test_unanswered_list_does_not_fail_the_audit(error: Retry) -> None:
     audit, cache, liveness = setting(Lists(error), node("a", 1))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert liveness.problems == {}
     assert cache.versions(NODES)
     audit, cache, liveness = setting(Lists({"a": ("u", "2")}, error), node("a", 1))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert liveness.problems == {}
 
 
@@ -161,7 +160,7 @@ def test_audit_is_repeated_and_sooner_after_a_difference() -> None:
             await asyncio.sleep(1)
         task.cancel()
 
-    virtual.run(script())
+    virtual_time.run(script())
     assert times[:65] == [0] * 65
     assert times[66:] == [1] * 134
 
@@ -177,7 +176,7 @@ def test_audit_runs_soon_after_a_watch_restart() -> None:
         assert cache.versions(NODES) == {}
         task.cancel()
 
-    virtual.run(script())
+    virtual_time.run(script())
 
 
 def test_no_reconcile_before_all_watches_are_complete(caplog: pytest.LogCaptureFixture) -> None:
@@ -190,7 +189,7 @@ def test_no_reconcile_before_all_watches_are_complete(caplog: pytest.LogCaptureF
         await audit.complete()
         return loop.time()
 
-    assert 3 <= virtual.run(script()) < 4, (
+    assert 3 <= virtual_time.run(script()) < 4, (
         "an old version of the object is enough, because the watch shows later changes"
     )
     assert "list of nodes: TimeoutError" in caplog.text
@@ -336,8 +335,8 @@ async def test_probe_responses() -> None:
 
 def test_denied_list_is_reported_until_a_list_succeeds() -> None:
     audit, _, liveness = setting(Lists(ApiError("list of nodes", 403, "Forbidden"), {}))
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert "403" in audit.denial
     assert not liveness.problems, "a restart does not help"
-    virtual.run(audit.check(NODES))
+    virtual_time.run(audit.check(NODES))
     assert not audit.denial

@@ -5,7 +5,7 @@ Hours of backoff take milliseconds.
 
 import asyncio
 import selectors
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -37,8 +37,21 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._jumping.now
 
+    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+        """Call the function in this thread. Otherwise the clock would jump while another thread works."""
+
+        async def call() -> T:
+            return func(*args)
+
+        return self.create_task(call())
+
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to its end in virtual time."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(coroutine)
+
+
+def now_s() -> float:
+    """Return the time of the running loop. A virtual one begins at 0."""
+    return asyncio.get_running_loop().time()
