@@ -121,6 +121,17 @@ def test_selector_decides_by_the_labels_of_the_namespace(operator: Any, allowed:
         assert bool(load_balancer.assign([labeled], clusters)[0].addresses) == (team in allowed)
 
 
+@pytest.mark.parametrize("unmet", [None, "team", "zone", "stage"])
+def test_namespace_must_meet_every_requirement_of_the_selector(unmet: str | None) -> None:
+    keys = ("team", "zone", "stage")
+    clusters = {"edge": {"cluster": AddressPool((V4,), tuple(Requirement(key, "In", ("a",)) for key in keys))}}
+    parsed = load_balancer.of_body(service())
+    assert parsed is not None
+    labeled = dataclasses.replace(parsed, namespace_labels={key: "b" if key == unmet else "a" for key in keys})
+    (assignment,) = load_balancer.assign([labeled], clusters)
+    assert assignment.addresses == (() if unmet else (V4,))
+
+
 def test_refused_service_does_not_reserve_its_port() -> None:
     assignments = assigned(
         service("first", address=V4),

@@ -26,7 +26,8 @@ COUNT = 1_000
 
 def begin(router: Router) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-m", "vyos_cluster", "drill", f"--socket={router.socket}", "--output=json"]
-    return subprocess.Popen(command, stdout=subprocess.PIPE)
+    # The drill must not inherit that signals are ignored, as under nohup.
+    return subprocess.Popen(["env", "--default-signal", *command], stdout=subprocess.PIPE)
 
 
 def results(drill: subprocess.Popen[bytes], code: int, **expected: str) -> list[dict[str, Any]]:
@@ -95,13 +96,15 @@ def test_socket_tests_one_of_two_standbys_and_only_if_the_group_can_return(tmp_p
         assert len(routers.claims(r3)) == 1
 
 
-def test_group_moves_back_after_ctrl_c(tmp_path: Path) -> None:
+def test_group_moves_back_after_ctrl_c_a_lost_terminal_and_kill(tmp_path: Path) -> None:
+    """Each of the signals would end the process if it were not deferred, so one drill tests all three."""
     with gateway(tmp_path) as routers:
         r1, r2 = routers.routers
         routers.start_all()
         drill = begin(r1)
         wait(lambda: r2.state() == "Owner", "the move")
-        drill.send_signal(signal.SIGINT)
+        for number in (signal.SIGINT, signal.SIGHUP, signal.SIGTERM):
+            drill.send_signal(number)
         results(drill, 130, r2="Interrupted")
         assert r1.state() == "Owner"
 
