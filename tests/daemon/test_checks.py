@@ -16,9 +16,10 @@ from pathlib import Path
 
 import pytest
 
+import virtual_time
 from daemon.support import values
 from testbed.lan.waiting import until
-from vyos_agent.core.election.damping import CALM_MS, DOUBLINGS_MAX, Damping
+from vyos_agent.core.election.damping import Damping
 from vyos_agent.core.events import Checked, Results
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health import scheduled_check as scheduled_module
@@ -60,7 +61,7 @@ def test_consecutive_results_change_the_verdict(results: str, verdicts: str) -> 
 def test_flapping_check_needs_more_successes_each_time() -> None:
     verdict, needed = Damping(fall=1, rise=2), []
     feed(verdict, "+-")
-    for _ in range(DOUBLINGS_MAX + 3):
+    for _ in range(8):
         count = 0
         while verdict.passes is False:
             feed(verdict, "+")
@@ -68,9 +69,14 @@ def test_flapping_check_needs_more_successes_each_time() -> None:
         needed.append(count)
         feed(verdict, "-")
     assert needed == [2, 4, 8, 16, 32, 64, 64, 64]
-    feed(verdict, "+" * 64)
-    feed(verdict, "-", at_ms=CALM_MS)
-    assert feed(verdict, "++", at_ms=CALM_MS) == "-+", "after a calm time, it begins again"
+
+
+@pytest.mark.parametrize(("calm_s", "verdicts"), [(599, "---+"), (600, "-+++")])
+def test_failure_is_forgotten_after_ten_minutes(calm_s: int, verdicts: str) -> None:
+    verdict = Damping(fall=1, rise=2)
+    feed(verdict, "+-++")
+    feed(verdict, "-", at_ms=calm_s * 1000)
+    assert feed(verdict, "++++", at_ms=calm_s * 1000) == verdicts
 
 
 # -- servers
@@ -394,14 +400,59 @@ async def test_failed_check_reports_a_new_cause_that_lasts(results: list[str], r
     assert [problem for problem, _ in itertools.groupby(problems)] == reported
 
 
-async def test_hanging_server_fails_the_check(desk: Desk) -> None:
+async def assert_runs_time_out(
+    desk: Desk, probe: TcpProbe | HttpProbe | ExecProbe, starts_s: Callable[[], list[float]]
+) -> None:
+    """Assert that each run of a hanging check gets its timeout, and no more. `starts_s()` returns when they began.
+
+    The interval is so short that each run follows the previous one at once. A busy machine makes runs longer, so this
+    waits for one that has ended in time.
+    """
+    began_s = time.monotonic()
+    desk.set(check(probe, timeout_ms=200, fall=2))
+    await until(lambda: desk.passes() is False)
+    assert time.monotonic() - began_s >= 2 * 0.2
+    await until(lambda: any(0.15 < later_s - start_s < 0.3 for start_s, later_s in itertools.pairwise(starts_s())))
+    assert "0.2 s" in desk.problem()
+
+
+async def test_hanging_server_fails_the_check_at_the_timeout(desk: Desk) -> None:
+    starts_s: list[float] = []
+
     async def hangs(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        starts_s.append(time.monotonic())
         await asyncio.sleep(60)
 
     async with server(hangs) as port:
-        desk.set(check(HttpProbe(LOCAL, port, "/", "www")))
-        await until(lambda: desk.passes() is False)
-    assert "0.2 s" in desk.problem()
+        await assert_runs_time_out(desk, HttpProbe(LOCAL, port, "/", "www"), lambda: starts_s)
+
+
+async def test_hanging_connect_fails_the_check_at_the_timeout(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    starts_s: list[float] = []
+
+    async def hangs(probe: TcpProbe) -> None:
+        starts_s.append(time.monotonic())
+        await asyncio.sleep(60)
+
+    monkeypatch.setattr(probes, "tcp", hangs)  # a server cannot see the connections that it does not accept
+    await assert_runs_time_out(desk, TcpProbe(LOCAL, 1), lambda: starts_s)
+
+
+def test_interval_counts_from_the_start_of_a_run() -> None:
+    starts_s: list[float] = []
+
+    async def probe() -> str:
+        starts_s.append(virtual_time.now_s())
+        await asyncio.sleep(0.5)
+        return ""
+
+    async def main() -> None:
+        spec = check(TcpProbe(LOCAL, 1), interval_ms=2_000, timeout_ms=1_000)
+        scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None).start(spec, probe, 0)
+        await asyncio.sleep(7)
+
+    virtual_time.run(main())
+    assert starts_s == pytest.approx([0, 2, 4, 6])
 
 
 async def test_edit_keeps_existing_results(desk: Desk) -> None:
@@ -428,9 +479,8 @@ async def test_closed_cluster_reports_nothing(desk: Desk) -> None:
     assert desk.answers == answers
 
 
-async def test_check_that_runs_only_on_the_owner(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A check of the owner passes on the other members. After a failure, it passes again only after a backoff."""
-    monkeypatch.setattr("vyos_agent.core.backoff.BACKOFF_MS", 400)
+async def test_check_that_runs_only_on_the_owner(desk: Desk) -> None:
+    """It passes on the other members."""
     requests: list[float] = []
 
     async def count(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -445,9 +495,36 @@ async def test_check_that_runs_only_on_the_owner(desk: Desk, monkeypatch: pytest
         await until(lambda: requests)
     await until(lambda: desk.passes() is False)
     desk.watch.own("cluster", owns=False)
-    await until(desk.passes)
-    assert time.monotonic() - requests[-1] > 0.4, "the failure followed the last request that was answered"
-    assert desk.problem() == ""
+    count_before = len(requests)
+    async with server(count, port=port):
+        await asyncio.sleep(0.1)
+    assert len(requests) <= count_before + 1, "only a run that had begun may arrive"
+
+
+def test_failed_check_of_a_previous_owner_passes_after_30_s_and_then_later(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduled_module, "now", lambda: round(1000 * virtual_time.now_s()))
+
+    async def fails() -> str:
+        return "down"
+
+    async def main() -> list[float]:
+        changed = asyncio.Event()
+        spec = check(TcpProbe(LOCAL, 1), when="Owner")
+        scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, changed.set)
+        scheduled.start(spec, fails, 0)
+        waits_s = []
+        for _ in range(9):
+            scheduled.own(owns=True)
+            await asyncio.sleep(1)
+            scheduled.own(owns=False)
+            released_s = virtual_time.now_s()
+            changed.clear()
+            await changed.wait()
+            assert (scheduled.passes, scheduled.problem) == (True, "")
+            waits_s.append(virtual_time.now_s() - released_s)
+        return waits_s
+
+    assert virtual_time.run(main()) == pytest.approx([30, 60, 120, 240, 480, 960, 1_920, 3_600, 3_600], abs=0.1)
 
 
 async def cost(seconds: float) -> tuple[float, float, float]:
@@ -513,19 +590,25 @@ async def test_executable_check(desk: Desk, tmp_path: Path) -> None:
 
 @needs_root
 @pytest.mark.parametrize(
-    ("text", "timeout_ms", "problem"),
-    [
-        ("yes", 200, "0.2 s"),
-        ("trap '' TERM; sleep 4713 & wait; sleep 4713", 200, "0.2 s"),
-        ("exit 3", 30_000, "exit code 3"),
-    ],
-    ids=["floods", "hangs", "fails"],
+    "text", ["yes s3cret", "trap '' TERM; echo s3cret; sleep 4713 & wait; sleep 4713"], ids=["floods", "hangs"]
 )
-async def test_misbehaving_executable_fails_the_check(desk: Desk, text: str, timeout_ms: int, problem: str) -> None:
-    write(desk, text)
-    desk.set(check(ExecProbe("check-web"), timeout_ms=timeout_ms))
+async def test_executable_is_killed_at_the_timeout_and_its_output_is_not_reported(
+    desk: Desk, tmp_path: Path, text: str
+) -> None:
+    starts = tmp_path / "starts"
+    starts.touch()
+    write(desk, f"date +%s.%N >> {starts}; {text}")
+    await assert_runs_time_out(desk, ExecProbe("check-web"), lambda: list(map(float, starts.read_text().split())))
+    assert "s3cret" not in desk.problem()
+
+
+@needs_root
+async def test_failed_executable_reports_its_exit_code_and_not_its_output(desk: Desk) -> None:
+    write(desk, "echo s3cret; exit 3")
+    desk.set(check(ExecProbe("check-web"), timeout_ms=30_000))
     await until(lambda: desk.passes() is False)
-    assert problem in desk.problem()
+    assert "exit code 3" in desk.problem()
+    assert "s3cret" not in desk.problem()
 
 
 @needs_root
@@ -541,21 +624,26 @@ async def test_executable_that_cannot_be_run(desk: Desk) -> None:
     await other.checks.close()
 
 
-async def test_run_that_does_not_end_fails_and_is_not_repeated(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A process that waits for a dead disk cannot be killed."""
-    monkeypatch.setattr(scheduled_module, "GRACE_S", 0.05)
-    runs = []
+def test_run_that_does_not_end_fails_and_is_not_repeated() -> None:
+    """A process that waits for a dead disk cannot be killed. Each timeout, plus a second, counts as a failed run."""
+    starts_s: list[float] = []
 
-    async def never(*arguments: object) -> str:
-        runs.append(1)
-        await asyncio.sleep(60)
+    async def never() -> str:
+        starts_s.append(virtual_time.now_s())
+        await asyncio.sleep(600)
         return ""
 
-    monkeypatch.setattr(desk.hooks, "check", never)
-    desk.set(check(ExecProbe("check-web"), timeout_ms=50))
-    await until(lambda: desk.passes() is False)
-    assert "0.05 s" in desk.problem()
-    assert len(runs) == 1
+    async def main() -> None:
+        changed = asyncio.Event()
+        spec = check(ExecProbe("check-web"), timeout_ms=5_000, fall=2)
+        scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, changed.set)
+        scheduled.start(spec, never, 0)
+        await changed.wait()
+        assert (scheduled.passes, virtual_time.now_s()) == (False, pytest.approx(12))
+        assert "5 s" in scheduled.problem
+
+    virtual_time.run(main())
+    assert starts_s == [0]
 
 
 async def test_check_that_could_not_run_keeps_its_result(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
