@@ -1,4 +1,4 @@
-"""The timeouts of hooks that docs/host-services.md states, in real time. test_hooks.py shortens them."""
+"""The timeouts of hooks that docs/host-services.md states, with real processes. test_hook_schedule.py is exact."""
 
 from __future__ import annotations
 

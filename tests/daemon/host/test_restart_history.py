@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vyos_agent.daemon.host.restart_history import STABLE_S, RestartHistory
+from vyos_agent.daemon.host.restart_history import RestartHistory
 
 CRASH = (0.3, "exit-code")
 LATE_CRASH = (11, "exit-code")
@@ -43,14 +43,14 @@ def test_crash_loop(runs: list[tuple[float, str]], restart_s: float, is_loop: bo
     assert history.is_looping(now_s) == is_loop
 
     history.record_run(b"next", now_s, is_automatic=True)
-    assert history.is_looping(now_s + STABLE_S - 1) == is_loop
-    assert not history.is_looping(now_s + STABLE_S)
+    assert history.is_looping(now_s + 9.9) == is_loop
+    assert not history.is_looping(now_s + 10)
 
     history.record_run(b"manual", now_s, is_automatic=False)
     assert not history.is_looping(now_s)
 
 
-@pytest.mark.parametrize(("pause_s", "is_loop"), [(1, True), (60, False)])
+@pytest.mark.parametrize(("pause_s", "is_loop"), [(9, True), (11, False)])
 def test_requested_start_continues_a_loop_only_soon_after_a_failure(pause_s: float, is_loop: bool) -> None:
     history = RestartHistory()
     now_s = 0.0

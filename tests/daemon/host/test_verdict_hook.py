@@ -1,6 +1,7 @@
 """The hook verdict-changed: its damping, and its independence of the other hooks."""
 
 import asyncio
+import itertools
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from testbed.lan.waiting import until
 from testbed.shell import run
 from vyos_agent.daemon.host import hooks, verdict_hook
 from vyos_agent.daemon.host.child_process import ChildProcesses
-from vyos_agent.daemon.host.verdict_hook import BURST, INTERVAL_S, RETRIES, VerdictDamper
+from vyos_agent.daemon.host.verdict_hook import VerdictDamper
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.views import from_daemon
 from vyos_api.views.group_verdict import Verdict
@@ -19,17 +20,22 @@ from vyos_cluster.views import verdict
 
 def runs(timeline: str, failures: int = 0) -> list[str]:
     """Return the reported sentences for a timeline of words SENTENCE:SECONDS. The first `failures` runs fail."""
+    return list(runs_by_second(timeline, failures).values())
+
+
+def runs_by_second(timeline: str, failures: int = 0) -> dict[int, str]:
+    """Like `runs`, with the time of each run."""
     verdicts = []
     for word in timeline.split():
         sentence, _, duration_s = word.partition(":")
         verdicts += [Verdict(sentence, outline=sentence, is_healthy=sentence in ("ok", "moved"))] * int(duration_s)
     damper = VerdictDamper(verdicts[0], 0)
-    reported = []
+    reported = {}
     for now_s, current in enumerate(verdicts):
         damper.observe(current, now_s)
         if damper.is_due(now_s):
             damper.begin_run(now_s)
-            reported.append(damper.verdict.sentence)
+            reported[now_s] = damper.verdict.sentence
             if len(reported) <= failures:
                 damper.run_failed(now_s)
     return reported
@@ -53,6 +59,24 @@ def test_only_lasting_changes_are_reported(timeline: str, reported: str) -> None
     assert runs(timeline) == reported.split()
 
 
+@pytest.mark.parametrize(
+    ("timeline", "reported"),
+    [
+        ("ok:100 down:100 ok:100", {110: "down", 210: "ok"}),
+        ("ok:100 moved:100", {110: "moved"}),
+        ("down:200", {60: "down"}),
+        ("ok:100 down:101 worse:100", {110: "down", 260: "worse"}),
+    ],
+)
+def test_news_takes_ten_seconds_and_other_changes_a_minute(timeline: str, reported: dict[int, str]) -> None:
+    assert runs_by_second(timeline) == reported
+
+
+def test_many_changes_are_reported_four_times_and_then_once_a_minute() -> None:
+    times_s = list(runs_by_second("ok:60 down:11 ok:11 down:11 ok:11 down:60 ok:60 down:60"))
+    assert times_s == [70, 81, 92, 103, 130, 190, 250]
+
+
 def test_fast_flapping_is_one_fault() -> None:
     assert runs(f"ok:60 {'down:3 ok:3 ' * 100} ok:60") == ["down", "ok"]
 
@@ -60,13 +84,14 @@ def test_fast_flapping_is_one_fault() -> None:
 @pytest.mark.parametrize("last", ["ok", "down", "worse"])
 def test_slow_flapping_is_limited_and_ends_with_the_last_verdict(last: str) -> None:
     reported = runs(f"ok:60 {'down:15 ok:15 ' * 20} {last}:120")
-    assert len(reported) <= BURST + 720 / INTERVAL_S
+    assert len(reported) <= 4 + 12, "four at once, and one in each of the twelve minutes"
     assert reported[-1] == last
 
 
 def test_failed_run_is_retried_a_few_times_unless_it_is_outdated() -> None:
     assert runs("ok:60 down:9000", failures=1) == ["down"] * 2
-    assert runs("ok:60 down:9000", failures=99) == ["down"] * (1 + RETRIES)
+    times_s = runs_by_second("ok:60 down:9000", failures=99)
+    assert [(later_s - run_s) / 60 for run_s, later_s in itertools.pairwise(times_s)] == [1, 2, 4, 8, 16]
     assert runs("ok:60 down:20 ok:9000", failures=1) == ["down", "ok"]
 
 
