@@ -65,5 +65,5 @@ def pair(first: str, second: str | None = None, *options: str) -> Result:
 
 
 def tracked(script: str, options: str = "", name: str = "s") -> str:
-    """Return an instance that tracks a script in line 5."""
-    return instance(f"track_script {{\n{name}\n}}") + f'vrrp_script {name} {{\nscript "{script}"\n{options}\n}}\n'
+    """Return an instance that tracks a script. The name is in line 9, if `options` has at most one line."""
+    return f'vrrp_script {name} {{\nscript "{script}"\n{options}\n}}\n' + instance(f"track_script {{\n{name}\n}}")

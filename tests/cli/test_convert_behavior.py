@@ -96,7 +96,7 @@ def test_links_whose_loss_moves_the_addresses_are_checked(options: str, links: d
 def test_weight_that_moved_nothing_is_reported(weight: int, option: str, differs: bool) -> None:
     done = pair(tracked("systemctl is-active a", f"weight {weight}").replace("eth0", f"eth0\n{option}"))
     assert "onFailure" not in group(done)["checks"][0]
-    assert noted(done, "r1:6") == differs
+    assert noted(done, "r1:10") == differs
 
 
 def test_positive_weight_counts_for_the_order() -> None:
@@ -331,7 +331,7 @@ def test_pgrep_does_not_find_the_executable_that_runs_it(options: str, code: int
 def test_check_of_a_unit_that_will_not_run_on_standbys_is_dropped(unit: str) -> None:
     notify = 'notify_master "systemctl start haproxy"\nnotify_backup "systemctl stop haproxy"\n  virtual_ip'
     done = pair(tracked(f"pidof {unit}").replace("  virtual_ip", notify))
-    assert ([check for check in group(done).get("checks", []) if "unit" in check], noted(done, "r1:5")) == ([], True)
+    assert ([check for check in group(done).get("checks", []) if "unit" in check], noted(done, "r1:9")) == ([], True)
 
 
 def test_routers_without_ipv4_addresses_get_an_ipv6_group() -> None:

@@ -21,7 +21,7 @@ ONLY_VRRP = """set firewall ipv4 input filter default-action drop
 set firewall ipv4 input filter rule 1 protocol vrrp
 set firewall ipv4 input filter rule 1 action accept
 """
-TWO_WEIGHTS = tracked("/a", "weight 5").replace("\ns\n", "\ns\nt\n") + "vrrp_script t {\nscript /b\nweight 10\n}\n"
+TWO_WEIGHTS = "vrrp_script t {\nscript /b\nweight 10\n}\n" + tracked("/a", "weight 5").replace("\ns\n", "\ns\nt\n")
 
 
 @pytest.fixture(autouse=True)
@@ -61,9 +61,9 @@ def test_cluster_block_with_a_unit_names_the_chart_value() -> None:
 @pytest.mark.parametrize(
     ("first", "second", "place"),
     [
-        (TWO_WEIGHTS.replace("150", "100"), None, "r1:5:"),
-        (tracked("/a", "weight -90"), tracked("/a", "weight -10"), "r1:5:"),
-        (tracked("/a", "weight -10"), None, "r1:5:"),
+        (TWO_WEIGHTS.replace("150", "100"), None, "r1:13:"),
+        (tracked("/a", "weight -90"), tracked("/a", "weight -10"), "r1:9:"),
+        (tracked("/a", "weight -10"), None, "r1:9:"),
         (instance("track_bfd {\nb\n}"), None, "r1:4:"),
     ],
 )

@@ -52,7 +52,8 @@ def users_of_script() -> list[str]:
         (global_defs(AS_ROOT) + CHECK + global_defs(SECURITY), SECURITY),
         (global_defs(SECURITY, "script_user eve") + tracked("/script", "user root"), SECURITY),
         (global_defs(SECURITY) + instance("notify_stop /script eve root"), SECURITY),
-        (tracked("/script", "user 0"), " 0"),
+        (global_defs("script_user eve") + NOTIFY + global_defs(AS_ROOT), "eve"),
+        (global_defs("script_user eve") + CHECK + global_defs(AS_ROOT), "eve"),
     ],
 )
 def test_script_that_may_become_roots_gets_a_warning(text: str, cause: str, options: tuple[str, ...]) -> None:
@@ -68,12 +69,14 @@ def test_warning_is_for_the_router_that_has_protected_its_check() -> None:
     "text",
     [
         global_defs(AS_ROOT) + NOTIFY,
+        global_defs("script_user eve", AS_ROOT) + NOTIFY,
+        global_defs(AS_ROOT) + NOTIFY + global_defs("script_user eve"),
         tracked("/script", "user root"),
         global_defs(SECURITY, "script_user eve") + CHECK,
         global_defs(SECURITY) + instance("notify_master /script eve"),
         global_defs(SECURITY) + tracked("pidof haproxy"),
         global_defs(SECURITY) + instance('notify_master "systemctl start a"\nnotify_backup "systemctl stop a"'),
-        instance("track_file {\nf\n}") + "track_file f {\nfile /run/f\n}\n",
+        "track_file f {\nfile /run/f\n}\n" + instance("track_file {\nf\n}"),
         f"{VYOS_GROUP} transition-script master /script\n",  # VyOS runs all scripts as root, and does not check them
         f"{VYOS_GROUP} health-check script /script\n",
     ],
@@ -87,13 +90,19 @@ def test_script_that_gains_nothing_gets_no_warning(text: str) -> None:
     [
         global_defs("script_user eve") + CHECK.replace('"/script"', "/script root"),
         global_defs("script_user eve") + tracked("/script", "user"),
-        global_defs("script_user eve") + NOTIFY + global_defs(AS_ROOT),
         instance("notify_master /script eve\nnotify_master /script root"),
-        tracked("/script", "user eve") + "vrrp_script s {\nscript /script\nuser root\n}\n",
+        "vrrp_script s {\nscript /script\nuser eve\n}\n" + tracked("/script", "user root"),
     ],
 )
 def test_user_that_keepalived_ignores_is_not_used(text: str) -> None:
     accepted(pair(text, None, "--hooks", "hooks"))
+    assert users_of_script() == ["eve"]
+
+
+def test_script_of_a_sync_group_without_members_is_not_run() -> None:
+    first = instance() + "vrrp_sync_group S {\ngroup { A }\nnotify /script eve\n}\n"
+    second = instance() + "vrrp_sync_group S {\ngroup { B }\nnotify /script root\n}\n"
+    accepted(pair(first, second, "--hooks", "hooks"))
     assert users_of_script() == ["eve"]
 
 

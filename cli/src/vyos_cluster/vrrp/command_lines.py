@@ -56,11 +56,9 @@ class Command:
     def line(self, *more: str) -> str:
         """Return the command for a shell script, with further arguments."""
         command = shlex.join([*self.words, *more])
-        if not self.user:
+        if all(name == "root" for name in self.user):
             return command
         user, *group = map(shlex.quote, self.user)
-        if user == "root":
-            return command
         gid = group[0] if group else f"$(id -g {user})"
         # runuser is unsuitable, because it stays as the parent process, and `pgrep -f NAME` would match it.
         return f"setpriv --reuid {user} --regid {gid} --init-groups -- {command}"

@@ -84,16 +84,22 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[VrrpGrou
     for router in routers:
         for sync_group in router.sync_groups.values():
             name = sync_group.name.text
-            sync_tracking.setdefault(name, []).append((router.node, sync_group.tracking))
+            has_members = False
             for member in sync_group.members:
                 synced = by_instance.get((router.node, member.text))
                 if synced is None:
                     report.add_note(member.at, f"{member.text} is not converted, so group {name} does not contain it")
                 elif synced.sync_group in (None, name):
                     synced.sync_group = name
+                    has_members = True
                 else:
                     text = f"{member.text} is already in group {synced.sync_group}, so group {name} does not contain it"
                     report.add_note(member.at, text)
+            if has_members:
+                sync_tracking.setdefault(name, []).append((router.node, sync_group.tracking))
+            else:
+                text = "not converted: keepalived ignores a sync group without members, with its scripts and checks"
+                report.add_note(sync_group.name.at, f"{name}: {text}")
 
     made: dict[str | int, VrrpGroup] = {}  # by the name of the sync group, or else the index of the virtual router
     for i, virtual in enumerate(virtual_routers):
@@ -104,7 +110,7 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[VrrpGrou
 
     for key, group in made.items():
         if isinstance(key, str):
-            group.tracking += sync_tracking.get(key, [])
+            group.tracking += sync_tracking[key]
         group.order = _order(group, [router.node for router in routers], report)
     return _within_limit(list(made.values()), report)
 

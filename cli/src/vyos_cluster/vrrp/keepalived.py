@@ -16,6 +16,7 @@ from vyos_cluster.vrrp import keepalived_blocks, keepalived_files, keepalived_ro
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_text import Expander
+from vyos_cluster.vrrp.keepalived_tracking import DEFINING_BLOCKS, TRACKING_OPTIONS, Definitions, TrackedItem, own_user
 from vyos_cluster.vrrp.keepalived_users import ScriptUsers
 from vyos_cluster.vrrp.model import (
     OWNER_PRIORITY,
@@ -98,12 +99,10 @@ _RANKS = {
 }
 _ADDRESS_OPTIONS = ("dev", "brd", "broadcast", "label", "scope", "peer", "preferred_lft")
 """Options of a virtual address that have a value."""
-_TRACKED = {"track_script": "vrrp_script", "track_process": "vrrp_track_process"}
-"""For each tracking option, the kind of top-level block that defines its items."""
 _SYNC_WEIGHTS = ("sync_group_tracking_weight", "global_tracking")
 WEIGHT_MOST = 254
 FILE_WEIGHT_MOST = 2**31 - 1
-_LISTS = (*_TRACKED, "track_file", "track_interface", "unicast_peer", "virtual_routes", "virtual_rules")
+_LISTS = (*TRACKING_OPTIONS, "track_interface", "unicast_peer", "virtual_routes", "virtual_rules")
 """Options whose items must be in a block."""
 
 
@@ -131,14 +130,13 @@ class _Reader(Reader):
         self.version = Setting(2, router.at)
         self.script_users = ScriptUsers(statements)
         self.vmac_prefix = "vrrp"
-        named_blocks = [block for block in statements if block.values]
-        self.definitions = {(block.option.text, block.values[0].text): block for block in reversed(named_blocks)}
-        """The top-level blocks by kind and name, such as ("vrrp_script", "check_dns"). The first of a name counts."""
+        self.definitions = Definitions(statements, self.script_users, report)
+        self.instance_names = {s.values[0].text for s in statements if s.option.text == "vrrp_instance" and s.values}
         self.rule_priorities = dict.fromkeys((4, 6), keepalived_routing.FIRST_PRIORITY)
         """The default priority of the next rule, by IP version."""
         self.weighing: set[str] = set()
         """The sync groups whose instances use weights."""
-        self.files: dict[str, list[Statement]] = {}
+        self.files: dict[str, list[TrackedItem]] = {}
         """The tracked files, by instance name. Their effect depends on the instance's sync group."""
 
         # global_defs is read first, because it has the defaults for the other blocks.
@@ -150,10 +148,11 @@ class _Reader(Reader):
                     self._instance(statement)
                 case "vrrp_sync_group":
                     self._sync_group(statement)
-                case "vrrp_script" | "track_file" | "vrrp_track_file" | "vrrp_track_process":
-                    pass  # these blocks are read when a tracking option refers to them
+                case option if option in DEFINING_BLOCKS:
+                    self.definitions.add(statement)
                 case _:
                     self.not_converted(statement.option)
+        self.definitions.finish()
         for instance in router.instances.values():
             self._weigh(instance)
         self.finish()
@@ -199,6 +198,8 @@ class _Reader(Reader):
         self.router.instances[name.text] = instance
         for statement in block.inner:
             self._option(instance, statement)
+        instance.tracking.checks += self._scripts_and_processes(block)
+        self.files[name.text] = self.definitions.items(block, "track_file")
 
         # The remaining steps depend on several options, which may be in any order.
         for statement in block.inner:
@@ -237,7 +238,7 @@ class _Reader(Reader):
         sync = next((group for group in self.router.sync_groups.values() if name in texts(group.members)), None)
         fixed_by_sync = sync is not None and sync.name.text not in self.weighing
         fixed = fixed_by_sync or instance.priority.value == OWNER_PRIORITY
-        for item in self.files.get(name, ()):
+        for item in self.files[name]:
             instance.tracking.checks += self._file(item, fixed_priority=fixed)
 
         if fixed:
@@ -274,8 +275,6 @@ class _Reader(Reader):
             case option if option in _LISTS and statement.block is None:
                 text = f"not converted: its items must be inside `{option} {{ }}`; correct that, and convert again"
                 self.report.add_note(statement.option.at, f"{option}: {text}")
-            case "track_file":
-                self.files.setdefault(instance.name.text, []).extend(statement.inner)
             case "dont_track_primary":
                 self.ignore_interface(instance, statement.option)
             case "virtual_routes" | "virtual_rules":
@@ -355,21 +354,29 @@ class _Reader(Reader):
             self.report.add_error(name.at, f"there are two vrrp_sync_group {name.text}; rename one")
             return
 
+        member_lists = [index for index, s in enumerate(block.inner) if s.option.text == "group" and s.inner]
+        if len(member_lists) > 1:
+            what = f"keepalived ignores a second `group`, and all that follows it in {name.text}"
+            fix = "list all members in the first, and convert again"
+            self.report.add_note(block.inner[member_lists[1]].option.at, f"group: not converted: {what}; {fix}")
+            block = Statement(block.words, block.inner[: member_lists[1]])
+
         group = SyncGroup(name)
         self.router.sync_groups[name.text] = group
         for statement in block.inner:
             if statement.option.text == "group" and statement.inner:
                 group.members += [word for member in statement.inner for word in member.words]
-            elif statement.option.text == "group" or ("vrrp_instance", statement.option.text) in self.definitions:
+            elif statement.option.text == "group" or statement.option.text in self.instance_names:
                 what = "members must be inside `group { }`, so these instances do not move together, as in keepalived"
                 fix = f"to let them move together and use the scripts and checks of {name.text}, write them there"
                 self.report.add_note(statement.option.at, f"{name.text}: {what}; {fix}, and convert again")
-            elif statement.option.text == "track_file":
-                group.tracking.checks += [check for item in statement.inner for check in self._file(item)]
             elif statement.option.text in _SYNC_WEIGHTS:
                 self.weighing.add(name.text)
             else:
                 self._tracking(group.tracking, statement)
+        group.tracking.checks += self._scripts_and_processes(block)
+        for item in self.definitions.items(block, "track_file"):
+            group.tracking.checks += self._file(item)
         _add_arguments(group.tracking, "GROUP", name, 0)
 
     def _tracking(self, tracking: Tracking, statement: Statement) -> None:
@@ -378,6 +385,8 @@ class _Reader(Reader):
         if option.text in _SCRIPTS:
             if any(script.option == option.text for script in tracking.scripts):
                 self.report.add_note(option.at, f"{option.text}: not converted: keepalived runs only the first one")
+            elif why := self.script_users.why_ignored(statement.values[1:]):
+                self.report.add_note(option.at, f"{option.text}: not converted: {why}")
             elif command := self._command(statement, user=statement.values[1:]):
                 tracking.scripts.append(Script(_SCRIPTS[option.text], option.text, command, option.at))
         elif option.text == "track_interface":
@@ -385,19 +394,13 @@ class _Reader(Reader):
                 if self._defined(item.words):
                     weight, reverse = self._weight(item.values)
                     tracking.checks.append(VrrpCheck.of_link(item.option, weight, reverse=reverse))
-        elif option.text in _TRACKED:
-            for item in statement.inner:
-                self._check(tracking, _TRACKED[option.text], item)
-        else:
+        elif option.text not in TRACKING_OPTIONS:  # `definitions` reads those
             self.not_converted(option)
 
     def _command(self, statement: Statement, user: Sequence[Word]) -> Command | None:
         """Read `OPTION COMMAND`. `user` is the script's own `[USER [GROUP]]`."""
         command = Command.split(statement.values[0].text if statement.values else "")
-        if not command.words:
-            return None
-        runs_as = texts(user[:2]) or self.script_users.default(statement)
-        return dataclasses.replace(command, user=runs_as, root_warnings=self.script_users.warnings(runs_as))
+        return self.script_users.assign(command, statement, user) if command.words else None
 
     def _weight(self, *sources: Sequence[Word], most: int = WEIGHT_MOST) -> tuple[int, bool]:
         """Read `weight N [reverse|noreverse]`. A later source overrides an earlier one.
@@ -417,18 +420,17 @@ class _Reader(Reader):
             weight = -weight
         return weight, reverse
 
-    def _file(self, item: Statement, *, fixed_priority: bool = False) -> list[VrrpCheck]:
+    def _file(self, item: TrackedItem, *, fixed_priority: bool = False) -> list[VrrpCheck]:
         """Return the checks for a tracked file. `weight` comes from `item` or the file's definition, or is 1."""
-        name = item.option
-        block = self.definitions.get(("track_file", name.text)) or self.definitions.get(("vrrp_track_file", name.text))
-        options = {statement.option.text: statement.words for statement in block.inner} if block else {}
-        path = self.value(options["file"]) if "file" in options else None
+        name = item.line.option
+        # Of several `file` or `weight` lines, keepalived uses the first.
+        options = {statement.option.text: statement.words for statement in reversed(item.definition.inner)}
+        path = self.value(options["file"])
         if path is None:
-            self.report.add_note(name.at, f"{name.text}: no track_file names its file, so keepalived ignores it")
             return []
 
         default = [Word("weight", name.at), Word("1", name.at)]
-        weight, reverse = self._weight(options.get("weight", default), item.values, most=FILE_WEIGHT_MOST)
+        weight, reverse = self._weight(options.get("weight", default), item.line.values, most=FILE_WEIGHT_MOST)
         if fixed_priority:
             written_weight = -weight if reverse else weight
             if written_weight not in (0, 1):  # keepalived replaces the default by 0
@@ -445,25 +447,29 @@ class _Reader(Reader):
             self.report.add_note(name.at, f"{name.text}: {text}", Rank.OTHER_OWNER)
         return keepalived_files.checks(name, path.text, initial, weight, reverse=reverse)
 
-    def _check(self, tracking: Tracking, kind: str, item: Statement) -> None:
-        """Read a tracked script or process. `weight` comes from `item` or from the block that defines the check."""
-        name = item.option
-        block = self.definitions.get((kind, name.text))
+    def _scripts_and_processes(self, block: Statement) -> list[VrrpCheck]:
+        """Return the checks for the scripts and processes that an instance or a sync group tracks."""
+        items = self.definitions.items(block, "track_script") + self.definitions.items(block, "track_process")
+        return [check for item in items if (check := self._check(item))]
+
+    def _check(self, item: TrackedItem) -> VrrpCheck | None:
+        """Read a tracked script or process. `weight` comes from its line or from its definition."""
+        name = item.line.option
         command = None
         interval_ms = 1_000
         timeout_ms = None
         fall = 1
         rise = 1
         weight_words: Sequence[Word] = ()
-        statements = block.inner if block else ()
-        users = [statement.values for statement in statements if statement.option.text == "user"]
-        for statement in statements:
+        for statement in item.definition.inner:
             match statement.option.text:
                 case "script":
-                    command = self._command(statement, user=users[-1] if users else ())
+                    command = self._command(statement, user=own_user(item.definition)) or command
                     if len(statement.values) > 1:
                         text = "keepalived ignores all words but the first; put quotes around a command with arguments"
                         self.report.add_note(statement.values[1].at, f"script: {text}")
+                case "process" if command:
+                    self.report.add_note(statement.option.at, "process: not converted: keepalived uses only the first")
                 case "process":
                     words = texts(statement.values)
                     has_arguments = len(words) > 1
@@ -483,17 +489,16 @@ class _Reader(Reader):
                 case "weight":
                     weight_words = statement.words
                 case "user":
-                    pass  # read above, because it may follow the script
+                    pass  # read with the script
                 case _:
                     self.not_converted(statement.option)
 
-        if block is None or command is None:
-            text = f"there is no {kind} {name.text} that says what to test, so keepalived ignores it"
-            self.report.add_note(name.at, f"{name.text}: {text}")
-            return
+        if command is None:
+            self.report.add_note(name.at, f"{name.text}: not converted: keepalived ignores an empty script")
+            return None
 
-        weight, reverse = self._weight(weight_words, item.values)
-        check = VrrpCheck(
+        weight, reverse = self._weight(weight_words, item.line.values)
+        return VrrpCheck(
             name.text,
             name.at,
             command,
@@ -504,7 +509,6 @@ class _Reader(Reader):
             weight=weight,
             reverse=reverse,
         )
-        tracking.checks.append(check)
 
 
 def _add_arguments(tracking: Tracking, kind: str, name: Word, priority: int) -> None:

@@ -16,10 +16,11 @@ import glob
 import itertools
 import os
 import re
+import stat
 from collections.abc import Iterable, Iterator
 
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place, Rank
 
 LINES_MOST = 20_000
 """The maximum number of lines in a file, and of expansion steps in total. This limit stops a recursive macro.
@@ -28,6 +29,7 @@ LINE_SIZE = 100
 """Number of characters that count as one line, so that a longer line counts as several."""
 MACRO_LINES_MOST = 1_000
 FILES_MOST = 64
+_EXECUTABLE = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
 _TOO_MUCH = "this expands to too much text; does a macro contain itself?"
 
 _CODE = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\\.|[^"\\!#]|\\$)*')
@@ -190,7 +192,12 @@ class Expander:
         if self._files > FILES_MOST:
             raise InvalidInput((at, f"more than {FILES_MOST} files are included; does a file include itself?"))
         for path in reversed(paths):
-            self._push(list(_statements(_read(path), path)))
+            if os.stat(path).st_mode & _EXECUTABLE:
+                what = f"{path} is not included, because keepalived skips a file that is executable"
+                fix = "if only this copy is, run chmod -x on it, and convert again"
+                self.notes.append(Note(at, f"{what}; {fix}", rank=Rank.OTHER_OWNER))
+            else:
+                self._push(list(_statements(_read(path), path)))
 
 
 def _without_braces(match: re.Match[str]) -> str:

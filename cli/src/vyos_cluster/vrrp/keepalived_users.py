@@ -1,21 +1,32 @@
 """The users of keepalived's scripts, and warnings of scripts that gain the privileges of root by the conversion.
 
-keepalived decides on the router: it looks up the user keepalived_script, and with `enable_script_security`, it checks
-who can change a script. `convert` usually runs on another machine, and can do neither. So it warns of every script for
-which the result could matter.
+When keepalived starts, it reads all `global_defs` before any other block. So the last `script_user` applies to every
+script that names no user, wherever it is, and the conversion follows that. A reload reads the file from top to bottom
+instead. With `script_user eve` above a script and `script_user root` below it, root runs the script after a start, and
+eve after a reload. Such a script gets a warning.
+
+keepalived decides the rest on the router: it looks up the user keepalived_script, and with `enable_script_security`, it
+checks who can change a script. `convert` usually runs on another machine, and can do neither. So it warns of every
+script for which the result could matter.
 """
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 
+from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
-from vyos_cluster.vyos_config.tokenizer import texts
+from vyos_cluster.vyos_config.tokenizer import Word, texts
 
 _DEFAULT_USER = (
     "this script names no user, so it now runs as root, but keepalived ran it as keepalived_script if that user "
     "exists; by hand: if `id keepalived_script` succeeds on the router, begin the file with "
     "`global_defs { script_user keepalived_script }`, and convert again"
+)
+_OTHER_USER_AFTER_RELOAD = (
+    "the last script_user makes root run this script, as keepalived did after a start, but after a reload, keepalived "
+    "ran it as {user}; by hand: keep only the script_user that you want, above all scripts, and convert again"
 )
 _UNCHECKED_PATH = (
     "with enable_script_security, keepalived did not run this script as root if another user could change it, but the "
@@ -26,43 +37,56 @@ _NOT_RUN = (
     "with enable_script_security, keepalived did not run this script at all if the user keepalived_script is missing, "
     "but now root runs it; by hand: remove it if it should not run"
 )
-_NUMERIC_ROOT = (
-    "keepalived did not run this script, because it takes 0 as a name, but here 0 is root; by hand: name the user and "
-    "the group, or remove the script, and convert again"
-)
 
 
 class ScriptUsers:
-    """What the `global_defs` of one file say about its scripts."""
+    """What the `global_defs` of one file say about its scripts.
+
+    A user is (USER,) or (USER, GROUP), or () if the file names none. The parameter `own_user` has the words
+    `[USER [GROUP]]` of the script itself.
+    """
 
     def __init__(self, blocks: Sequence[Statement]) -> None:
         self._checks_paths = False
-        self._users_before: dict[int, tuple[str, ...]] = {}
+        self._user_above: dict[int, tuple[str, ...]] = {}
         """The `script_user` that precedes each statement, by the statement's id()."""
         self._last_user: tuple[str, ...] = ()
+        self._all_names: list[str] = []
+        """The users and groups of every `script_user`."""
         for block in blocks:
             for statement in block.inner:
-                self._users_before[id(statement)] = self._last_user
+                self._user_above[id(statement)] = self._last_user
                 match block.option.text, statement.option.text:
                     case "global_defs", "script_user" if statement.values:
                         self._last_user = texts(statement.values[:2])
+                        self._all_names += self._last_user
                     case "global_defs", "enable_script_security":
                         self._checks_paths = True
 
-    def default(self, script: Statement) -> tuple[str, ...]:
-        """Return the user and the group of a script that names none, or () if the file does not decide that.
+    def why_ignored(self, own_user: Sequence[Word]) -> str:
+        """Return why keepalived cannot find the user of a script, and so ignores it, or "".
 
-        keepalived applies `script_user` only to the scripts below it. One that comes too late still shows what the
-        author wanted, so it is used unless it is root.
+        One invalid `script_user` is enough for that, even if a valid one follows.
         """
-        if user := self._users_before[id(script)]:
-            return user
-        return () if "root" in self._last_user else self._last_user
+        for name in texts(own_user[:2]) or self._all_names:
+            if name.isdigit():
+                return f"keepalived ignores it, because it takes {name} as a name; name the user and the group"
+        return ""
 
-    def warnings(self, user: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the warnings for a script with this user and group. keepalived also protects the group root."""
-        if "0" in user:
-            return (_NUMERIC_ROOT,)
+    def assign(self, command: Command, script: Statement, own_user: Sequence[Word]) -> Command:
+        """Return the command of the statement `script` with its user and its warnings."""
+        user = texts(own_user[:2]) or self._last_user
+        user_after_reload = texts(own_user[:2]) or self._user_above[id(script)]
+        return dataclasses.replace(command, user=user, root_warnings=self._warnings(user, user_after_reload))
+
+    def _warnings(self, user: tuple[str, ...], user_after_reload: tuple[str, ...]) -> tuple[str, ...]:
         if not user:
             return (_DEFAULT_USER, _NOT_RUN, _UNCHECKED_PATH) if self._checks_paths else (_DEFAULT_USER,)
-        return (_UNCHECKED_PATH,) if self._checks_paths and "root" in user else ()
+        if "root" not in user:  # keepalived also protects the group root
+            return ()
+
+        warnings = [_UNCHECKED_PATH] if self._checks_paths else []
+        if user[0] == "root" and user_after_reload[:1] != ("root",):
+            name = ":".join(user_after_reload) or "keepalived_script if that user exists"
+            warnings.append(_OTHER_USER_AFTER_RELOAD.format(user=name))
+        return tuple(warnings)
