@@ -12,6 +12,7 @@ from documents import reading
 from documents.reading import ROOT
 from hack import docs_fields
 from testbed.programs import bins
+from vyos_agent.daemon.host import service_lease
 from vyos_api import lease_timing, names
 from vyos_api.models.v1alpha1 import Spec, parse
 from vyos_api.schema import crd
@@ -142,6 +143,17 @@ def test_interval_table_matches_the_code() -> None:
             dead,
         )
         assert lease_timing.lost_frames(dead_ms=dead_ms, keepalive_ms=keepalive_ms) == int(lost), (keepalive, dead)
+
+
+def test_table_of_tolerated_stalls_matches_the_code() -> None:
+    row = re.compile(r"^\| (\w+) \| (\w+) \| ([\d.]+) s \| ([\d.]+) s \|", re.MULTILINE)
+    rows = row.findall(reading.text("docs/tuning.md"))
+    assert rows
+    for keepalive, dead, life_s, stall_s in rows:
+        life_ms = service_lease.life_ms(dead_ms=parse_ms(dead), keepalive_ms=parse_ms(keepalive))
+        # The page rounds down to a tenth of a second.
+        assert float(life_s) == life_ms // 100 / 10, (keepalive, dead)
+        assert float(stall_s) == (life_ms - parse_ms(keepalive)) // 100 / 10, (keepalive, dead)
 
 
 def test_tutorial_installs_the_kubernetes_whose_api_server_is_tested() -> None:
