@@ -182,14 +182,17 @@ def test_invalid_environment(monkeypatch: pytest.MonkeyPatch, capsys: pytest.Cap
 
 
 def test_daemon_memory_is_limited() -> None:
-    """The daemon needs at most 40 MiB, because it runs on each router. All of pyroute2 would need 13 MiB of them."""
+    """The daemon runs on each router. Its own memory is 26 MiB, and all of pyroute2 would add 8 MiB.
+
+    Mapped files do not count: they are Python and the distribution's libraries, which other processes share.
+    """
     code = (
         "import sys, vyos_agent.daemon.program\n"
         "from vyos_agent.daemon.kernel.rtnetlink import Kernel; Kernel().addresses()\n"
-        "print(next(line.split()[1] for line in open('/proc/self/status') if line.startswith('VmRSS:')), *sys.modules)"
+        "print(next(line.split()[1] for line in open('/proc/self/status') if line.startswith('RssAnon')), *sys.modules)"
     )
-    rss_kib, *loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert int(rss_kib) < 40 * 1024
+    anonymous_kib, *loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert int(anonymous_kib) < 32 * 1024
     assert not {"pydantic", "yaml", "lightkube", "kubernetes"} & set(loaded)
 
 
