@@ -12,8 +12,10 @@ import msgspec
 import pytest
 
 from daemon.support import values
+from testbed.kind.daemon import remove_cgroup
 from testbed.lan.routers import Router, lan
 from testbed.lan.waiting import wait
+from testbed.machines import cgroups
 from testbed.product import group, manifest
 from vyos_agent.daemon.config import standalone_config
 from vyos_agent.kube_sync.status import status_entries
@@ -87,24 +89,35 @@ def test_new_pod_serves_only_the_saved_clusters_that_kube_sync_confirms(tmp_path
         wait(lambda: len(list((router.directory / "state").glob("*.config"))) == 1, "the others to be deleted")
 
 
+@pytest.fixture
+def cpu_cgroup() -> Iterator[Path]:
+    """Return an empty cgroup with the controller `cpu`. The test must end the processes that it puts there."""
+    hierarchy = cgroups.ROOT if cgroups.IS_V2 else cgroups.ROOT / "cpu"
+    if cgroups.IS_V2:
+        # A controller is missing in v2 while a hierarchy of v1 has it, even one that is mounted only elsewhere
+        if "cpu" not in (hierarchy / "cgroup.controllers").read_text().split():
+            pytest.skip("cgroup v2 lacks the controller cpu on this machine")
+        (hierarchy / "cgroup.subtree_control").write_text("+cpu")
+    cgroup = hierarchy / f"vyos-cluster-test-{os.getpid()}"
+    cgroup.mkdir()
+    yield cgroup
+    wait(lambda: remove_cgroup(cgroup), "the cgroup to be empty")
+
+
 @contextlib.contextmanager
-def cpu_limit(pid: int) -> Iterator[None]:
-    """Let a process run for 1 ms in each 100 ms."""
-    v1 = Path("/sys/fs/cgroup/cpu")
-    root = v1 if v1.exists() else v1.parent
-    (own := root / f"vyos-cluster-test-{os.getpid()}").mkdir()
-    settings = {"cpu.cfs_quota_us": "1000"} if root is v1 else {"cpu.max": "1000 100000"}
+def cpu_limit(cgroup: Path) -> Iterator[None]:
+    """Let the processes of a cgroup run for 1 ms in each 100 ms."""
+    quota_file = cgroup / ("cpu.max" if cgroups.IS_V2 else "cpu.cfs_quota_us")
+    no_limit = quota_file.read_text()
+    quota_file.write_text("1000")
     try:
-        for name, text in {**settings, "cgroup.procs": str(pid)}.items():
-            (own / name).write_text(text)
         yield
     finally:
-        (root / "cgroup.procs").write_text(str(pid))
-        own.rmdir()
+        quota_file.write_text(no_limit)
 
 
 @pytest.mark.root("a cgroup")
-def test_agent_problems_are_reported(tmp_path: Path) -> None:
+def test_agent_problems_are_reported(tmp_path: Path, cpu_cgroup: Path) -> None:
     with lan(tmp_path, "r1") as network:
         router = network["r1"]
         # `ip netns exec` hides /sys/fs/cgroup
@@ -112,7 +125,8 @@ def test_agent_problems_are_reported(tmp_path: Path) -> None:
         router.start()
         (router.directory / "state").rmdir()
         router.configure(values.entry(values.config(dead_ms=900)))
-        with cpu_limit(router.daemon):
+        (cpu_cgroup / "cgroup.procs").write_text(str(router.daemon))
+        with cpu_limit(cpu_cgroup):
             wait(lambda: "Throttled" in str(router.ask("metrics")), "the throttling to be noticed", 60)
         older = msgspec.structs.replace(report(router), agent_version="0.0.9")
         problems = {(problem.name, problem.state) for problem in status_entries.daemon_problems(older)}
