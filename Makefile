@@ -103,6 +103,14 @@ phase-netns phase-netns-extended: setup
 phase-e2e: TESTBEDS = 1
 phase-e2e phase-e2e-extended: e2e
 
+.PHONY: test-os phase-programs
+test-os: setup ## test with the programs of SUITE (trixie: Debian 13; noble: Ubuntu 24.04) and cgroup v2 (PHASES, or TESTS)
+	@$(RUN) testbed.distribution $(SUITE) env CI=true $(if $(TESTS),$(PYTEST) $(TESTS),$(OS_PHASES))
+SUITE = trixie
+OS_PHASES = $(BIN)/python -m hack.phases $(or $(PHASES),check netns netns-extended programs)
+phase-programs: setup
+	$(PHASE) -n 4 --dist load --maxschedchunk 1 -m "e2e_long and host_programs"
+
 .PHONY: e2e
 e2e: ON = testbed
 e2e: setup ## run the end-to-end tests (ON=kind; ON=vm: each kind of interface; ON=ipvs: Services)
@@ -127,10 +135,10 @@ BUILDING := tests/release/test_release_publish.py \
 ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
   or test_gateway_listings.py or test_tutorial.py or test_scale.py or test_large_group.py
 ORDINARY := $(addprefix --ignore=,$(BUILDING)) -k "not ($(ALONE))"
-PARTS = light netns testbed building alone oldest newest
+PARTS = light netns testbed building alone oldest newest os
 
 .PHONY: e2e-long $(addprefix long-,$(PARTS))
-e2e-long: setup ## run the tests that are too long for a merge (PARTS="light netns testbed building alone oldest newest")
+e2e-long: setup ## run the tests that are too long for a merge (PARTS="light netns testbed building alone oldest newest os")
 	@$(TESTBED) deps
 	@$(TESTBED) build
 	@$(MAKE) --no-print-directory --keep-going -j1 $(addprefix long-,$(PARTS))
@@ -155,6 +163,7 @@ long-newest:
 	@$(TESTBED) bins
 	$(PHASE) -n 2 -m "apiserver and not (e2e or $(LONG))"
 	@$(MAKE) --no-print-directory e2e
+long-os: test-os
 
 .PHONY: sim
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it

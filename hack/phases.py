@@ -21,6 +21,9 @@ from testbed.paths import HERE, REPO
 from testbed.programs import bins, packages
 from testbed.shell import TestbedError, end_with_parent, exit_code
 
+_SKIP = "skipped[@type='pytest.skip']"
+"""The element of a skipped test in a JUnit report. An expected failure has another type."""
+
 
 @dataclasses.dataclass(frozen=True)
 class Phase:
@@ -41,6 +44,7 @@ PHASES = {
     "apiserver": Phase(requirements.lacks_api_server, has_namespaces=True),
     "netns": Phase(_lacks_routers, has_namespaces=True),
     "e2e": Phase(requirements.lacks_testbed),
+    "programs": Phase(_lacks_routers, has_namespaces=True),
 }
 PHASES |= {f"{name}-extended": PHASES[name] for name in ("apiserver", "netns", "e2e")}
 
@@ -58,6 +62,7 @@ def run(names: list[str]) -> int:
     verdicts, rows, left_out = [], [], []
     for name in names:
         start_s = time.monotonic()
+        counts = ""
         if reason := PHASES[name].lacks():
             verdicts.append("FAILED" if is_ci else "left out")
             left_out.append(f"{name:18} all tests: {reason}{'; CI=true requires them' if is_ci else ''}")
@@ -65,7 +70,8 @@ def run(names: list[str]) -> int:
             report = REPO / f"build/tests/{name}.xml"
             verdicts.append("passed" if _passes(name, report) else "FAILED")
             left_out += [f"{name:18} {count} skipped: {why}" for why, count in _skips(report).most_common()]
-        rows.append(f"{name:18} {time.monotonic() - start_s:5.0f} s  {verdicts[-1]}")
+            counts = _counts(report)
+        rows.append(f"{name:18} {time.monotonic() - start_s:5.0f} s  {verdicts[-1]}{counts}")
     print("=== phases", *rows, f"{'total':18} {time.monotonic() - began_s:5.0f} s", sep="\n")
     if left_out:
         print("=== left out", *left_out, sep="\n")
@@ -88,11 +94,26 @@ def _passes(name: str, report: Path) -> bool:
     return subprocess.call([*(requirements.sandbox() if in_sandbox else ()), *command]) == 0
 
 
+def _counts(report: Path) -> str:
+    """Return the counts of a JUnit report as an addition to the verdict, such as " (9 passed, 0 failed, 1 skipped)"."""
+    if not report.exists():  # the phase has failed before pytest
+        return ""
+    outcomes: collections.Counter[str] = collections.Counter()
+    for test in ElementTree.parse(report).iter("testcase"):
+        if test.find("failure") is not None or test.find("error") is not None:
+            outcomes["failed"] += 1
+        elif test.find(_SKIP) is not None:
+            outcomes["skipped"] += 1
+        else:
+            outcomes["passed"] += 1
+    return f" ({outcomes['passed']} passed, {outcomes['failed']} failed, {outcomes['skipped']} skipped)"
+
+
 def _skips(report: Path) -> collections.Counter[str]:
     """Return how many tests of a JUnit report were skipped, for each reason."""
     if not report.exists():  # the phase has failed before pytest
         return collections.Counter()
-    skips = ElementTree.parse(report).iterfind(".//skipped[@type='pytest.skip']")
+    skips = ElementTree.parse(report).iterfind(f".//{_SKIP}")
     return collections.Counter(skip.attrib["message"] for skip in skips)
 
 

@@ -28,13 +28,16 @@ def sources(suite: str = SUITE) -> list[str]:
     return [str(file) for file in files if file.exists() and word.search(file.read_text())]
 
 
-def bootstrap(target: Path, packages: list[str]) -> None:
-    """Create a minimal Debian with these packages, as a directory or, if the name ends so, as a tar file."""
+def bootstrap(target: Path, packages: list[str], *more_options: str, suite: str = SUITE) -> None:
+    """Create a minimal Debian with these packages, as a directory or, if the name ends so, as a tar file.
+
+    `more_options` are those of mmdebstrap.
+    """
     without = [f"--dpkgopt=path-exclude={pattern}" for pattern in _WITHOUT]
     include = f"--include={','.join(packages)}"
     env = {**os.environ, "TMPDIR": str(target.parent)}  # the caller removes this directory in any case
     options = ["--quiet", "--variant=minbase", "--dpkgopt=force-unsafe-io", include, *without]  # no fsync
-    run(*CAGE, "mmdebstrap", *options, SUITE, str(target), *sources(), env=env)
+    run(*CAGE, "mmdebstrap", *options, *more_options, suite, str(target), *sources(suite), env=env)
 
 
 def unpack(target: Path, package: str, suite: str) -> None:

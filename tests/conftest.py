@@ -65,6 +65,8 @@ EXTENDED = (
     "tests/stability/test_samples.py::test_daemon",
 )
 """The tests whose IDs begin like this are left to `make test-all`, unless they have the marker `essential`."""
+HOST_PROGRAMS = "tests/daemon/host/"
+"""The tests in this directory use systemd or a shell, so all have the marker `host_programs`."""
 FAST = "not (extended or slow or apiserver or netns or install or e2e or e2e_long or e2e_kind or e2e_vm or soak)"
 
 
@@ -95,9 +97,11 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Add the marker `extended`, before `-m` selects by it."""
+    """Add the markers that follow from a test's directory, before `-m` selects by them."""
     if item.nodeid.startswith(EXTENDED) and not item.get_closest_marker("essential"):
         item.add_marker(pytest.mark.extended)
+    if item.nodeid.startswith(HOST_PROGRAMS):
+        item.add_marker(pytest.mark.host_programs)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -13,7 +13,7 @@ jobs:
     name: make ${{ matrix.target }}
     if: vars.SELF_HOSTED == 'true'
     runs-on: [self-hosted, vyos-cluster]
-    timeout-minutes: 180
+    timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:

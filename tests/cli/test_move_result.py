@@ -127,6 +127,7 @@ def test_rejected_route(routers: Lan, name: str, to: str) -> None:
         pytest.param((RUNS,), (0, 1), id="runs"),
     ],
 )
+@pytest.mark.host_programs
 def test_host_service(
     routers: Lan, target_host: hosts.Host, name: str, to: str, unit: tuple[str, ...], expected: tuple[int, int]
 ) -> None:
@@ -136,6 +137,7 @@ def test_host_service(
 
 @long
 @pytest.mark.usefixtures("agent_pods")
+@pytest.mark.host_programs
 def test_over_kubernetes_the_target_gives_the_reason(target_host: hosts.Host) -> None:
     for node in ("r1", "r2"):
         assert CliRunner().invoke(app, ["force", "standby", "--api", f"--node={node}"]).exit_code == 0
@@ -146,6 +148,7 @@ def test_over_kubernetes_the_target_gives_the_reason(target_host: hosts.Host) ->
 
 @long
 @pytest.mark.usefixtures("agent_pods")
+@pytest.mark.host_programs
 def test_drill_over_kubernetes_ends_the_back_off_of_a_repaired_service(target_host: hosts.Host) -> None:
     """Until the move, the owner says that the standby is no candidate."""
 
@@ -163,6 +166,7 @@ def test_drill_over_kubernetes_ends_the_back_off_of_a_repaired_service(target_ho
 
 
 @long
+@pytest.mark.host_programs
 def test_drill_on_the_owner_waits_for_the_host_service(routers: Lan, target_host: hosts.Host) -> None:
     assert command(routers["r1"], "drill").exit_code == 0
     target_host.service("vpn", *FAILS_SLOWLY)
@@ -171,6 +175,7 @@ def test_drill_on_the_owner_waits_for_the_host_service(routers: Lan, target_host
 
 
 @long
+@pytest.mark.host_programs
 def test_drill_on_the_owner_disproves_the_failure_of_a_repaired_service(routers: Lan, target_host: hosts.Host) -> None:
     """The owner hears only that the standby has a problem, and mentions that. The next drill has nothing to mention."""
     target_host.service("vpn", "ExecStart=/bin/false")

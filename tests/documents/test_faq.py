@@ -89,12 +89,14 @@ def assert_clients_leave_an_nginx_that_hangs(recipe: Recipe, *addresses: str) ->
 
 
 @pytest.mark.root("the directories of nginx")
+@pytest.mark.host_programs
 def test_nginx_without_an_address_serves_the_shared_one() -> None:
     with machines_for(NGINX) as recipe:
         assert_clients_leave_an_nginx_that_hangs(recipe, "80")
 
 
 @pytest.mark.root("the directories of nginx")
+@pytest.mark.host_programs
 def test_nginx_with_the_shared_address_needs_the_sysctls() -> None:
     with machines_for(NGINX) as recipe:
         for member in recipe.members:

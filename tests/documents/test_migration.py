@@ -62,6 +62,7 @@ class Machine:
             self.stop_keepalived()
 
 
+@pytest.mark.host_programs
 def test_address_moves_only_in_the_last_step(tmp_path: Path) -> None:
     packages.install(["keepalived", "openssl"])
     prepare, start, stop_backup, end_maintenance, stop_master = marked(PAGE, *WAYS)

@@ -30,7 +30,12 @@ from testbed.lan.waiting import wait
 from testbed.programs import packages
 from vyos_api.states_and_reasons import ProblemKind
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(300, func_only=True)]
+pytestmark = [
+    pytest.mark.netns,
+    pytest.mark.e2e_long,
+    pytest.mark.host_programs,
+    pytest.mark.timeout(300, func_only=True),
+]
 
 ETCD = f"{ADDRESSES['third']}:2379"
 SENTINEL = ("redis-cli", "-p", "26379", "sentinel")

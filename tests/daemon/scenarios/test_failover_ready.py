@@ -119,6 +119,7 @@ def test_switch_with_one_mac_table_for_all_vlans_is_reported_steadily(tmp_path: 
 
 @long
 @pytest.mark.parametrize("action", ["nftables", "iptables-multiport"])
+@pytest.mark.host_programs
 def test_fail2ban_bans_a_host_without_an_alarm(tmp_path: Path, action: str) -> None:
     packages.install(["fail2ban", "iptables"])
     directory = tmp_path / "fail2ban"
@@ -142,6 +143,7 @@ def test_fail2ban_bans_a_host_without_an_alarm(tmp_path: Path, action: str) -> N
 
 
 @long
+@pytest.mark.host_programs
 def test_other_input_chain_is_reported_with_the_entry_that_ignores_it(tmp_path: Path) -> None:
     with example(tmp_path) as routers:
         rules = "table inet own { chain bans { type filter hook input priority 0; ip saddr 192.0.2.9 drop; }; }"

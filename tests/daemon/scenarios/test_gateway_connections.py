@@ -242,6 +242,7 @@ def test_sync_process_shortens_its_copies_and_ends_when_the_field_is_removed(tmp
 
 
 @pytest.mark.e2e_long
+@pytest.mark.host_programs
 def test_fast_streams_survive_a_move_there_and_back(tmp_path: Path) -> None:
     """The first owner's entries have old TCP windows by then."""
     packages.install(["iperf3"])

@@ -41,6 +41,7 @@ def results(drill: subprocess.Popen[bytes], code: int, **expected: str) -> list[
 
 @long
 @on_either_router
+@pytest.mark.host_programs
 def test_broken_standby_fails_until_it_is_repaired(tmp_path: Path, name: str) -> None:
     with example(tmp_path) as routers:
         r1, r2 = routers.routers

@@ -35,7 +35,7 @@ long = pytest.mark.e2e_long
     [
         "new connections are dropped",
         pytest.param("NAT on another interface", marks=long),
-        pytest.param("iptables-legacy drops", marks=long),
+        pytest.param("iptables-legacy drops", marks=[long, pytest.mark.host_programs]),
         pytest.param("smaller MTU", marks=long),
     ],
 )

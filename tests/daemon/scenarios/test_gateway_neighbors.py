@@ -84,6 +84,7 @@ def test_nobody_claims_the_address_of_a_silent_next_hop(tmp_path: Path, group: d
     [("systemd", NETWORKD, (SERVER, SERVER6)), ("dhcpcd-base", DHCPCD, (SERVER,))],
     ids=["networkd", "dhcpcd"],
 )
+@pytest.mark.host_programs
 def test_next_hop_gets_its_address_in_every_start(
     tmp_path: Path, package: str, script: str, addresses: tuple[str, ...]
 ) -> None:
@@ -107,6 +108,7 @@ def test_next_hop_gets_its_address_in_every_start(
 
 
 @long
+@pytest.mark.host_programs
 def test_host_with_dhcpcd_keeps_an_address_that_the_spec_names_by_mistake(tmp_path: Path) -> None:
     packages.install(["dhcpcd-base"])
     with gateway(tmp_path, group={"services": [f"{INSIDE}/24/eth0", f"{SERVER}/24/eth1"]}) as routers:

@@ -154,6 +154,7 @@ def test_connections_survive_a_new_lease_of_the_same_address(routers: Gateway) -
 
 
 @pytest.mark.e2e_long
+@pytest.mark.host_programs
 def test_lease_that_overlaps_the_lan_is_rejected_by_the_script_or_reported(routers: Gateway) -> None:
     owner, script = routers.routers[0], str(ROOT / "examples/dhcp/wan-dhcp-script")
     for ip, mask in (("192.168.0.70", 26), ("192.168.9.9", 16), (CHANGED, 24)):

@@ -446,6 +446,7 @@ def test_edits_of_services_keep_other_addresses(members: Members) -> None:
 
 @pytest.mark.e2e_long
 @pytest.mark.netns
+@pytest.mark.host_programs
 def test_edits_of_fence_and_host_services(members_on_hosts: Members) -> None:
     """Host services run only on the owner, and every member has the fence."""
     apply(members_on_hosts, HOST)

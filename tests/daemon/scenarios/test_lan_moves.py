@@ -176,6 +176,7 @@ def test_host_service_follows_its_group(serving: Lan, machines: dict[str, Host])
 
 
 @pytest.mark.parametrize("number", [pytest.param(signal.SIGKILL, marks=pytest.mark.e2e_long), signal.SIGSTOP])
+@pytest.mark.host_programs
 def test_host_service_never_runs_on_two_members(
     serving: Lan, machines: dict[str, Host], number: signal.Signals
 ) -> None:
@@ -217,6 +218,7 @@ def test_failed_host_service_moves_the_group(serving: Lan, machines: dict[str, H
 
 @pytest.mark.e2e_long
 @pytest.mark.timeout(240)
+@pytest.mark.host_programs
 def test_crash_loop_moves_the_group_and_backs_off(serving: Lan, machines: dict[str, Host]) -> None:
     """Each run is long enough to count as started, which must not reset the backoff."""
     for machine in machines.values():
@@ -234,6 +236,7 @@ def test_crash_loop_moves_the_group_and_backs_off(serving: Lan, machines: dict[s
 
 
 @pytest.mark.e2e_long
+@pytest.mark.host_programs
 def test_long_wait_after_one_crash_is_only_reported(serving: Lan, machines: dict[str, Host]) -> None:
     machines["r1"].service("sleeper", "ExecStart=/bin/sleep 1000", "Restart=on-failure", "RestartSec=30")
     machines["r1"].ctl("kill", "-s", "KILL", UNIT)

@@ -25,7 +25,7 @@ from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.host_programs, pytest.mark.timeout(300)]
 
 PAGE = "docs/lan-services.md"
 ROUTER6, NAME_SERVER6, SERVER6 = "fe80::1", "2001:db8:1::1", "fd01::14"

@@ -21,7 +21,7 @@ from testbed.lan.waiting import wait
 from testbed.programs import packages
 from vyos_cluster.__main__ import app
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.host_programs, pytest.mark.timeout(300)]
 
 COUNT = 200
 NOTIFY = 'notify_master "/usr/sbin/conntrackd -C ${DIRECTORY}/conntrackd.conf -R"'

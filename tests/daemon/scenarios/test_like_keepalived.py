@@ -26,7 +26,7 @@ from testbed.lan.waiting import wait
 from testbed.programs import packages
 from vyos_cluster.__main__ import app
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.host_programs, pytest.mark.timeout(300)]
 
 LINK_QUIET_S = 1.5
 """Longer than each system waits before a move: the dead interval of 0.8 s, which also delays a failback."""

@@ -89,6 +89,7 @@ def test_deaf_owner_does_not_hold_back_its_successor_on_an_idle_lan(tmp_path: Pa
         pytest.param("unicast", marks=pytest.mark.e2e_long),
     ],
 )
+@pytest.mark.host_programs
 def test_nat_rules_do_not_apply_to_heartbeats_even_after_a_reload(tmp_path: Path, path: str) -> None:
     rules = f"""flush ruleset
     table inet nat {{
@@ -109,6 +110,7 @@ def test_nat_rules_do_not_apply_to_heartbeats_even_after_a_reload(tmp_path: Path
 
 
 @pytest.mark.e2e_long
+@pytest.mark.host_programs
 def test_saved_copy_of_an_old_fence_is_removed(tmp_path: Path) -> None:
     """Nothing renews such a table, so it would drop the packets for the addresses."""
     with gateway(tmp_path, fence="Nftables") as routers:

@@ -291,6 +291,7 @@ def test_vrrp_router_with_the_same_mac_address_keeps_its_address(tmp_path: Path)
 
 
 @pytest.mark.e2e_long
+@pytest.mark.host_programs
 def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Path) -> None:
     """The steps of docs/from-keepalived.md."""
     packages.install(["keepalived"])
