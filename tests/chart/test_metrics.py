@@ -42,6 +42,13 @@ def test_every_alert_is_documented() -> None:
     assert documented == list(alerts())
 
 
+def test_every_alert_waits_as_long_as_its_documentation_says() -> None:
+    table = re.findall(r"^\| `(VyosCluster\w+)` \|(.*)", (ROOT / "docs/metrics.md").read_text(), re.MULTILINE)
+    documented = {name: f"{wait[1]}m" for name, text in table if (wait := re.search(r"for (\d+) minute", text))}
+    documented.pop("VyosClusterFlapping")  # its row says for how long a daemon must have been scraped
+    assert documented == {name: rule["for"] for name, rule in alerts().items() if "for" in rule}
+
+
 @pytest.mark.apiserver
 def test_monitoring_objects_are_off_by_default() -> None:
     assert not [o for o in render() if o["apiVersion"].startswith("monitoring.coreos.com")]

@@ -16,7 +16,7 @@ from kubernetes.aio.leaderelection import leaderelection
 from kubernetes.aio.leaderelection.resourcelock import leaselock
 
 from virtual_time import run
-from vyos_operator.kube.election import LEASE_S, RENEW_S, RETRY_S, Election
+from vyos_operator.kube.election import RETRY_S, Election
 
 HOUR_S = 3600.0
 ANSWER_S = 0.01
@@ -124,8 +124,8 @@ def test_isolated_leader_stops_before_it_is_replaced(network: str) -> None:
         lost_s, first.network = now(), network
         await asyncio.sleep(60)
         (ended_s,), (began_s,) = first.ended_s, second.began_s
-        assert ended_s - lost_s <= RENEW_S
-        assert LEASE_S - RETRY_S <= began_s - lost_s <= LEASE_S + RETRY_S + 1
+        assert ended_s - lost_s <= 10
+        assert 13 <= began_s - lost_s <= 18, "the Lease lasts 15 s, and both operators try every 2 s"
         first.network = "works"
         await asyncio.sleep(60)
         assert not first.election.leading
@@ -146,8 +146,8 @@ def test_clean_stop_releases_the_lease() -> None:
         stopped_s = now()
         await first.stop()
         assert now() - stopped_s < 1
-        await asyncio.sleep(RETRY_S + 1)
-        assert second.began_s[0] - stopped_s <= RETRY_S + 1
+        await asyncio.sleep(3)
+        assert second.began_s[0] - stopped_s <= 3
         await second.stop()
         assert not server.lease.spec.holder_identity
 
@@ -208,7 +208,7 @@ def test_leader_continues_after_an_outage() -> None:
         assert len(only.ended_s) == 1
         only.network, ends_s = "works", now()
         await asyncio.sleep(60)
-        assert only.began_s[1] - ends_s <= RETRY_S + 1
+        assert only.began_s[1] - ends_s <= 3
         await only.stop()
 
     run(main())

@@ -6,7 +6,7 @@ import datetime
 import pytest
 
 from vyos_operator.controllers.cluster import plan
-from vyos_operator.controllers.cluster.redundancy import LOST, RESTORED, WARNINGS_MAX, WINDOW_S, RedundancyEvents
+from vyos_operator.controllers.cluster.redundancy import LOST, RESTORED, RedundancyEvents
 from vyos_operator.kube.resources import Body
 
 from ..worlds import Json, carried_out, missed_peer, node_entry, owned, reported, world
@@ -67,6 +67,26 @@ def test_only_a_lasting_loss_is_reported(phases: list[Phase], reasons: list[str]
     assert [event["reason"] for event in events_of(*phases, (HEALTHY, 300))] == reasons
 
 
+@pytest.mark.parametrize(
+    ("earlier", "entries", "due_s", "reason"),
+    [
+        pytest.param([], DEAD, 10, LOST, id="down"),
+        pytest.param([], FAULTY, 10, LOST, id="fault"),
+        pytest.param([], LEFT, 30, LOST, id="shut down"),
+        pytest.param([], [OWNER], 120, LOST, id="starting"),
+        pytest.param([(FAULTY, 5), (HEALTHY, 5)] * 11 + [(FAULTY, 5), (HEALTHY, 2)], FAULTY, 3, LOST, id="flapping"),
+        pytest.param([(DEAD, 60)], HEALTHY, 10, RESTORED, id="recovery"),
+        pytest.param([(FAULTY, 15), (HEALTHY, 15)] * 6, HEALTHY, 10 + 600 - 6 * 30, RESTORED, id="after six warnings"),
+    ],
+)
+def test_event_follows_after_the_documented_time(
+    earlier: list[Phase], entries: list[Json], due_s: int, reason: str
+) -> None:
+    before = events_of(*earlier, (entries, due_s - 1))
+    after = events_of(*earlier, (entries, due_s + 1))
+    assert [event["reason"] for event in after[len(before) :]] == [reason]
+
+
 @pytest.mark.parametrize(("entries", "cause"), [(DEAD, "NoStandby"), (FAULTY, "eth1")])
 def test_warning_names_the_member_and_the_cause(entries: list[Json], cause: str) -> None:
     (event,) = events_of((entries, 15))
@@ -77,6 +97,6 @@ def test_warning_names_the_member_and_the_cause(entries: list[Json], cause: str)
 
 @pytest.mark.parametrize(("entries", "last"), [(HEALTHY, RESTORED), (DEAD, LOST)])
 def test_slow_flapping_is_bounded_and_its_last_state_is_reported(entries: list[Json], last: str) -> None:
-    sent = events_of(*[(FAULTY, 15), (HEALTHY, 15)] * (WINDOW_S // 30), (entries, WINDOW_S))
-    assert len(sent) == 2 * WARNINGS_MAX
+    sent = events_of(*[(FAULTY, 15), (HEALTHY, 15)] * 20, (entries, 600))
+    assert len(sent) == 2 * 6
     assert sent[-1]["reason"] == last

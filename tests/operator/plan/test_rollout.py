@@ -131,11 +131,11 @@ def test_last_working_member_stays_protected_while_its_daemon_restarts() -> None
     assert outcome(result) == "node1 node2 waits"
 
 
-def test_new_agent_has_time_to_find_the_fault_of_its_predecessor() -> None:
+def test_new_agent_has_30_s_to_find_the_fault_of_its_predecessor() -> None:
     kept = dataclasses.replace(OLD, protection=planned(KEPT, OLD, node2=(NO_NAT,)).pods["node1"])
     for successor in (None, unready(NEW), NEW):
         assert planned(kept, successor).pods == {"node1": kept.protection}
-    assert planned(kept, NEW).requeue_s
+    assert planned(kept, NEW).requeue_s == 30
     assert planned(kept, dataclasses.replace(OLD, outdated=False)).pods == {"node2": Protection.WORKING}
 
 

@@ -6,7 +6,7 @@ import datetime
 import pytest
 
 from vyos_operator.controllers.cluster.events import EVENT_AGE_MAX_S
-from vyos_operator.controllers.cluster.status.witness_changes import REPEAT_S, WitnessChanges
+from vyos_operator.controllers.cluster.status.witness_changes import WitnessChanges
 
 from ..worlds import NOW, carried_out, message, node_entry, plan_for, reported, world
 
@@ -37,7 +37,12 @@ def events(states: str, step_s: int = 1, delay_s: int = 0) -> list[str]:
     ],
 )
 def test_each_change_has_one_event(states: str, expected: list[str]) -> None:
-    assert events(states, step_s=REPEAT_S) == expected
+    assert events(states, step_s=60) == expected
+
+
+@pytest.mark.parametrize(("step_s", "count"), [(29, 1), (30, 2)])
+def test_event_is_repeated_after_a_minute(step_s: int, count: int) -> None:
+    assert events("Unused Granted Unused Granted", step_s) == ["Normal WitnessGranted"] * count
 
 
 def test_frequent_and_old_changes_are_not_reported() -> None:

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from vyos_api.limits import AGENT_LEASE_S
 from vyos_api.models.v1alpha1 import parse
 from vyos_cluster.views import from_resource, status_report
 from vyos_operator.controllers.cluster.observed import World
@@ -65,12 +64,26 @@ def test_lease_that_is_never_renewed_expires_but_not_right_after_an_outage(monke
     monkeypatch.setattr(agent_leases, "time", SimpleNamespace(monotonic=lambda: now_s, time=time.time))
     for node in ("silent", "wrong-clock"):
         leases.observe(node, None)
-    now_s += AGENT_LEASE_S
+    now_s += 40
     leases.extend()
     assert leases.expire() == []
     leases.observe("wrong-clock", "2001-01-01T00:00:00Z")
-    now_s += agent_leases.GRACE_S
+    now_s += 19
+    assert leases.expire() == []
+    now_s += 1
     assert (leases.expire(), leases.state("wrong-clock")) == (["silent"], LeaseState.RENEWED)
+
+
+def test_lease_expires_40_s_after_its_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
+    now_s, leases = 0, AgentLeases()
+    monkeypatch.setattr(agent_leases, "time", SimpleNamespace(monotonic=lambda: now_s, time=time.time))
+    leases.observe("node1", "2001-01-01T00:00:00Z")
+    now_s += 10
+    leases.observe("node1", "2001-01-01T00:00:10Z")
+    now_s += 39
+    assert leases.expire() == []
+    now_s += 1
+    assert leases.expire() == ["node1"]
 
 
 def test_owner_that_has_left_is_no_second_owner() -> None:
@@ -78,12 +91,12 @@ def test_owner_that_has_left_is_no_second_owner() -> None:
     assert shown(reported(PAIR, OWNER, successor, groups=(owned("node2"),))) == ("True", "cluster=node2", [])
 
 
-def test_missing_owner_is_reported_only_if_it_lasts() -> None:
+def test_missing_owner_is_reported_only_if_it_lasts_5_s() -> None:
     released = node_entry("node1", cluster=("Standby", None))
     moving = reported(carried_out(PAIR), released, STANDBY, groups=(owned("node1"),), contradicted_s=0)
     waiting = plan_for(moving)
     assert waiting.status is None
-    assert waiting.requeue_s is not None
+    assert waiting.requeue_s == 5
     assert shown(dataclasses.replace(moving, contradicted_s=waiting.requeue_s)) == ("False", "cluster=<none>", [])
 
 
