@@ -55,3 +55,8 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 def now_s() -> float:
     """Return the time of the running loop. A virtual one begins at 0."""
     return asyncio.get_running_loop().time()
+
+
+def now_ms() -> int:
+    """Like `now_s`, in place of the daemon's clock."""
+    return round(1000 * now_s())

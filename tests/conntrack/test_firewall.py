@@ -93,9 +93,15 @@ def test_difference_names_only_its_chain(script: str, name: str) -> None:
     assert re.findall(r"(?:chain|map) \w+ \w+ [\w-]+", problem.message) == [name]
 
 
+def blocklist(size: int) -> str:
+    """Return a ruleset with a set whose elements all differ between the two members."""
+    elements = ", ".join(f"10.{n >> 8}.{n & 255}.<1|2>" for n in range(size))
+    return rule("ip saddr @bad drop", f"set bad {{ type ipv4_addr; elements = {{ {elements} }}; }};")
+
+
 def test_elements_of_a_large_set_are_not_compared() -> None:
-    elements = ", ".join(f"10.{n >> 8}.{n & 255}.<1|2>" for n in range(firewall.ELEMENTS_MAX + 1))
-    script = rule("ip saddr @bad drop", f"set bad {{ type ipv4_addr; elements = {{ {elements} }}; }};")
+    assert inspect(blocklist(2_048)).firewall.large_sets == []
+    script = blocklist(2_049)
     one, other = inspect(script).firewall, inspect(script, second=True).firewall
     assert (one.digests, one.large_sets) == (other.digests, ["set inet t bad"])
     empty = inspect(rule("ip saddr @bad drop", "set bad { type ipv4_addr; };")).firewall

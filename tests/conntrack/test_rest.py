@@ -16,6 +16,7 @@ from vyos_agent.sync_protocol import GroupSyncConfig
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
 
 ROUTED, CHECK_S = (SERVER, ROUTED_PORT), 0.7
+HOUR_S = 3_600
 
 
 def sysctls(member: Member, **values: int) -> None:
@@ -84,7 +85,7 @@ def test_copy_that_a_stray_packet_lets_expire_comes_back(r1: Member, r2: Member)
     sysctls(r2, udp_timeout=1, udp_timeout_stream=1)
     flow = copied(r1, r2)
     assert flow.passes(r2.router, ">")
-    wait(lambda: (words := r2.listed(flow)) and int(words[2]) > entry.PASS_S, "another copy", 10)
+    wait(lambda: (words := r2.listed(flow)) and int(words[2]) > HOUR_S, "another copy", 10)
     wait(lambda: is_at_rest(r2), "rest", 10)
 
 
@@ -104,7 +105,7 @@ def test_former_owner_gets_a_second_copy(r1: Member, r2: Member) -> None:
     r2.configure("r2")
     flow = copied(r1, r2)
     assert flow.passes(r2.router, ">")
-    wait(lambda: r2.timeout_s(flow) > entry.PASS_S, "another copy", 10)
+    wait(lambda: r2.timeout_s(flow) > HOUR_S, "another copy", 10)
     wait(lambda: is_at_rest(r2), "rest", 10)
 
 
@@ -145,7 +146,7 @@ def test_copies_that_no_owner_renews_are_shortened(r1: Member, r2: Member, event
     assert foreign.passes(r2.router, ">")
     r2.exec("conntrack", "-U", "-s", foreign.client[0], "-t", "7000")
     assert is_at_rest(r2)
-    assert r2.timeout_s(flow) > 2 * entry.PASS_S
+    assert r2.timeout_s(flow) > 2 * HOUR_S
     if event in ("restart", "end"):
         r2.end(kill=event == "restart")
     if event in ("takeover", "restart"):

@@ -10,7 +10,7 @@ import pytest
 from core.lab import D, K, Lab, ScriptedPeer, config, group, owning
 from vyos_agent.core.effects import Hold
 from vyos_agent.core.events import Configured
-from vyos_agent.core.membership.path_change import PROOF_GAP_MS, WAIT_MS
+from vyos_agent.core.membership.path_change import PROOF_GAP_MS
 from vyos_agent.core.model import Config
 from vyos_api.states_and_reasons import State
 
@@ -159,18 +159,19 @@ def test_former_port_is_closed_after_every_member_has_changed() -> None:
 
 @pytest.mark.rule("SKEW-9")
 def test_former_port_is_kept_for_an_hour_for_a_dead_member() -> None:
+    hour_ms = 3_600_000
     lab = Lab(staged(config(groups=[group(members="ab")], keepalive_ms=5 * K, dead_ms=5 * D)))
-    lab.run(WAIT_MS - 5 * D)
+    lab.run(hour_ms - 5 * D)
     at = lab.now
     peer = lab.scripted_peer("b").set_state(State.STANDBY)
     peer.hears, peer.link = FORMER, 1
     lab.meet(peer)
     assert lab.peer("b") == "Alive", "a member that starts with the former configuration can communicate"
     peer.stop_sending()
-    lab.run(WAIT_MS)
+    lab.run(hour_ms)
     assert not lab.node.former_links_unused
     assert both_ways(lab, lab.now - 5 * K)
-    lab.run(at + WAIT_MS + 6 * D - lab.now)
+    lab.run(at + hour_ms + 6 * D - lab.now)
     assert lab.node.former_links_unused
     assert both_ways(lab, lab.now - D) == []
 

@@ -502,7 +502,7 @@ async def test_check_that_runs_only_on_the_owner(desk: Desk) -> None:
 
 
 def test_failed_check_of_a_previous_owner_passes_after_30_s_and_then_later(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scheduled_module, "now", lambda: round(1000 * virtual_time.now_s()))
+    monkeypatch.setattr(scheduled_module, "now", virtual_time.now_ms)
 
     async def fails() -> str:
         return "down"

@@ -18,9 +18,11 @@ from typing import Any
 import pytest
 
 from vyos_agent import control_client as client
-from vyos_agent.control_client import REQUEST_MAX
-from vyos_agent.daemon.control.server import CONNECTIONS_MAX, ControlServer, Handlers, InUse, RequestError
+from vyos_agent.daemon.control.server import ControlServer, Handlers, InUse, RequestError
 from vyos_api.agent.control_protocol import Answer, Request
+
+REQUEST_MAX = 4 * 1024 * 1024
+"""The size in bytes that docs/control-socket.md allows."""
 
 
 class Echo(Request, frozen=True, tag="echo"):
@@ -185,7 +187,7 @@ async def test_client_that_disconnects_after_half_a_line(server: ControlServer, 
 
 async def test_number_of_connections_is_limited(server: ControlServer, path: Path) -> None:
     async with contextlib.AsyncExitStack() as stack:
-        crowd = [await stack.enter_async_context(connect(path)) for _ in range(CONNECTIONS_MAX)]
+        crowd = [await stack.enter_async_context(connect(path)) for _ in range(16)]
         for c in crowd:
             await c.send(b'{"op": "echo", "say": 1}\n')
             assert await c.answer() == {"ok": True, "echo": 1}

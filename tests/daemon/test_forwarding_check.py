@@ -7,25 +7,33 @@ from unittest import mock
 
 import pytest
 
+import virtual_time
 from vyos_agent.daemon.gateway import forwarding_check
 from vyos_agent.daemon.gateway.client import Client
 from vyos_api.agent.node_config import Check, ForwardingProbe
 
 
-async def test_owner_that_keeps_losing_its_address_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(forwarding_check, "DIAL_S", 0.05)
-    spec = Check("internet", ForwardingProbe(("198.51.100.1",)), interval_ms=10, timeout_ms=10, fall=3, rise=1)
-    check, decided = forwarding_check.RunningCheck(spec, lan_works=False), asyncio.Event()
-
-    async def redial(*_: object) -> bool:
-        check.set_dialing(dialing=False)
+@pytest.mark.parametrize("redials", [False, True])
+def test_owner_without_an_address_fails_after_30_s_even_if_it_keeps_dialing(redials: bool) -> None:
+    async def main() -> float:
+        spec = Check("internet", ForwardingProbe(("198.51.100.1",)), interval_ms=2_000, timeout_ms=10, fall=3, rise=1)
+        check = forwarding_check.RunningCheck(spec, lan_works=False)
         check.set_dialing(dialing=True)
-        return False
 
-    runs = asyncio.create_task(check.repeat(mock.Mock(Client, run=redial), {}, decided.set))
-    await asyncio.wait_for(decided.wait(), 5)
-    runs.cancel()
-    assert check.passes is False
+        async def fail(*_: object) -> bool:
+            check.set_dialing(dialing=not redials)
+            check.set_dialing(dialing=True)
+            return False
+
+        decided = asyncio.Event()
+        runs = asyncio.create_task(check.repeat(mock.Mock(Client, run=fail), {}, decided.set))
+        await asyncio.wait_for(decided.wait(), 600)
+        runs.cancel()
+        assert check.passes is False
+        return virtual_time.now_s()
+
+    first_counted_s = 32 if redials else 30
+    assert virtual_time.run(main()) == first_counted_s + 2 * 2, "the third run that counts fails the check"
 
 
 @pytest.mark.parametrize(

@@ -174,16 +174,15 @@ async def test_cluster_that_fails_at_once_is_restarted_less_and_less_often(
 ) -> None:
     def failed(self: Backoff) -> int:
         delays_ms.append(wait(self))
-        return delays_ms[-1]
+        return 1  # the test need not wait for that long
 
     delays_ms: list[int] = []
     wait = Backoff.failed
     monkeypatch.setattr(Backoff, "failed", failed)
-    monkeypatch.setattr(supervisor, "RETRY_MS", 1)
     monkeypatch.setattr(Node, "step", broken)
-    while len(delays_ms) < 4:
+    while len(delays_ms) < 7:
         await desk.configure(first())
-    assert delays_ms[:4] == [1, 2, 4, 8]
+    assert delays_ms[:7] == [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 60_000]
 
 
 async def test_configure_does_not_shorten_the_delay_after_a_crash(

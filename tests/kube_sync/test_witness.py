@@ -16,6 +16,7 @@ from typing import Any, cast
 import msgspec
 import pytest
 
+import virtual_time
 from daemon.support.fakes import Clock
 from kube_sync.fake_clock import clock
 from kube_sync.fakes import FakeApi, config, config_map
@@ -340,9 +341,12 @@ async def test_no_requests_without_a_cluster_with_a_witness(api: LeaseApi, tmp_p
 
 
 class TestDesk:
-    async def test_without_kube_sync_the_answer_is_unknown(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(desk, "LIMIT_S", 0.05)
-        assert await ask(desk.WitnessQueue(), question()) is UNKNOWN
+    def test_without_kube_sync_the_answer_is_unknown_after_3_s(self) -> None:
+        async def main() -> None:
+            assert await ask(desk.WitnessQueue(), question()) is UNKNOWN
+            assert virtual_time.now_s() == 3
+
+        virtual_time.run(main())
 
     async def test_newer_question_replaces_the_previous_one(self) -> None:
         queue, answers = desk.WitnessQueue(), list[tuple[str, WitnessAnswer]]()

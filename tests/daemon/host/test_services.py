@@ -553,7 +553,11 @@ async def test_longer_intervals_extend_the_lease_immediately(desk: Desk, host: H
 )
 def test_lease_is_longer_than_the_renewal_interval(keepalive_ms: int, dead_ms: int) -> None:
     life = service_lease.life_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms)
-    after_ms = min(life // 4, life - keepalive_ms - service_lease.STALL_MS)
-    assert after_ms + keepalive_ms + service_lease.STALL_MS <= life
-    if dead_ms >= 3 * keepalive_ms + service_lease.MARGIN_MS + service_lease.STALL_MS:
-        assert life + 2 * keepalive_ms < dead_ms
+    assert life >= keepalive_ms + 600
+    if dead_ms >= 3 * keepalive_ms + 1_100:
+        assert life + 2 * keepalive_ms + 500 <= dead_ms
+
+
+@pytest.mark.parametrize(("keepalive_ms", "dead_ms", "life_ms"), [(500, 3_000, 1_500), (100, 300, 700)])
+def test_lease_is_as_long_as_the_tuning_guide_says(keepalive_ms: int, dead_ms: int, life_ms: int) -> None:
+    assert service_lease.life_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms) == life_ms

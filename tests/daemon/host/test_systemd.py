@@ -9,6 +9,7 @@ import socket
 import subprocess
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -116,6 +117,19 @@ async def test_hanging_systemd_counts_as_disconnected(desk: Desk, monkeypatch: p
     assert desk.links[-1] is None, "the client must connect again"
     desk.fake.hangs.clear()
     assert (await desk.systemd.state("a.service")).active == "active"
+
+
+async def test_silent_systemd_counts_as_busy_for_90_s(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    now_s = 0.0
+    monkeypatch.setattr(systemd, "time", SimpleNamespace(monotonic=lambda: now_s))
+    desk.fake.hangs.add("ListUnitsByNames")
+    request = asyncio.create_task(desk.systemd.state("a.service"))
+    await asyncio.sleep(0)  # the request is sent
+    now_s += 89
+    assert desk.systemd.is_busy
+    now_s += 1
+    assert not desk.systemd.is_busy
+    request.cancel()
 
 
 async def test_refusal_has_the_dbus_error_name(desk: Desk) -> None:

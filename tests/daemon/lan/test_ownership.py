@@ -11,7 +11,7 @@ import pytest
 from daemon.support import values
 from daemon.support.fakes import Clock
 from vyos_agent.core.report import CoreGroupReport
-from vyos_agent.daemon.lan.address_checks import GAP_MS, AddressChecks
+from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.prober import AddressProbe, ClusterProbes, Role
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
@@ -84,9 +84,9 @@ def ownership(stub: Stub, clock: Clock) -> AddressChecks:
 
 @pytest.mark.rule("ARP-4")
 def test_conflict_is_answered_at_most_once_in_ten_seconds(ownership: AddressChecks, stub: Stub, clock: Clock) -> None:
-    for _ in range(5):
+    for _ in range(10):
         stub.on_duplicate(SHARED, MAC)
-        clock.ms += GAP_MS // 5
+        clock.ms += 1_000
     assert stub.announced == [SHARED]
     stub.on_duplicate(SHARED, MAC)
     assert stub.announced == [SHARED, SHARED]

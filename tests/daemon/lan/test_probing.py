@@ -8,16 +8,19 @@ import dataclasses
 import errno
 import functools
 import ipaddress
+import itertools
 import secrets
 import socket
 import threading
 import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 import pytest
 
+import virtual_time
 from daemon.support import wire
 from daemon.support.observing import packet_sockets
 from testbed import netns
@@ -145,6 +148,43 @@ async def desk(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]
     desk = Desk(lan)
     yield desk
     desk.prober.close()
+
+
+def record_requests(monkeypatch: pytest.MonkeyPatch, address: Address) -> list[float]:
+    """Return a list that gets the time of each request for this address, on the event loop's clock."""
+    times_s = []
+    ask = NeighborQuery.ask
+
+    def recorded(query: NeighborQuery, target: object, *arguments: Any, **options: Any) -> bool:
+        if str(target) == address.ip:
+            times_s.append(virtual_time.now_s())
+        return ask(query, target, *arguments, **options)
+
+    monkeypatch.setattr(NeighborQuery, "ask", recorded)
+    return times_s
+
+
+def test_times_of_the_requests_are_as_documented(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+    """docs/platforms.md lists them for the people who set the rate limits of switches."""
+    monkeypatch.setattr(prober, "now", virtual_time.now_ms)
+    first_use_s = record_requests(monkeypatch, FREE)
+    routine_s = record_requests(monkeypatch, SHARED)
+
+    async def main() -> None:
+        desk = Desk(lan)
+        with contextlib.closing(desk.prober):
+            desk.follows(SHARED, owner="r1", mine=True)
+            assert await desk.prober.find_duplicates(desk.cluster, [FREE]) == {}
+            assert virtual_time.now_s() == pytest.approx(0.3)
+            await asyncio.sleep(200)
+
+    virtual_time.run(main())
+    assert first_use_s == pytest.approx([0, 0.1, 0.2])
+    assert 2 <= routine_s[0] <= 4
+    gaps_s = [later_s - asked_s for asked_s, later_s in itertools.pairwise(routine_s)]
+    assert len(gaps_s) > 8
+    assert all(gap_s < 1 for gap_s in gaps_s[::2]), "each check asks twice"
+    assert all(28 <= gap_s <= 39 for gap_s in gaps_s[1::2]), "30 s, and up to a quarter more to spread the checks"
 
 
 async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None:
@@ -369,8 +409,8 @@ async def test_address_in_use_is_detected(desk: Desk, lan: Lan) -> None:
         duplicates = await desk.prober.find_duplicates(desk.cluster, [SHARED, SHARED6, FREE])
         end_s = time.time()
         asked = [at for at, data in tap.frames() if data == request_frame]
-    assert len(asked) == prober.PROBES
-    assert end_s - asked[-1] > 0.9 * prober.PROBE_GAP_MS / 1000, "the last question needs time for an answer, too"
+    assert len(asked) == 3
+    assert end_s - asked[-1] > 0.09, "the last question needs time for an answer, too"
     assert {address: mac.hex(":") for address, mac in duplicates.items()} == dict.fromkeys(
         (SHARED, SHARED6), lan.mac(lan.rival)
     )

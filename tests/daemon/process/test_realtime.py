@@ -161,3 +161,10 @@ def test_daemon_runs_without_realtime_limits(tmp_path: Path) -> None:
         reported = process(router)
         assert (reported["memoryLocked"], reported["realTime"]) == (False, False)
         assert status(router, "VmLck") == "0 kB"
+
+
+@pytest.mark.parametrize(("lag_ms", "count"), [(19.9, 0), (20, 1)])
+def test_loop_counts_as_late_from_20_ms(lag_ms: float, count: int) -> None:
+    tuning = ProcessTuning()
+    tuning.record_lag(lag_ms)
+    assert tuning.report().loop_late == count

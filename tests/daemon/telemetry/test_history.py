@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from vyos_agent.core.effects import Decided
-from vyos_agent.daemon.telemetry.history import MOVES_MAX, History, MoveContext
+from vyos_agent.daemon.telemetry.history import History, MoveContext
 from vyos_api import limits
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
@@ -258,14 +258,14 @@ def open_moves(tale: Timed) -> int:
 
 def test_history_size_is_limited() -> None:
     tale = Timed()
-    for epoch in range(1, 3 * MOVES_MAX, 2):
+    for epoch in range(1, 3 * 64, 2):
         tale.decided(S, OWN, Reason.PEER_DEAD, "r1", epoch=epoch, group=f"g{epoch % 5}").after(10).held(V1, V2)
         tale.decided(OWN, Y, Reason.SETTLED, "r1", epoch=epoch + 1, group=f"g{epoch % 5}").after(10).held()
     epochs = [m.epoch for m in tale.history.report()]
-    assert epochs == list(range(epochs[0], epochs[0] - MOVES_MAX, -1))
-    assert epochs[0] == 3 * MOVES_MAX
+    assert epochs == list(range(epochs[0], epochs[0] - 64, -1))
+    assert epochs[0] == 3 * 64
     assert open_moves(tale) <= 5
-    assert MOVES_MAX == 2 * limits.GROUPS, "the limit must be as its docstring says"
+    assert len(epochs) == 2 * limits.GROUPS, "each group can move away and back"
 
 
 def test_complete_move_has_no_pending_steps() -> None:

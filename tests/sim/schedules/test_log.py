@@ -83,7 +83,7 @@ def test_flapping_is_summarized_up_to_its_end_and_hides_no_other_problem(caplog:
     for count in range(101):
         world.hosts["b"].kernel.set_carrier("eth2", up=bool(count % 2))
         world.run(200)
-    assert len(lines(world, caplog, 0)) == 2 + problem_log.BURST_LINES  # the first failure and its end are extra
+    assert len(lines(world, caplog, 0)) == 2 + 10  # the first failure and its end are extra
     world.hosts["b"].check("g", "web", passes=False)
     assert lines(world, caplog, 1_000) == [("WARNING", "CheckFailed")]
     world.run(2 * problem_log.LINE_MS)
@@ -137,7 +137,7 @@ def test_standby_says_why_it_does_not_claim(caplog: Log) -> None:
 
 def test_flapping_check_does_not_hide_another_check(caplog: Log) -> None:
     world = cluster(checks=[check("web"), check("dns")], check=False)
-    for count in range(4 * problem_log.BURST_LINES):
+    for count in range(40):
         world.hosts["b"].check("g", "web", passes=bool(count % 2))
         lines(world, caplog, 200)
     world.hosts["b"].check("g", "dns", passes=False)

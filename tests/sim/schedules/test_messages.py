@@ -148,11 +148,10 @@ def test_move_is_repeated_until_a_message_is_delivered(start: Start) -> None:
     assert moves_in(text) == {Reason.PEER_DEAD}
 
 
-def test_secret_on_one_member_is_shown_at_once_and_sent_late(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("vyos_agent.daemon.cluster.EDIT_OVERDUE_S", 120)  # ten minutes take 5 s to simulate
-    world = start()
+def test_secret_on_one_member_is_shown_at_once_and_sent_late(start: Start) -> None:
+    world = start(keepalive_ms=5_000, dead_ms=20_000)  # few frames make ten minutes quick to simulate
     reconfigure(world, "r2", keyring=NEW_SECRET, generation=1)
-    world.run(115_000)
+    world.run(595_000)
     assert [notice.state for notice in status(world, "r2").notices] == ["EditPending"]
     assert status(world, "r2").problems == ()
     assert sent(world, "r2") == []

@@ -26,9 +26,6 @@ from sim.ports import (
 from sim.world import World
 from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
 from vyos_agent.core.events import AddressUsed, DefaultRoutesDown
-from vyos_agent.core.ports.evidence import NEIGHBORS
-from vyos_agent.core.ports.history import HOLD_MS
-from vyos_agent.core.ports.port import SLOW_ROUND_MS
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason
 
@@ -60,7 +57,7 @@ def test_group_stays_away_from_a_broken_port_until_it_is_repaired(members: str, 
     assert run(world, a=fault) == "b", transcript(world)
     assert moves(world)[-1][2] is Reason.PORT_FAILED
     assert (run(world, 2 * LIMIT_MS, a=fault), damaged(world)) == ("", "a")
-    recovery_ms = HOLD_MS + 2 * D if fault == "loss" else 20_000
+    recovery_ms = 30_000 + 2 * D if fault == "loss" else 20_000
     assert (run(world, recovery_ms), damaged(world), reported(world)) == ("a", "", set())
     assert (run(world, b=fault), damaged(world)) == ("", "b")
 
@@ -123,7 +120,7 @@ def test_requests_back_off_and_end_with_the_doubt() -> None:
         run(world, 2 * LIMIT_MS, **faults)
         world.neighbors.requests.clear()
         run(world, LIMIT_MS, **faults)
-        assert world.neighbors.requests.total() == members * NEIGHBORS * LIMIT_MS // SLOW_ROUND_MS
+        assert world.neighbors.requests.total() == members * 2 * LIMIT_MS // 3_000, "two hosts every 3 s"
 
 
 @pytest.mark.e2e_long

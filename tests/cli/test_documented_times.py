@@ -1,0 +1,61 @@
+"""The timeouts of the commands that docs/cli.md and docs/conditions.md state, on a clock that the test sets."""
+
+from __future__ import annotations
+
+import datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from cli import clusters
+from cli.members import daemon, group, row, seen, status
+from vyos_api import names
+from vyos_cluster.__main__ import app
+from vyos_cluster.commands import force
+from vyos_cluster.connect import kubectl
+from vyos_cluster.move_result import MoveJudge, Stage
+
+ON_R1 = group("r1", row("r1", "Owner"), row("r2", "Standby"))
+
+
+def test_force_waits_30_s_for_a_move(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each request takes a second, and the group never moves."""
+    with daemon(
+        tmp_path / "sock", status=status("r1", ON_R1, r2="Alive"), force={"ok": True, "clusters": ["edge"]}
+    ) as member:
+        monkeypatch.setattr(force, "time", SimpleNamespace(monotonic=lambda: len(member.requests)))
+        result = CliRunner().invoke(app, ["force", "standby", f"--socket={member.path}"], catch_exceptions=False)
+    assert result.exit_code == 3, result.output
+    assert [request["op"] for request in member.requests] == ["status", "force", *["status"] * 30]
+
+
+def test_move_of_a_route_succeeds_after_3_s() -> None:
+    moved = group(
+        "r2", row("r1", "Standby"), row("r2", "Owner"), epoch=8, resources=[], objects=["default via 192.0.2.1"]
+    )
+    before, after = seen("r2", ON_R1, moved).clusters[0].groups
+    judge = MoveJudge(before, ["r2"])
+    stages = [judge.update("r2", after, now_s).stage for now_s in (100, 102.9, 103)]
+    assert stages == [Stage.SERVING, Stage.SERVING, Stage.SUCCEEDED]
+
+
+@pytest.mark.parametrize(("age_s", "unknown"), [(55, ()), (56, ("r1",))])
+def test_member_is_unknown_if_its_lease_is_more_than_55_s_old(
+    monkeypatch: pytest.MonkeyPatch, age_s: int, unknown: tuple[str, ...]
+) -> None:
+    resource = clusters.manifest(
+        [clusters.spec("r1", "r2")], nodes=[clusters.entry("r1", "Owner", "r1", renewsLease=True)]
+    )
+    lease = {"metadata": {"name": names.agent_lease("r1"), "managedFields": [{"time": clusters.SINCE}]}}
+
+    def get(_: kubectl.Kubectl, kind: str, *options: str) -> dict[str, Any]:
+        return {"items": [lease if kind == "leases" else resource]}
+
+    renewed_s = datetime.datetime.fromisoformat(clusters.SINCE).timestamp()
+    monkeypatch.setattr(kubectl.Kubectl, "get", get)
+    monkeypatch.setattr(kubectl, "time", SimpleNamespace(time=lambda: renewed_s + age_s))
+    (cluster,), _ = kubectl.Kubectl().clusters()
+    assert cluster.status.unknown_members == unknown
