@@ -6,12 +6,12 @@ import contextlib
 import socket
 from collections.abc import Iterator
 
-from benchmarks.gateway.distance import ETH_P_ALL
 from benchmarks.gateway.trials import is_heartbeat
 from testbed.instruments.sockets import arrival_ns, set_receive_buffer, socket_in, stamp_packets
 from testbed.lan.gateway import Gateway
 from testbed.lan.routers import Router
 from testbed.shell import TestbedError
+from vyos_agent.daemon.lan.listener import ETH_P_ALL
 
 _ARP = b"\x08\x06"
 _IPV6_MULTICAST = b"\x33\x33"

@@ -16,17 +16,18 @@ from typing import Any
 
 from benchmarks import cost, signals
 from benchmarks.failover.words import Fault
-from benchmarks.gateway.distance import ETH_P_ALL, Distance
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
 from benchmarks.results import Row
 from testbed import netns
 from testbed.instruments.sockets import CLIENT_PRIORITY, be_prompt
 from testbed.lan import campus
+from testbed.lan.delay_line import Delay
 from testbed.lan.gateway import SERVER, Traffic, gateway
 from testbed.lan.routers import Router, port_name
 from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
 from vyos_agent.core.wire import MAGIC
+from vyos_agent.daemon.lan.listener import ETH_P_ALL
 from vyos_cluster.lab.traffic import TICK_S
 
 CONTROL = Fault.NONE.value
@@ -177,7 +178,7 @@ def opening(name: str, fault: str, *, distant: bool = False) -> Row:
     """Open 1,000 connections a second during a fault, and count those that are lost."""
     with running(name) as system:
         if distant:
-            system.routers.keep(Distance(system.routers, ROUND_TRIP_MS / 1000))
+            system.routers.delay_server(Delay(ROUND_TRIP_MS / 1000))
         opened = system.routers.connect(50)
         opened.open(3_000, per_second=1_000)
         time.sleep(1.5 + random.uniform(0, 0.1))  # the client opens them in bursts

@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import math
 import os
 import select
 import signal
@@ -26,6 +27,7 @@ from typing import Any, Protocol, TypeVar
 
 from testbed import netns
 from testbed.gateway import FIREWALL, PUBLIC
+from testbed.lan.delay_line import Delay
 from testbed.lan.routers import START_S, Lan, Router, lan
 from testbed.lan.waiting import wait
 from testbed.product import ROOT
@@ -64,6 +66,8 @@ class Traffic(threading.Thread):
         self._answered: set[int] = set()
         self._over = threading.Event()
         self.probe_s = PROBE_S
+        self.delay_s = 0.0
+        """The longest time that delay lines add to the round trip of a datagram."""
         self.duplicates = 0
 
     def run(self) -> None:
@@ -89,12 +93,14 @@ class Traffic(threading.Thread):
 
     def passes(self) -> bool:
         """Return whether the last ten datagrams that had time for an answer got one."""
-        end = len(self._sent_s) - 2
+        in_flight = 2 + math.ceil(self.delay_s / self.probe_s)
+        end = len(self._sent_s) - in_flight
         return end > 10 and self._answered.issuperset(range(end - 10, end))
 
     def outage_s(self, since_s: float) -> float:
         """Return the total time in which datagrams were lost; 0 if none was."""
-        end_s, spans = time.monotonic() - ANSWER_S, enumerate(itertools.pairwise(list(self._sent_s)))
+        end_s = time.monotonic() - ANSWER_S - self.delay_s
+        spans = enumerate(itertools.pairwise(list(self._sent_s)))
         return sum(b - a for number, (a, b) in spans if since_s <= a < end_s and number not in self._answered)
 
 
@@ -240,8 +246,20 @@ class Gateway:
 
     def port(self, router: Router, state: str, link: int = 0) -> None:
         """Set a port of a switch: "down", "blocked" with a carrier (as by spanning tree), or "forwarding"."""
-        settings = {"down": "down nomaster", "blocked": "nomaster up", "forwarding": f"master br{link} up"}
+        bridge = self.lan.bridge_of(router.name, link)
+        settings = {"down": "down nomaster", "blocked": "nomaster up", "forwarding": f"master {bridge} up"}
         self.lan.bridge("link", "set", f"p{link or ''}-{router.name}", *settings[state].split())
+
+    def delay_server(self, delay: Delay) -> None:
+        """Delay the frames between the server and all routers, as a slow uplink does."""
+        self.lan.delay(self.server.name, delay, link=1)
+        self.traffic.delay_s += delay.longest_s
+
+    def delay_router(self, router: Router, delay: Delay) -> None:
+        """Delay the frames from and to a router on all its links, as if it were at another site."""
+        for link in self.links:
+            self.lan.delay(router.name, delay, link)
+        self.traffic.delay_s += 2 * delay.longest_s  # what it forwards passes two of these links
 
     # -- queries
 

@@ -63,22 +63,32 @@ def internet(**fields: Any) -> list[dict[str, Any]]:
     return [{"name": "internet", "forwarding": {"addresses": [FAR], **fields}}]
 
 
+def example_spec(**group: Any) -> dict[str, Any]:
+    """Return the timers and the group of the example, as arguments of `gateway`. `group` replaces fields of that."""
+    usual = {"connectionSync": {}, "routes": [{"to": "0.0.0.0/0", "via": SERVER}], "checks": internet()}
+    return {"keepaliveInterval": 500, "deadInterval": 3_000, "group": usual | group}
+
+
+def prepare_hosts(routers: Gateway) -> None:
+    """Make the server a provider that needs NAT. The routers get the firewall, and no address on the uplink."""
+    routers.server.ip("route", "del", "default")
+    routers.server.ip("address", "add", FAR, "dev", "lo")
+    for router in routers.routers:
+        router.ip("address", "flush", "dev", "eth1", "scope", "global")
+        router.ip("route", "add", "default", "via", INSIDE, "metric", "1000")
+        router.exec("nft", RULES)
+
+
 @contextlib.contextmanager
 def example(directory: Path, **group: Any) -> Iterator[Gateway]:
     """Run the example on two routers, until it reports no problem. `group` replaces fields of its group."""
-    usual = {"connectionSync": {}, "routes": [{"to": "0.0.0.0/0", "via": SERVER}], "checks": internet()}
-    intervals: dict[str, Any] = {"keepaliveInterval": 500, "deadInterval": 3_000}
-    with gateway(directory, group=usual | group, **intervals) as routers:
+    with gateway(directory, **example_spec(**group)) as routers:
         routers.spec["interfaces"] = ["eth0", "eth2"]  # only now, because eth2 is a direct cable without a switch
         r1, r2 = routers.routers
         r1.ip("link", "add", "eth2", "type", "veth", "peer", "name", "eth2", "netns", r2.place)
-        routers.server.ip("route", "del", "default")
-        routers.server.ip("address", "add", FAR, "dev", "lo")
         for number, router in enumerate(routers.routers, 1):
             shell(routers, router, f"ip address add 10.9.0.{number}/24 dev eth2; ip link set eth2 up")
-            router.ip("address", "flush", "dev", "eth1", "scope", "global")
-            router.ip("route", "add", "default", "via", INSIDE, "metric", "1000")
-            router.exec("nft", RULES)
+        prepare_hosts(routers)
         routers.start_all()
         await_green(routers)
         yield routers

@@ -23,6 +23,7 @@ from typing import Any
 import msgspec
 
 from testbed import netns
+from testbed.lan.delay_line import Delay, DelayLine
 from testbed.lan.waiting import wait
 from testbed.lan.watcher import Watcher
 from testbed.programs import packages
@@ -213,12 +214,36 @@ class Lan:
         self.routers = routers
         self.watcher = watcher
         self.place = place
+        self._far_bridges: dict[str, str] = {}
+        """The bridge of each port that is behind a delay line, by the port's name."""
+        self._delay_lines: list[DelayLine] = []
 
     def __getitem__(self, name: str) -> Router:
         return self.routers[name]
 
     def cable(self, name: str, *, plugged: bool, link: int = 0) -> None:
         netns.ip("link", "set", port_name(name, link), "up" if plugged else "down", netns=self.place)
+
+    def delay(self, name: str, delay: Delay, link: int = 0) -> None:
+        """Delay all frames from and to a host on one link. Call it at most once for each host and link.
+
+        The host's port moves to a bridge of its own, and a delay line connects that to the bridge of the other hosts.
+        So the port can still be blocked, or lose its carrier.
+        """
+        far_bridge = f"far{len(self._delay_lines)}"
+        wiring.add_bridge(self.place, far_bridge)
+        self._delay_lines.append(DelayLine(self.place, f"br{link}", far_bridge, delay))
+        self._far_bridges[port_name(name, link)] = far_bridge
+        self.bridge("link", "set", port_name(name, link), "master", far_bridge)
+
+    def bridge_of(self, name: str, link: int) -> str:
+        """Return the bridge to which a host's port belongs while it forwards."""
+        return self._far_bridges.get(port_name(name, link), f"br{link}")
+
+    def close(self) -> None:
+        """Remove the delay lines."""
+        for line in self._delay_lines:
+            line.close()
 
     def bridge(self, *args: str) -> str:
         """Run `ip` in the bridge's namespace."""
@@ -275,7 +300,8 @@ def lan(directory: Path, *names: str, links: int = 1) -> Iterator[Lan]:
         watcher = Watcher(places)
         watcher.start()
         try:
-            yield Lan(routers, bridge, watcher)
+            with contextlib.closing(Lan(routers, bridge, watcher)) as network:
+                yield network
         finally:
             watcher.stop()
             for router in routers.values():
