@@ -26,7 +26,7 @@ from vyos_agent.core.model import MemberId, wire_id
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.forwarding_check import ForwardingChecks
-from vyos_agent.daemon.gateway.next_hop import FRESH_S
+from vyos_agent.daemon.gateway.next_hop import INVITATION_S
 from vyos_agent.daemon.gateway.profile import LocalProfile, NextHop, Profile
 from vyos_agent.daemon.gateway.profile_reader import GatewayRole, ProfileReader
 from vyos_agent.daemon.process.clock import now
@@ -351,7 +351,7 @@ class LocalGateway:
 
         if len(self._invitations) < profile.INVITATIONS_MAX:
             self._invitations[next_hop] = mac
-            asyncio.get_running_loop().call_later(FRESH_S, withdraw)
+            asyncio.get_running_loop().call_later(INVITATION_S, withdraw)
             self._on_change()
 
     def _compare(self) -> None:

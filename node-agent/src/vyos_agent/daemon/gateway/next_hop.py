@@ -7,7 +7,7 @@ that for a conflict. One that has just replied to the owner has finished its con
 `ProfileReader` calls `NextHopTest.run` in each inspection. The results and the invitations travel in the members'
 profiles. Here, a *request* has a sender address, and a *probe* is from 0.0.0.0. One test goes like this:
 
-1. The owner sends a request, and the next hop replies. The owner states the next hop's MAC address for FRESH_S.
+1. The owner sends a request, and the next hop replies. The owner states the next hop's MAC address for INVITATION_S.
 2. The standby sees that invitation, and sends one probe. After MISSES probes without a reply, it reports SILENT.
 3. Now the owner is *in doubt*: either the standby's uplink is broken, or the next hop ignores all probes. So the owner
    tests more often, and sends every second probe itself instead of inviting.
@@ -33,8 +33,16 @@ WAITS_S = (0.25, 0.25, 0.5, 0.5)
 """How long to wait after each request. Together, they outlast a rate limit of one reply a second."""
 PROBE_WAITS_S = (0.5,)
 """A probe from 0.0.0.0 is never repeated, because the next hop may have restarted meanwhile."""
-FRESH_S = 0.1
-"""For how long a reply counts as proof that the next hop is not starting."""
+INVITING_REPLY_S = WAITS_S[0]
+"""The latest reply that allows a probe, counted from the first request (docs/limits.md).
+
+A later reply may be the one to a repeated request. The next hop has then dropped the first, perhaps by a rate limit
+that would drop the probe, too. Or it is so far away that the reply to a probe could miss PROBE_WAITS_S. In both
+cases, a healthy standby would be blamed. The probe also arrives one round trip after the next hop has replied, and
+that time must stay far shorter than a reboot of the next hop.
+"""
+INVITATION_S = 0.1
+"""For how long an owner states an invitation. It is short, because the next hop may restart after its reply."""
 GAP_S = 4.0
 """The shortest time between two tests."""
 DOUBT_GAP_S = 0.9
@@ -201,9 +209,9 @@ class NextHopTest:
             self._asked_s = began_s
             self._record(misses=0 if replied else MISSES)
 
-            has_just_replied = replied and time.monotonic() < began_s + FRESH_S
+            has_replied_in_time = replied and time.monotonic() < began_s + INVITING_REPLY_S
             has_standbys = situation.owns and bool(situation.of_peers)
-            if has_just_replied and has_standbys and self._address.version == 4:
+            if has_replied_in_time and has_standbys and self._address.version == 4:
                 await self._invite_or_probe(situation, in_doubt=in_doubt)
 
         if self._misses:

@@ -1,0 +1,79 @@
+"""When an owner invites its standbys to probe a next hop that is far away, with a real kernel.
+
+tests/daemon/scenarios/test_delay.py shows what follows from that for a whole pair.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from testbed import netns
+from testbed.lan.delay_line import Delay
+from testbed.lan.routers import Lan, lan
+from testbed.lan.waiting import wait
+from vyos_agent.daemon.gateway.next_hop import NextHopTest, Situation
+from vyos_agent.daemon.gateway.profile import NextHop
+from vyos_agent.daemon.kernel.rtnetlink import Kernel
+from vyos_agent.daemon.lan.listener import NeighborQuery, Sender
+
+pytestmark = [pytest.mark.netns, pytest.mark.rule("GATEWAY-7")]
+
+OWNER = ipaddress.ip_address("192.168.0.11")
+PROVIDER = ipaddress.ip_address("192.168.0.12")
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Lan]:
+    with lan(tmp_path, "owner", "provider") as network:
+        yield network
+
+
+async def invited_macs(delay: Delay) -> list[str]:
+    """Test the next hop once as the owner of a pair, and return the MAC addresses in the invitations."""
+    with contextlib.closing(Kernel()) as kernel:
+        link = kernel.link("eth0")
+    assert link is not None
+    macs: list[str] = []
+    situation = Situation(
+        owns=True,
+        sender=lambda: Sender(OWNER, link.mac),
+        of_peers=[NextHop.UNKNOWN],
+        invite=lambda mac: macs.append(mac.hex(":")),
+    )
+    with contextlib.closing(NeighborQuery()) as query, contextlib.closing(NextHopTest(query, link, PROVIDER)) as test:
+        began_s = time.monotonic()
+        assert await test.run(situation) == NextHop.REPLIES
+        assert time.monotonic() - began_s >= delay.round_trip_s
+    return macs
+
+
+def invited_behind(network: Lan, delay: Delay) -> list[str]:
+    return netns.within(network["owner"].place, lambda: asyncio.run(invited_macs(delay)))
+
+
+def test_reply_to_the_first_request_invites_a_probe(network: Lan) -> None:
+    delay = Delay(round_trip_s=0.2)
+    network.delay("provider", delay)
+
+    def attempt() -> list[str]:
+        """Test once. A busy machine can make the reply too late, and the daemon would then try again, too."""
+        macs = invited_behind(network, delay)
+        if not macs:
+            time.sleep(1)  # so that the reply to a repeated request cannot count for the next attempt
+        return macs
+
+    macs = wait(attempt, "an invitation", 10)
+    assert macs == network["provider"].exec("cat", "/sys/class/net/eth0/address").split()
+
+
+def test_reply_after_a_repeated_request_invites_no_probe(network: Lan) -> None:
+    delay = Delay(round_trip_s=0.26)
+    network.delay("provider", delay)
+    assert invited_behind(network, delay) == []
