@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import json
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -13,23 +14,42 @@ from typer.testing import CliRunner
 from cli import clusters
 from cli.members import daemon, group, row, seen, status
 from vyos_api import names
+from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import force
 from vyos_cluster.connect import kubectl
 from vyos_cluster.move_result import MoveJudge, Stage
 
 ON_R1 = group("r1", row("r1", "Owner"), row("r2", "Standby"))
+ACCEPTED = {"ok": True, "clusters": ["edge"]}
 
 
 def test_force_waits_30_s_for_a_move(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each request takes a second, and the group never moves."""
-    with daemon(
-        tmp_path / "sock", status=status("r1", ON_R1, r2="Alive"), force={"ok": True, "clusters": ["edge"]}
-    ) as member:
+    with daemon(tmp_path / "sock", status=status("r1", ON_R1, r2="Alive"), force=ACCEPTED) as member:
         monkeypatch.setattr(force, "time", SimpleNamespace(monotonic=lambda: len(member.requests)))
         result = CliRunner().invoke(app, ["force", "standby", f"--socket={member.path}"], catch_exceptions=False)
     assert result.exit_code == 3, result.output
     assert [request["op"] for request in member.requests] == ["status", "force", *["status"] * 30]
+
+
+def test_drill_waits_30_s_for_a_standby_to_serve_the_group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The standby takes the group as soon as it is asked to, but never gets its addresses."""
+    on_r2 = group("r2", row("r1", "Standby"), row("r2", "Owner", holdsAddresses=False), state="Standby", epoch=8)
+    now_s = 0.0
+
+    def sleep(duration_s: float) -> None:
+        nonlocal now_s
+        now_s += duration_s
+        commands = [request for request in member.requests if request["op"] == "force"]
+        latest = on_r2 if len(commands) == 1 else ON_R1 | {"epoch": 9}
+        member.answers["status"] = status("r1", latest, r2="Alive")
+
+    monkeypatch.setattr(group_drill, "time", SimpleNamespace(monotonic=lambda: now_s, sleep=sleep))
+    with daemon(tmp_path / "sock", status=status("r1", ON_R1, r2="Alive"), force=ACCEPTED) as member:
+        result = CliRunner().invoke(app, ["drill", f"--socket={member.path}", "--output=json"], catch_exceptions=False)
+    (trial,) = json.loads(result.stdout)
+    assert (trial["result"], trial["checksMs"]) == ("Failed", pytest.approx(30_000, abs=500))
 
 
 def test_move_of_a_route_succeeds_after_3_s() -> None:

@@ -46,7 +46,7 @@ def test_copy_has_the_reply_from_before_the_translation_with_the_translated_port
     reply = NFCTAttrTuple.from_netlink(socket.AF_INET, created.get_attr("CTA_TUPLE_REPLY"))
     assert (reply.saddr, reply.sport, reply.daddr, reply.dport) == (SERVER, 443, CLIENT, 50_000)
     assert created.get_nested("CTA_NAT_SRC", "CTA_NAT_V4_MINIP") == PUBLIC
-    assert created.get_attr("CTA_TIMEOUT") > 60 + 2 * entry.PASS_S
+    assert created.get_attr("CTA_TIMEOUT") > 60 + 2 * 3_600, "it outlasts two of the hourly copies"
 
 
 MESSAGES = [m for flow in load().values() for m in entry.split(flow.events + flow.dump + flow.deletions)]

@@ -4,16 +4,18 @@ import asyncio
 import json
 import socket
 import stat
-import time
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
+import virtual_time
 from daemon.support.in_process_daemon import at_work, first
 from vyos_agent import control_client
 from vyos_agent.daemon.control import metrics_socket
 from vyos_agent.kube_sync.http_server import CONNECTIONS_MAX, REQUEST_S
 from vyos_agent.kube_sync.metrics import DaemonPage
+from vyos_api.agent.control_protocol import Answer, MetricsRequest
 
 pytestmark = pytest.mark.usefixtures("own_netns")
 
@@ -46,21 +48,22 @@ async def test_metrics_socket_rejects_a_long_request(tmp_path: Path) -> None:
     assert not long["ok"]
 
 
-async def test_metrics_socket_slows_a_stream_of_requests(tmp_path: Path) -> None:
+def test_metrics_socket_slows_a_stream_of_requests(tmp_path: Path) -> None:
     """Each reply waits for 0.2 s, even if the client has already sent its next request on the same connection."""
     path = tmp_path / "metrics.sock"
-    async with at_work(tmp_path / "state") as desk:
-        server = await metrics_socket.start(path, None, desk.handlers)
+
+    async def main() -> None:
+        server = await metrics_socket.start(path, None, {MetricsRequest: mock.AsyncMock(return_value=Answer())})
         assert server is not None
         reader, writer = await asyncio.open_unix_connection(path)
-        sent_s = time.monotonic()
         writer.write(b'{"op": "metrics"}\n' * 3)
-        replies = [json.loads(await reader.readline()) for _ in range(3)]
-        elapsed_s = time.monotonic() - sent_s
+        for due_s in (0.2, 0.4, 0.6):
+            assert json.loads(await reader.readline())["ok"]
+            assert virtual_time.now_s() == pytest.approx(due_s, abs=0.05)
         writer.close()
         await server.stop()
-    assert all(reply["ok"] for reply in replies)
-    assert elapsed_s > 0.5
+
+    virtual_time.run(main())
 
 
 async def test_page_follows_a_daemon_that_stops_and_returns(tmp_path: Path) -> None:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import signal
 import socket
+import statistics
 import struct
 import subprocess
 import time
@@ -81,13 +83,13 @@ class Port:
 
         self._sock = routers.keep(netns.within(routers.lan.place, listen))
 
-    def frames_s(self) -> list[float]:
-        """Return the wall-clock times of those since the last call."""
+    def frames_s(self, header_end: bytes = b"") -> list[float]:
+        """Return the wall-clock times of those since the last call, if their Ethernet header ends with these bytes."""
         times_s = []
         with contextlib.suppress(BlockingIOError):
             while True:
                 data, ((_, _, stamp),), _, _ = self._sock.recvmsg(14, 64)
-                if data[6:12].hex(":") in (MAC4, MAC6):
+                if data[6:12].hex(":") in (MAC4, MAC6) and data.endswith(header_end):
                     seconds, nanoseconds = struct.unpack("=qq", stamp)
                     times_s.append(seconds + nanoseconds / 1e9)
         return times_s
@@ -135,7 +137,10 @@ def test_only_the_owner_uses_the_virtual_mac_and_only_for_the_shared_addresses(t
         client.ip("neighbor", "flush", "all")  # the announcements are over, so the client needs a reply
         client.exec("ping", "-c1", "-w10", INSIDE)
         assert standby.frames_s() == []
-        assert owner.frames_s()[-1] > time.time() - 2.5, "a switch would forget the address"
+        reverse_arp_s = owner.frames_s(bytes.fromhex(MAC4.replace(":", "") + "8035"))
+        assert reverse_arp_s[-1] > time.time() - 2.5, "a switch would forget the address"
+        gaps_s = [later_s - sent_s for sent_s, later_s in itertools.pairwise(reverse_arp_s)]
+        assert 0.6 < statistics.median(gaps_s) < 1.9, "one frame per second"
         assert r1.problems() + r2.problems() == []
 
 

@@ -23,10 +23,12 @@ from sim.readiness import dangers
 from sim.world import World
 from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.gateway import profile
+from vyos_agent.daemon.host.restart_history import RestartHistory
 from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_agent.sync_protocol import MergeResult
 from vyos_api.agent.control_protocol import ClusterStatus
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, Serving
+from vyos_api.agent.node_config import Check, LinkProbe
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, Serving, State
 
 UNIT = UNITS[0]
 HOUR_MS = 3_600_000
@@ -68,11 +70,16 @@ def force(world: World, name: str, command: Force) -> None:
 # -- docs/host-services.md
 
 
+def names_unit(world: World, name: str) -> bool:
+    """Return whether a member reports a problem of the host service."""
+    return any(UNIT in problem.message for problem in status(world, name).problems)
+
+
 def test_unit_must_start_within_60_s() -> None:
     world = quiet_cluster(units=[UNIT])
     world.hosts["b"].systemd.job_ms = (HOUR_MS, HOUR_MS)
     force(world, "b", Force.ACTIVE)
-    assert_after(world, 60, lambda: any(UNIT in problem.message for problem in status(world, "b").problems))
+    assert_after(world, 60, lambda: names_unit(world, "b"))
 
 
 def test_unit_is_killed_if_it_has_not_stopped_after_30_s(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -100,6 +107,17 @@ def test_unit_counts_as_started_when_it_has_run_for_2_s() -> None:
         return group.service_state == Serving.RUNNING and UNIT not in group.undecided
 
     assert_after(world, 2, has_started)
+
+
+def test_unit_is_reported_when_it_has_waited_10_s_for_its_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    history = RestartHistory()
+    monkeypatch.setattr(systemd.Connection, "history", lambda connection, state: history)
+    world = quiet_cluster(units=[UNIT])
+    world.hosts["b"].systemd.job_ms = (HOUR_MS, HOUR_MS)
+    force(world, "b", Force.ACTIVE)
+    world.run(1_000)
+    history.record_end("exit-code", world.hosts["b"].now / 1000)
+    assert_after(world, 10, lambda: names_unit(world, "b"), tolerance_s=1.5)
 
 
 def test_failed_unit_is_started_again_after_30_s_without_a_standby() -> None:
@@ -166,6 +184,15 @@ def test_cluster_that_cannot_start_is_tried_again_after_1_s_to_60_s(monkeypatch:
     world.run(200_000)
     delays_s = [later_s - attempt_s for attempt_s, later_s in itertools.pairwise(attempts_s)]
     assert delays_s == pytest.approx([1, 2, 4, 8, 16, 32, 60, 60], abs=0.1)
+
+
+# -- docs/health-checks.md
+
+
+def test_move_after_a_failed_link_check_waits_200_ms() -> None:
+    world = quiet_cluster(checks=[Check("uplink", LinkProbe("eth1"), 2_000, 1_000, fall=1, rise=1)])
+    world.hosts["a"].kernel.set_carrier("eth1", up=False)
+    assert_after(world, 0.2, lambda: status(world, "a").groups[0].state != State.OWNER, tolerance_s=0.02)
 
 
 # -- docs/failover-ready.md

@@ -59,8 +59,9 @@ def test_port_keeps_a_new_pod_unready_for_at_most_a_minute() -> None:
     world = return_of_b("boot", "eth2", is_blocked=True)
     agent = world.hosts["b"].agent
     assert agent is not None
+    world.run(57_000)
     assert agent.report().clusters[0].catching_up
-    world.run(60_000)
+    world.run(3_000)
     assert not agent.report().clusters[0].catching_up
     assert reporters(world, UNVERIFIED) == ""
 
