@@ -8,6 +8,7 @@ import functools
 import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -561,3 +562,21 @@ def test_lease_is_longer_than_the_renewal_interval(keepalive_ms: int, dead_ms: i
 @pytest.mark.parametrize(("keepalive_ms", "dead_ms", "life_ms"), [(500, 3_000, 1_500), (100, 300, 700)])
 def test_lease_is_as_long_as_the_tuning_guide_says(keepalive_ms: int, dead_ms: int, life_ms: int) -> None:
     assert service_lease.life_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms) == life_ms
+
+
+async def test_restart_by_systemd_is_not_requested_again(host: Host) -> None:
+    """A unit that fails before it is active has a job in each run. That job must not look like a pending stop."""
+    lines = "ExecStartPre=/bin/sh -c 'sleep 0.1; exit 1'", "ExecStopPost=/bin/sleep 0.1", "Restart=always"
+    unit = host.service("never-active", *lines, FOREVER, "[Unit]", "StartLimitIntervalSec=0")
+    desk = Desk(host, unit, times=dataclasses.replace(TIMES, start_s=1000))
+    client = desk.services.connection()
+    try:
+        with mock.patch.object(client, "start_unit", wraps=client.start_unit) as start_unit:
+            desk.serve(unit)
+            await until(lambda: start_unit.call_count)
+            for edit in range(10):  # each edit begins a new pass, as a new connection to systemd does
+                desk.slot.configure(config(unit, dead_ms=21_000 + edit))
+                await asyncio.sleep(0.05)
+        assert start_unit.call_count == 1
+    finally:
+        await desk.close()

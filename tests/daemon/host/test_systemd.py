@@ -13,19 +13,22 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from dbus_fast import Message, MessageType
+from dbus_fast import Message, MessageType, Variant
 from dbus_fast.aio import MessageBus
 
-from daemon.support import hosts
+from daemon.support import host_services, hosts
 from daemon.support.observing import instances
 from testbed.lan.waiting import TIMEOUT_S, until, wait
+from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.host import systemd
 from vyos_agent.daemon.host.service_lease import ServiceLease
 from vyos_agent.daemon.host.systemd import Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.guardian import process as guardian
+from vyos_api.agent.node_config import UnitProbe
+from vyos_api.states_and_reasons import Serving
 
 pytestmark = pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())
-ROW = ["a.service", "", "loaded", "active", "running", "", "/org/freedesktop/systemd1/unit/a", 0, "", "/"]
+UNIT_PATH = "/org/freedesktop/systemd1/unit/a"
 
 
 class Fake:
@@ -37,6 +40,7 @@ class Fake:
         self.calls: list[str] = []
         self.hangs: set[str] = set()
         self.refuses: dict[str, str] = {}
+        self.active = "active"
 
     async def start(self) -> None:
         self.bus = await MessageBus(bus_address=self.address).connect()
@@ -61,7 +65,7 @@ class Fake:
 
     def _answer(self, member: str) -> tuple[str, list[Any]]:
         if member == "ListUnitsByNames":
-            return "a(ssssssouso)", [[ROW]]
+            return "a(ssssssouso)", [[["a.service", "", "loaded", self.active, "running", "", UNIT_PATH, 0, "", "/"]]]
         if member == "GetAll":
             return "a{sv}", [{}]
         if member == "ListUnitsByPatterns":
@@ -92,7 +96,11 @@ class Desk:
     def __init__(self, address: str) -> None:
         self.links: list[str | None] = []
         self.fake = Fake(address)
-        self.systemd = Systemd(address, lambda: None, self.links.append)
+        self.signals = 0
+        self.systemd = Systemd(address, self._count_signal, self.links.append)
+
+    def _count_signal(self) -> None:
+        self.signals += 1
 
 
 @pytest.fixture
@@ -220,6 +228,161 @@ async def test_file_descriptors_are_closed(address: str) -> None:
             assert desk.fake.bus is not None
             await desk.fake.bus.wait_for_disconnect()
     assert len(os.listdir("/proc/self/fd")) <= before + 1
+
+
+@pytest.mark.parametrize(
+    ("active", "is_running", "at_rest"),
+    [
+        ("active", True, False),
+        ("reloading", True, False),
+        ("refreshing", True, False),
+        ("activating", False, False),
+        ("deactivating", False, False),
+        ("inactive", False, True),
+        ("failed", False, True),
+        ("maintenance", False, True),
+    ],
+)
+async def test_each_active_state_of_systemd_257(desk: Desk, active: str, is_running: bool, at_rest: bool) -> None:
+    desk.fake.active = active
+    assert (await probes.unit(UnitProbe("a.service"), desk.systemd, TIMEOUT_S) == "") == is_running
+    assert (await desk.systemd.state("a.service")).at_rest == at_rest
+
+
+# -- signals
+
+
+def signal_of_run(result: str, restarts: int, run: int, active: str, substate: str) -> Message:
+    """Return a signal with the state of a.service. `run` stands for the InvocationID."""
+    properties = {
+        "Result": Variant("s", result),
+        "ExecMainStatus": Variant("i", 0 if result == "success" else 1),
+        "NRestarts": Variant("u", restarts),
+        "InvocationID": Variant("ay", run.to_bytes(16)),
+        "ActiveState": Variant("s", active),
+        "SubState": Variant("s", substate),
+    }
+    body = [systemd.UNITS, properties, []]
+    return Message.new_signal(UNIT_PATH, systemd.PROPERTIES, "PropertiesChanged", "sa{sv}as", body)
+
+
+def crash_signal(destination: str | None = None) -> Message:
+    """Return the signal that a.service has failed, and waits for its restart."""
+    signal = signal_of_run("exit-code", 1, 1, "activating", "auto-restart")
+    signal.destination = destination
+    return signal
+
+
+async def deliver(desk: Desk, sender: MessageBus, *messages: Message) -> None:
+    """Send messages, and return when the client has read all that the bus passes on to it."""
+    for message in messages:
+        await sender.send(message)
+    await sender.call(Message(systemd.BUS, systemd.BUS_PATH, systemd.BUS, "GetId"))
+    await desk.systemd.names("*")
+
+
+CRASH_ON_257 = [
+    # seconds, Result, the run that InvocationID names, ActiveState, SubState
+    (0.0, "exit-code", "previous", "activating", "auto-restart"),
+    (0.0, "exit-code", "previous", "activating", "auto-restart-queued"),
+    (0.0, "success", "this", "activating", "auto-restart-queued"),
+    (0.0, "success", "this", "active", "running"),
+    (0.5, "exit-code", "this", "failed", "failed-before-auto-restart"),
+    (0.5, "exit-code", "this", "activating", "auto-restart"),
+]
+CLEAN_EXIT_ON_257 = [
+    (0.0, "success", "previous", "activating", "auto-restart"),
+    (0.0, "success", "previous", "activating", "auto-restart-queued"),
+    (0.0, "success", "this", "activating", "auto-restart-queued"),
+    (0.0, "success", "this", "active", "running"),
+    (0.5, "success", "this", "inactive", "dead-before-auto-restart"),
+    (0.5, "success", "this", "activating", "auto-restart"),
+]
+"""What systemd 257.13 has signaled for each automatic run of a service with Restart=always and RestartSec=3."""
+RUN_PERIOD_S = 3.7
+
+
+@pytest.mark.parametrize(("signals", "is_loop"), [(CRASH_ON_257, True), (CLEAN_EXIT_ON_257, False)])
+async def test_crash_loop_in_the_signals_of_systemd_257(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, signals: list[tuple[float, str, str, str, str]], is_loop: bool
+) -> None:
+    history = desk.systemd.history(await desk.systemd.state("a.service"))
+    now_s = 0.0
+    monkeypatch.setattr(systemd, "time", SimpleNamespace(monotonic=lambda: now_s))
+    for run in range(1, 9):
+        for after_s, result, which, active, substate in signals:
+            now_s = run * RUN_PERIOD_S + after_s
+            invocation = run if which == "this" else run - 1
+            await deliver(desk, desk.fake.bus, signal_of_run(result, run, invocation, active, substate))
+    assert history.is_looping(now_s) == is_loop
+    assert history.has_exited_cleanly != is_loop
+
+
+async def test_host_service_that_is_refreshing_keeps_running(desk: Desk, address: str) -> None:
+    """That is its state during a `systemctl bind`, which the user manager of these tests does not offer."""
+    desk.fake.active = "refreshing"
+    services = host_services.Desk(SimpleNamespace(address=address), "a.service")
+    services.serve("a.service")
+    await until(lambda: services.state)
+    assert services.state is Serving.RUNNING
+    desk.fake.active = "inactive"
+    await services.close()
+
+
+@pytest.fixture
+async def client_name(buses: list[MessageBus], desk: Desk) -> str:
+    """Return the client's name on the bus, which `busctl list` shows to every user."""
+    _, client = buses
+    assert client.unique_name
+    return client.unique_name
+
+
+@pytest.fixture
+async def stranger(address: str, client_name: str) -> AsyncIterator[MessageBus]:
+    bus = await MessageBus(bus_address=address, negotiate_unix_fd=True).connect()
+    yield bus
+    bus.disconnect()
+    await bus.wait_for_disconnect()
+
+
+async def test_only_the_signals_of_systemd_count(client_name: str, desk: Desk, stranger: MessageBus) -> None:
+    history = desk.systemd.history(await desk.systemd.state("a.service"))
+    new_owner = [systemd.SYSTEMD, "", stranger.unique_name]
+    restart = Message.new_signal(systemd.BUS_PATH, systemd.BUS, "NameOwnerChanged", "sss", new_owner)
+    restart.destination = client_name
+    await deliver(desk, stranger, crash_signal(), crash_signal(client_name), restart)
+    assert (history.failure, desk.signals, desk.links) == ("", 0, [None])
+
+    await deliver(desk, desk.fake.bus, crash_signal())
+    assert history.failure
+    assert desk.signals == 1
+
+
+@pytest.mark.parametrize("kind", [MessageType.SIGNAL, MessageType.METHOD_CALL])
+async def test_received_descriptors_are_closed(
+    client_name: str, desk: Desk, stranger: MessageBus, kind: MessageType
+) -> None:
+    before = len(os.listdir("/proc/self/fd"))
+    with open(os.devnull) as file:  # noqa: ASYNC230 - this file never blocks
+        descriptors = [file.fileno()] * 16
+        message = Message(client_name, "/", "a.b", "C", kind, signature="h", body=[0], unix_fds=descriptors)
+        await deliver(desk, stranger, message)
+    assert len(os.listdir("/proc/self/fd")) <= before
+
+
+async def test_request_stays_outstanding_despite_signals_and_other_replies(desk: Desk) -> None:
+    """What systemd has sent just before the bus froze may be read after the next request has been sent."""
+    await desk.systemd.state("a.service")
+    assert not desk.systemd.is_busy
+    desk.fake.hangs.add("StopUnit")
+    stop = asyncio.create_task(desk.systemd.stop_unit("a.service"))
+    await until(lambda: "StopUnit" in desk.fake.calls)
+    await desk.fake.bus.send(crash_signal())
+    await until(lambda: desk.signals)
+    assert desk.systemd.is_busy
+    await desk.systemd.state("a.service")
+    assert desk.systemd.is_busy
+    stop.cancel()
 
 
 async def test_guardian_ends_a_lease_without_the_daemon(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ import socket
 import ssl
 from collections.abc import Callable
 
-from vyos_agent.daemon.host.systemd import Systemd, SystemdError, SystemdUnreachable
+from vyos_agent.daemon.host.systemd import UP, Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_api.agent.node_config import HttpProbe, LinkProbe, TcpProbe, UnitProbe
 
@@ -90,7 +90,7 @@ async def unit(probe: UnitProbe, systemd: Systemd, limit_s: float) -> str | None
         return f"cannot ask systemd: {systemd.problem}" if systemd.problem else f"timed out after {limit_s:g} s"
     except (SystemdError, SystemdUnreachable) as error:
         return None if systemd.is_busy else f"cannot ask systemd: {error}"
-    if row.active in ("active", "reloading"):
+    if row.active in UP:
         return ""
     return f"{probe.name} does not exist" if row.load == "not-found" else f"{probe.name} is {row.active}"
 

@@ -2,6 +2,9 @@
 
 The connection is opened when it is first needed, and reopened whenever it is lost. Signals show that a unit must be
 checked again; its state comes from systemd's replies. Only the `RestartHistory` of a service uses their content.
+
+Every local user can send signals on the system bus, so only broadcasts count: the bus passes on a broadcast only if one
+of this connection's match rules selects it, and each rule names systemd or the bus itself as the sender.
 """
 
 from __future__ import annotations
@@ -52,6 +55,12 @@ ABSENT = frozenset({"org.freedesktop.DBus.Error.NoReply", "org.freedesktop.DBus.
 """Errors with which the bus itself replies while systemd restarts (`systemctl daemon-reexec`)."""
 AWAITS_RESTART = frozenset({"auto-restart", "auto-restart-queued"})
 """The substates of a service between two runs (Restart=). The second one exists since systemd 254."""
+# Each ActiveState of systemd 257 (systemctl(1), "Unit ACTIVE states") is in one of these three sets.
+UP = frozenset({"active", "reloading", "refreshing"})
+"""The states of a unit that runs. It is refreshing during a `systemctl bind`."""
+DOWN = frozenset({"inactive", "failed", "maintenance"})
+"""The states of a unit that is stopped. It is in maintenance during a `systemctl clean`."""
+CHANGING = frozenset({"activating", "deactivating"})
 
 Properties = dict[str, Variant]
 
@@ -97,9 +106,9 @@ class UnitState:
     id: str
     """The unit's name, even if an alias was requested."""
     load: str
-    """One of loaded, not-found, masked, bad-setting, error."""
+    """One of loaded, merged, stub, not-found, masked, bad-setting, error."""
     active: str
-    """One of active, reloading, inactive, failed, activating, deactivating, maintenance."""
+    """A state in UP, DOWN or CHANGING."""
     path: str
     job: int
     """The unit's queued or running job, or 0 for none."""
@@ -109,7 +118,7 @@ class UnitState:
     @property
     def at_rest(self) -> bool:
         """Return whether the unit is stopped and has no job."""
-        return self.active in ("inactive", "failed") and not self.job
+        return self.active in DOWN and not self.job
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -158,7 +167,9 @@ class _WatchedService:
                 self._stopped_invocation = invocation
             has_failed = bool(self._failure) and active in ("deactivating", "failed")
             has_crashed = has_failed and invocation != self._stopped_invocation
-            if has_crashed or properties["SubState"].value in AWAITS_RESTART:
+            # The substate auto-restart-queued does not show that a run has ended. systemd is still in it when it
+            # signals the id of the next run and the result `success`, which would look like a clean exit of that run.
+            if has_crashed or properties["SubState"].value == "auto-restart":
                 self.history.record_end(self._failure, now_s)
 
 
@@ -184,7 +195,9 @@ class Systemd:
         self._bus: MessageBus | None = None
         self._error = "not connected yet"
         self._silent_since_s: float | None = None
-        """When the first request since the last reply was sent, or the connection was lost."""
+        """Since when systemd owes a reply and has sent none, or when the connection was lost."""
+        self._unanswered: set[int] = set()
+        """The serials of the requests to systemd that have no reply yet, even if their callers no longer wait."""
         self._watched: set[str] = set()
         self._services: dict[str, _WatchedService] = {}
         """By path. They outlast the connection, so that a `daemon-reexec` does not hide a crash loop."""
@@ -377,6 +390,8 @@ class Systemd:
         if bus is None:
             raise SystemdUnreachable(self._error)
         if message.destination == SYSTEMD:
+            message.serial = bus.next_serial()
+            self._unanswered.add(message.serial)
             self._begin_silence()
         return await _call_on(bus, message)
 
@@ -404,16 +419,27 @@ class Systemd:
                     self._begin_silence()
                 self._bus = None
                 self._watched.clear()
+                self._unanswered.clear()
                 self._tried.set()  # wakes those who wait now; later callers wait for the next attempt
                 self._tried.clear()
             self._on_link(self._error)
             await asyncio.sleep(backoff.failed() / 1000)
 
     def _on_message(self, message: Message) -> None:
-        if message.sender != BUS:
-            self._silent_since_s = None
-        if message.message_type is not MessageType.SIGNAL:
-            return
+        # Nothing that this process asks for has a file descriptor, and dbus-fast would leave them open.
+        for descriptor in message.unix_fds:
+            os.close(descriptor)
+        if message.message_type in (MessageType.METHOD_RETURN, MessageType.ERROR):
+            self._on_reply(message)
+        elif message.message_type is MessageType.SIGNAL and not message.destination:
+            self._on_broadcast(message)
+
+    def _on_reply(self, reply: Message) -> None:
+        self._unanswered.discard(reply.reply_serial)
+        if reply.sender != BUS:
+            self._silent_since_s = time.monotonic() if self._unanswered else None
+
+    def _on_broadcast(self, message: Message) -> None:
         if message.member == "PropertiesChanged":
             interface, properties, _ = message.body
             if message.path in self._services:
@@ -434,8 +460,9 @@ async def _connected(address: str, on_message: Callable[[Message], None]) -> Asy
     bus = None  # a cancelled `connect` closes the socket itself, but may not reset `bus.connected`
     try:
         async with asyncio.timeout(CALL_S):
-            bus = await MessageBus(bus_address=address, negotiate_unix_fd=True).connect()
-            bus.add_message_handler(on_message)
+            unconnected = MessageBus(bus_address=address, negotiate_unix_fd=True)
+            unconnected.add_message_handler(on_message)  # messages with descriptors can arrive before `connect` returns
+            bus = await unconnected.connect()
             await _call_on(bus, Message(SYSTEMD, PATH, MANAGER, "Subscribe"))
             rule = f"type='signal',sender='{BUS}',member='NameOwnerChanged',arg0='{SYSTEMD}'"
             await _call_on(bus, Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))

@@ -31,6 +31,8 @@ from vyos_agent.daemon.host.restart_history import STABLE_S, RestartHistory
 from vyos_agent.daemon.host.service_lease import ServiceLease
 from vyos_agent.daemon.host.systemd import (
     AFFECTED_MAX,
+    CHANGING,
+    UP,
     AffectedUnits,
     Systemd,
     SystemdError,
@@ -51,8 +53,6 @@ SETTLE_CHECK_S = 1.0
 """How often a unit is checked while it starts or stops."""
 STOP_REPLY_S = 0.5
 """How long after a release a silent systemd is bypassed. With a quorum, the next owner may start 1.25 s after it."""
-BUSY = frozenset({"activating", "deactivating"})
-UP = frozenset({"active", "reloading"})
 UNUSABLE = {"not-found": "does not exist on this node", "masked": "is masked on this node"}
 
 
@@ -161,6 +161,8 @@ class UnitGroup:
         self.idle = asyncio.Event()
         """Set while no unit is wanted or running."""
         self._reported: tuple[Serving, str] | None = None
+        self._begun: set[str] = set()
+        """Units that this group has started, or found starting, since the wanted units last changed."""
         self._ran: dict[str, float] = {}
         """Units that ran since they became wanted, and when they were first seen running."""
         self.started: set[str] = set()
@@ -189,6 +191,7 @@ class UnitGroup:
             self._reported = None
             self.idle.clear()
             self._backoff.worked()
+            self._begun.clear()
             self._ran = {unit: since_s for unit, since_s in self._ran.items() if unit in wanted}
             self.delayed = {unit: text for unit, text in self.delayed.items() if unit in wanted}
             self.started.intersection_update(wanted)
@@ -271,6 +274,7 @@ class UnitGroup:
     async def _failed(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
         self._report(state, text)
+        self._begun.clear()
         self._ran.clear()
         self.started.clear()
         self._finished_oneshots.clear()
@@ -492,14 +496,17 @@ class UnitGroup:
                 raise UnitError(Serving.FAILED, failure)
 
         # If the group was just released, the unit may still be stopping. systemd then starts it after the stop.
+        # Later, the same states belong to a restart by systemd, which needs no request.
+        is_new = unit not in self._begun and unit not in self._ran
         may_be_stopping = bool(state.job) or state.active == "deactivating"
-        if state.at_rest or (unit not in self._ran and may_be_stopping):
+        if state.at_rest or (is_new and may_be_stopping):
             self._report(Serving.STARTING)
             self._acted = True
             if state.active == "failed":
                 await self._systemd.reset_failed(unit)
             self.lease.has_expired = False
             await self._systemd.start_unit(unit)
+        self._begun.add(unit)
 
         state = await self._await_start(unit)
         if state.active not in UP and not self._pauses(unit, state) and not await self._runs_once(unit, state):
@@ -515,7 +522,7 @@ class UnitGroup:
         """Wait for the result of a unit's start, or for the timeout. Check the restarts of all units meanwhile."""
 
         def has_settled(state: UnitState) -> bool:
-            return self._pauses(unit, state) or (state.active not in BUSY and not state.job)
+            return self._pauses(unit, state) or (state.active not in CHANGING and not state.job)
 
         end_s = self._clock() + self.times.start_s
         while True:
@@ -547,7 +554,7 @@ class UnitGroup:
     async def _how_it_started(self, unit: str, state: UnitState) -> str:
         if state.awaits_restart:
             return f"{unit} has failed ({await self._result(unit)}), and did not run again in {self.times.start_s:g} s"
-        if state.active in BUSY:
+        if state.active in CHANGING:
             return f"{unit} did not start in {self.times.start_s:g} s"
         if state.active == "failed":
             return f"{unit} did not start: {await self._result(unit)}"
