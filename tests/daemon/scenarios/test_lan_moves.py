@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import re
 import signal
@@ -207,6 +208,40 @@ def test_guardian_ends_the_service_lease(serving: Lan, machines: dict[str, Host]
     assert machines["r1"].stopped_s(UNIT) - killed_s < left_s, (
         "the service must not run until its lease ends, which is renewed after a quarter of its time"
     )
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("fault", ["daemon stalls", "daemon and guardian stall", "heartbeats are rejected"])
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["ExecStart=/bin/sleep 1000"],
+        ["ExecStart=/bin/sleep 1000", "ExecStop=/bin/sh -c 'sleep 1.5; exit 1'"],
+    ],
+    ids=["clean stop", "slow stop with an error"],
+)
+def test_only_candidate_starts_the_service_that_its_lease_has_stopped(
+    serving: Lan, machines: dict[str, Host], fault: str, lines: list[str]
+) -> None:
+    owner, machine = serving["r1"], machines["r1"]
+    machine.service("sleeper", *lines)
+    for router in serving.routers.values():
+        group = {"units": (UNIT,), "maintenance": ("r2",)}
+        router.configure(values.entry(config(router.name, group=group, generation=2)))
+    started_s = machine.started_s(UNIT)
+    pause = owner.send if fault == "daemon and guardian stall" else functools.partial(os.kill, owner.daemon)
+    if fault == "heartbeats are rejected":
+        owner.exec("nft", "table inet t { chain out { type filter hook output priority 0; udp dport 694 drop; }; }")
+    else:
+        pause(signal.SIGSTOP)
+    wait(lambda: machine.active(UNIT) != "active", "the lease to stop the service")
+    if fault == "heartbeats are rejected":
+        owner.exec("nft", "delete table inet t")
+    else:
+        pause(signal.SIGCONT)
+    wait(lambda: machine.started_s(UNIT) > started_s, "a start well before the backoff of 30 s ends", 15)
+    wait(lambda: not owner.reported("Service"), "the report to end")
+    assert running(machines) == {"r1"}
 
 
 def test_failed_host_service_moves_the_group(serving: Lan, machines: dict[str, Host]) -> None:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
-from sim.build import SHARED
+from sim.build import SHARED, group
 from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
 from sim.schedules import sampled
+from sim.world import World
+from vyos_agent.daemon.host import service_lease
 from vyos_api.states_and_reasons import State
 
 pytestmark = pytest.mark.essential
@@ -32,6 +36,57 @@ def test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly() ->
         host.systemd.fails.clear()
     world.run(3 * D)
     assert world.serving() == world.holders(), "the services are started again"
+
+
+def stall_until_the_lease_expires(world: World) -> None:
+    """Stall the owner a. It resumes within 3 s, and the simulator's backoff for a unit is 5 s, so then wait for 4 s."""
+    world.quiet.may_move(None)
+    world.hosts["a"].freeze()
+    world.run(service_lease.life_ms(dead_ms=D, keepalive_ms=K) + 200)
+    assert world.serving() == set(), "the lease must have stopped the services"
+    world.hosts["a"].thaw()
+    world.run(4_000)
+
+
+@pytest.mark.parametrize(("standby", "pause_s", "is_prompt"), [("off", 290, False), ("in maintenance", 300, True)])
+def test_owner_without_a_candidate_starts_what_its_lease_has_stopped(
+    standby: str, pause_s: int, is_prompt: bool
+) -> None:
+    """A second stop within five minutes waits for the backoff."""
+    world = cluster("ab", units=UNITS)
+    if standby == "off":
+        world.hosts["b"].power_off()
+    else:
+        for name in "ab":
+            reconfigure(world, name, groups=(group(units=UNITS, maintenance=("b",)),))
+    world.run(2 * D)
+    stall_until_the_lease_expires(world)
+    assert world.serving() == {"a"}, transcript(world)
+
+    world.run(1_000 * pause_s)
+    stall_until_the_lease_expires(world)
+    assert world.serving() == ({"a"} if is_prompt else set())
+    world.run(D)
+    assert world.serving() == {"a"}
+
+
+def test_owner_with_a_candidate_does_not_start_what_its_lease_has_stopped() -> None:
+    world = cluster("ab", units=UNITS)
+    systemd = world.hosts["a"].systemd
+    with mock.patch.object(systemd, "queue", wraps=systemd.queue) as queue:
+        stall_until_the_lease_expires(world)
+    assert world.serving() == world.holders() == {"b"}, transcript(world)
+    assert not any(job.kwargs["start"] for job in queue.call_args_list)
+
+
+def test_crashed_unit_of_an_owner_without_a_candidate_waits_for_the_backoff() -> None:
+    world = cluster("ab", units=UNITS)
+    world.hosts["b"].power_off()
+    world.run(2 * D)
+    world.quiet.may_move(None)
+    world.hosts["a"].systemd.crash(UNITS[0])
+    world.run(4_000)
+    assert world.running(UNITS[0]) == set()
 
 
 @pytest.mark.parametrize("back_ms", sampled(range(10, 23, 4)))

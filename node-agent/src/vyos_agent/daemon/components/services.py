@@ -6,11 +6,12 @@ from collections.abc import Iterator
 
 from vyos_agent.core.effects import Effect, Serve
 from vyos_agent.core.events import Served
-from vyos_agent.daemon.components.component import Component, LocalMember
+from vyos_agent.core.ownership.waits import NoMove
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api import host_units
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind, Serving
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind, Serving, State
 
 
 class ServiceComponent(Component):
@@ -28,6 +29,13 @@ class ServiceComponent(Component):
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Serve):
             self.units.serve(effect.running)
+
+    def observe(self, notice: Notice) -> None:
+        if notice is not Change.REPORT:
+            return
+        for report in self._member.node.report().groups:
+            if report.state is State.OWNER and report.wait in (NoMove.NO_STANDBY, NoMove.NO_CANDIDATE):
+                self.units.restart_after_lease(report.name)
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.core.me

@@ -127,6 +127,16 @@ class ServiceLease:
         if at_ms - self._restarted_ms >= after_ms:
             self._restart_task = asyncio.get_running_loop().create_task(self._restart(self.unit, at_ms))
 
+    async def check_expiry(self) -> bool:
+        """Update `has_expired` from systemd, and return it. Raises SystemdUnreachable or SystemdError.
+
+        A renewal also notices an expiry, but there is none while no link accepts the heartbeats.
+        """
+        lease = self.unit
+        if lease is not None and (await self._systemd.state(lease, watch=False)).at_rest:
+            self._record_expiry(lease)
+        return self.has_expired
+
     async def disarm(self) -> None:
         """End the lease without stopping the services. Raises SystemdUnreachable or SystemdError."""
         if self.unit is not None or self._watchdogs:

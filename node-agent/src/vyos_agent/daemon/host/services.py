@@ -120,6 +120,11 @@ class ClusterServices:
         for group in self._groups.values():
             group.check_soon()
 
+    def restart_after_lease(self, name: str) -> None:
+        """See `UnitGroup.restart_after_lease`."""
+        if name in self._groups:
+            self._groups[name].restart_after_lease()
+
     def report(self, name: str, state: Serving, message: str) -> None:
         """Report a group's state to the core."""
         if not self.closed:

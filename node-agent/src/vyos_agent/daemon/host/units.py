@@ -11,7 +11,9 @@ A unit that systemd restarts by itself has failed while it is in a crash loop. T
 can recover at any time.
 
 A host service is a systemd unit. It is *wanted* while this member must run it. Before a pass starts any unit, it arms
-the group's *lease*, with which systemd stops the units if this process dies.
+the group's *lease*, with which systemd stops the units if this process dies. The lease also stops them if this process
+only stalls. That is reported as a failure, so that the group moves, but the units are not at fault. If the group stays,
+they need not wait for the backoff (`UnitGroup.restart_after_lease`).
 
 A pass can wait long for a slow unit. If the group is released meanwhile, `serve` increases the revision. The pass then
 reports nothing more and ends with `Superseded`, and the next one stops the unit.
@@ -23,6 +25,7 @@ import asyncio
 import contextlib
 import dataclasses
 import logging
+import math
 import signal
 from collections.abc import Callable, Collection, Mapping
 from typing import Protocol
@@ -76,6 +79,8 @@ class UnitTimeouts:
     again_s: float = 30.0
     again_max_s: float = 300.0
     """Longest delay before a failed start is tried again."""
+    lease_repeat_s: float = 300.0
+    """Units that the lease stops twice within this time wait for the backoff: each start may cause the next stall."""
     link_s: float = 5.0
     """How long the bus may be unreachable before that counts as a failure. A restart of the bus takes less."""
 
@@ -90,6 +95,10 @@ class UnitError(Exception):
     def __init__(self, state: Serving, text: str) -> None:
         super().__init__(text)
         self.state = state
+
+
+class StoppedByLease(Exception):
+    """The lease has stopped a wanted unit. The argument is that unit."""
 
 
 class GroupPorts(Protocol):
@@ -171,6 +180,10 @@ class UnitGroup:
         """The wanted oneshot services that have finished successfully."""
         self._acted = False
         """Whether the current pass has started or stopped a unit."""
+        self._is_stopped_by_lease = False
+        """Whether the task is waiting out the backoff after the lease has stopped the units."""
+        self._lease_stop_s = -math.inf
+        """When `restart_after_lease` last found the units stopped by the lease."""
         self._backoff = Backoff(round(1000 * times.again_s), round(1000 * times.again_max_s))
         self._clock = asyncio.get_running_loop().time
         self.task = asyncio.get_running_loop().create_task(self._run(), name=f"services of {name}")
@@ -217,6 +230,18 @@ class UnitGroup:
         self._changed.set()
         self.check_soon()
 
+    def restart_after_lease(self) -> None:
+        """End the backoff if it is the lease that has stopped the units. Call this only if the group stays here."""
+        if not self._is_stopped_by_lease:
+            return
+        self._is_stopped_by_lease = False
+        is_repeated = self._clock() - self._lease_stop_s < self.times.lease_repeat_s
+        self._lease_stop_s = self._clock()
+        if not is_repeated:
+            self._log.info("starting the host services again: no other member can take the group")
+            self._backoff.worked()
+            self._changed.set()
+
     def manages(self, unit: str) -> bool:
         """Return whether this group may still start or stop a unit."""
         return unit in self._units
@@ -246,6 +271,10 @@ class UnitGroup:
                 await self._round()
             except Superseded:
                 continue
+            except StoppedByLease as unit:
+                self._is_stopped_by_lease = True
+                await self._failed(Serving.FAILED, f"{unit} was stopped, because this daemon renewed its lease too late")
+                self._is_stopped_by_lease = False
             except UnitError as problem:
                 await self._failed(problem.state, str(problem))
             except SystemdError as error:
@@ -482,13 +511,14 @@ class UnitGroup:
             problems.append(f"{unit} does not stop, even after SIGKILL")
 
     async def _start(self, unit: str) -> None:
-        """Start a unit, or check that it still runs. Raises UnitError if it does not start, or has ended."""
+        """Start a unit, or check that it still runs. Raises UnitError or StoppedByLease if it does not run."""
         state = await self._state(unit)
         if unit in self._finished_oneshots:
             return
         if state.at_rest and unit in self._ran:
             state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
             if state.at_rest:
+                await self._raise_if_lease_expired(unit)
                 failure = await self._how_it_ended(unit, state)
                 # A clean `systemctl stop` says nothing about the next start.
                 if state.active == "failed" or unit not in self.started:
@@ -509,6 +539,8 @@ class UnitGroup:
         self._begun.add(unit)
 
         state = await self._await_start(unit)
+        if state.at_rest:  # a unit that is slow to stop was not yet at rest above
+            await self._raise_if_lease_expired(unit)
         if state.active not in UP and not self._pauses(unit, state) and not await self._runs_once(unit, state):
             self._acted = True
             failure = await self._how_it_started(unit, state)
@@ -517,6 +549,11 @@ class UnitGroup:
         if unit not in self._ran:
             self._log.info("%s runs", unit)
             self._ran[unit] = self._clock()
+
+    async def _raise_if_lease_expired(self, unit: str) -> None:
+        """Blame the lease for a stopped unit, even for a failed one: many programs exit with an error on SIGTERM."""
+        if await self.lease.check_expiry():
+            raise StoppedByLease(unit)
 
     async def _await_start(self, unit: str) -> UnitState:
         """Wait for the result of a unit's start, or for the timeout. Check the restarts of all units meanwhile."""
@@ -547,8 +584,6 @@ class UnitGroup:
     async def _how_it_ended(self, unit: str, state: UnitState) -> str:
         if state.active == "failed":
             return f"{unit} has failed: {await self._result(unit)}"
-        if self.lease.has_expired:
-            return f"{unit} was stopped, because this daemon renewed its lease too late"
         return f"{unit} has ended, or was stopped by another program or a user"
 
     async def _how_it_started(self, unit: str, state: UnitState) -> str:
