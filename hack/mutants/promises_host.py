@@ -98,15 +98,15 @@ HOST_PROMISES = (
     BrokenPromise(
         "hook-in-a-foreign-directory",
         "security.md: the directory of the hooks must belong to root",
-        _HOST + "hooks.py",
-        "_unsafe(self._directory) or _unsafe(path)",
-        "_unsafe(path)",
+        _HOST + "script_permissions.py",
+        "_not_only_roots(directory) or _not_only_roots(path)",
+        "_not_only_roots(path)",
         _HOOKS + "test_nothing_is_run_from_a_directory",
     ),
     BrokenPromise(
         "hook-of-another-user",
         "security.md: a hook must belong to root",
-        _HOST + "hooks.py",
+        _HOST + "script_permissions.py",
         "status.st_uid != 0",
         "False",
         _HOOKS + "test_hook_that_does_not_belong_to_root",
@@ -114,7 +114,7 @@ HOST_PROMISES = (
     BrokenPromise(
         "hook-writable-by-its-group",
         "security.md: only root may be able to write to a hook",
-        _HOST + "hooks.py",
+        _HOST + "script_permissions.py",
         "(stat.S_IWGRP | stat.S_IWOTH)",
         "stat.S_IWOTH",
         _HOOKS + "test_hook_writable_by_others",

@@ -254,6 +254,7 @@ class DegradedReason(enum.StrEnum):
     SERVICE_NOT_ALLOWED = "ServiceNotAllowed"
     SERVICE_TRIGGERED = "ServiceTriggered"
     HOOK_FAILED = "HookFailed"
+    HOOK_REFUSED = "HookRefused"
     ADDRESS_FAILED = "AddressFailed"
     ROUTING_FAILED = "RoutingFailed"
     HEARTBEATS_LOST = "HeartbeatsLost"

@@ -256,7 +256,8 @@ class GroupDrill:
             if is_well and elapsed_s >= settle_s:
                 passed = True
             if passed and is_well and elapsed_s >= hold_until_s:
-                if hooks := [problem for problem in self._problems(member) if problem.kind == ProblemKind.HOOK]:
+                dangers = (problem for problem in self._problems(member) if problem.endangers_failover)
+                if hooks := [problem for problem in dangers if problem.kind == ProblemKind.HOOK]:
                     raise CommandError(hooks[0].message)
                 return
 

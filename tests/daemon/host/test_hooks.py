@@ -617,12 +617,35 @@ async def test_other_hook_goes_before_a_flood_of_conflicts_and_shortens_the_runn
     desk.write(HookEvent.CONFLICT)
     desk.write(HookEvent.RELEASE)
 
-    earlier = [hooks.call(call(HookEvent.CONFLICT)) for _ in range(3)]
+    earlier = [hooks.call(call(HookEvent.CONFLICT, ADDRESS=f"192.0.2.{host}")) for host in (1, 2, 3)]
     release = hooks.call(call(HookEvent.RELEASE))
-    later = [hooks.call(call(HookEvent.CONFLICT)) for _ in range(3)]
+    later = [hooks.call(call(HookEvent.CONFLICT, ADDRESS=f"192.0.2.{host}")) for host in (4, 5, 6)]
     await asyncio.wait_for(asyncio.gather(*earlier, release, *later), 20)
     assert desk.events() == ["release", "conflict", "conflict"]
     assert HookEvent.RELEASE in str(hung.result())
+
+
+async def test_only_the_newest_conflict_of_each_address_waits(desk: Desk, hooks: Hooks) -> None:
+    desk.write(HookEvent.CONFLICT)
+    conflicts = [("192.0.2.1", "a"), ("192.0.2.2", "b"), ("192.0.2.1", "c"), ("192.0.2.1", "d")]
+    await asyncio.gather(*(hooks.call(call(HookEvent.CONFLICT, ADDRESS=ip, MAC=mac)) for ip, mac in conflicts))
+    assert [environment["VYOS_CLUSTER_MAC"] for _, environment in desk.calls()] == ["d", "b"]
+
+
+@pytest.mark.parametrize(
+    ("after", "expected"), [(State.YIELDING, ["release", "conflict"]), (State.ASKING, ["conflict", "conflict"])]
+)
+async def test_waiting_conflicts_are_dropped_when_the_group_is_lost(
+    desk: Desk, hooks: Hooks, after: State, expected: list[str]
+) -> None:
+    desk.write(HookEvent.CONFLICT)
+    desk.write(HookEvent.RELEASE)
+    cluster = Cluster(hooks)
+    cluster.decided(State.STANDBY, State.OWNER)
+    cluster.moves.observe(DuplicateAddress(SHARED, bytes(6)))
+    cluster.decided(State.OWNER, after)
+    await hooks.call(call(HookEvent.CONFLICT, ADDRESS="the last in the queue"))
+    assert desk.events() == expected
 
 
 async def test_slow_reacquire_is_left_alone_because_no_hook_waits_for_it(

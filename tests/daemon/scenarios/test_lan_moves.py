@@ -132,6 +132,31 @@ def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> No
     )
 
 
+@pytest.mark.e2e_long
+def test_refused_acquire_hook_makes_a_member_not_ready_and_moves_nothing(routers: Lan, tmp_path: Path) -> None:
+    manifest = tmp_path / "edge.yaml"
+    manifest.write_text(MANIFEST)
+    for name, router in routers.routers.items():
+        (tmp_path / f"hooks-{name}").mkdir(mode=0o755)
+        (tmp_path / f"hooks-{name}/acquire").symlink_to("/bin/true")
+        router.start("--config", str(manifest), "--hooks", str(tmp_path / f"hooks-{name}"))
+    routers.held_by("r1")
+
+    def is_ready(name: str) -> bool:
+        command = [sys.executable, "-m", "vyos_cluster", "status", "--require-ready", "--socket", routers[name].socket]
+        return subprocess.call(command) == 0
+
+    for name in ("r2", "r1"):
+        wait(lambda: is_ready("r1") and is_ready("r2"), "both to be ready")
+        (tmp_path / f"hooks-{name}").chmod(0o775)
+        wait(lambda: not is_ready("r1"), "the owner to report the risk")
+        assert not is_ready(name)
+        time.sleep(2 * D / 1000)
+        routers.held_by("r1", timeout_s=0)
+        (tmp_path / f"hooks-{name}").chmod(0o755)
+    assert len(routers["r1"].moves()) == 1
+
+
 # -- host services
 
 

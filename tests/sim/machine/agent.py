@@ -12,6 +12,7 @@ import io
 import struct
 import typing
 from collections.abc import Callable, Sequence
+from pathlib import Path
 
 from sim.build import desired
 from sim.machine import echoes, surroundings, systemd
@@ -85,13 +86,12 @@ class Agent:
     def _start(self) -> None:
         host = self._host
         client: typing.Any = functools.partial(systemd.Connection, self.process)
-        hooks: typing.Any = surroundings.HookPath(host, "hooks") if host.hooks_ms else None
         self.daemon = daemon.Daemon(
             host.config.me,
             surroundings.Disk(host),
             keep_configs=False,
             services=services.HostServices(address="unix:path=bus", times=systemd.TIMES, client=client),
-            hooks=hooks,
+            hooks=Path("hooks") if host.hooks_ms else None,
             plans=self.guardian.plans if self.guardian is not None else None,
             system=System(**self._models()),
         )
@@ -120,6 +120,7 @@ class Agent:
             "monitors": lambda: self.monitors,
             "checks": lambda *arguments: self.checks,
             "ping_thread": functools.partial(echoes.PingThread, host),
+            "inspect_script": functools.partial(surroundings.inspect_script, host),
             "child_processes": lambda: surroundings.Programs(host),
             "sync_process": lambda addresses: surroundings.SyncProcess(host),
             "node": host.make_node,

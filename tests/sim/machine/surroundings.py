@@ -6,13 +6,14 @@ from __future__ import annotations
 import asyncio
 import typing
 from collections.abc import Callable, Collection, Iterable, Mapping
-from types import SimpleNamespace
+from pathlib import Path
 
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.events import Checked, NeighborsReplied
 from vyos_agent.daemon.components.fence import NFT
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.client import WAITS, OwnerSilent
+from vyos_agent.daemon.host.script_permissions import Permissions
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.prober import ClusterProbes, ReplyFilter
 from vyos_agent.daemon.process.sole_ownership import SoleOwnership
@@ -66,19 +67,8 @@ class Disk(StateStore):
         self._host.endpoints = endpoints
 
 
-class HookPath(typing.NamedTuple):
-    """The directory of the hooks or a file in it, in place of a `Path`."""
-
-    host: Host
-    name: str
-
-    def __truediv__(self, name: str) -> HookPath:
-        return HookPath(self.host, name)
-
-    def stat(self) -> SimpleNamespace:
-        if self.name in set(HookEvent) and self.name not in self.host.hooks_ms:
-            raise FileNotFoundError
-        return SimpleNamespace(st_uid=0, st_mode=0o755)
+def inspect_script(host: Host, directory: Path, name: str) -> Permissions | None:
+    return Permissions() if name in host.hooks_ms else None
 
 
 class Programs:

@@ -129,7 +129,7 @@ class Daemon:
         )
         services = services or HostServices()
         executor = services if keep_configs else system.child_processes()
-        programs = Hooks(hooks, executor)
+        programs = Hooks(hooks, executor, system.inspect_script)
         addresses = NodeAddresses(self._links, system.kernel, system.interface_name)
         sync = system.sync_process(addresses)
         announcer = system.announcer(self._links.get)

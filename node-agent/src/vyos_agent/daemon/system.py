@@ -7,6 +7,7 @@ import select
 import socket
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.components import fence
@@ -15,6 +16,7 @@ from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.health.ping_thread import PingThread
+from vyos_agent.daemon.host import script_permissions
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel import tcp_sockets
@@ -58,6 +60,7 @@ class System:
     checks: type[Checks] = Checks
     ping_thread: type[PingThread] = PingThread
     # Processes:
+    inspect_script: Callable[[Path, str], script_permissions.Permissions | None] = script_permissions.inspect
     child_processes: type[ChildProcesses] = ChildProcesses
     sync_process: type[SyncProcess] = SyncProcess
     # These do no I/O. The simulator wraps them to check its invariants and to inject events.

@@ -9,6 +9,8 @@ This component decides which hook is due, and `Hooks` runs the executables. For 
     release          when it loses the group, or when the offer for which before-acquire ran is withdrawn
 
 The hook conflict runs when another host replies for one of the addresses.
+
+It also reports the hooks that root refuses to run because of their permissions (`script_permissions`).
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
 from vyos_agent.daemon.components.component import Change, Component, DuplicateAddress, LocalMember, Notice
@@ -23,7 +26,7 @@ from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.acquire_repeats import SLOW_S, AcquireRepeats
 from vyos_agent.daemon.host.hooks import HookCall, HookResult, Hooks
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.agent.node_config import Address
+from vyos_api.agent.node_config import Address, ExecProbe
 from vyos_api.states_and_reasons import (
     AWAY,
     OWNING,
@@ -34,6 +37,9 @@ from vyos_api.states_and_reasons import (
     Reason,
     State,
 )
+
+_NEEDED_BY_CLIENTS = (HookEvent.BEFORE_ACQUIRE, HookEvent.ACQUIRE)
+"""The hooks without which clients may not reach a new owner, as when one moves the address in a provider's network."""
 
 
 class HookComponent(Component):
@@ -53,7 +59,7 @@ class HookComponent(Component):
         """A future for each offered or owned group. It is done when the addresses stop waiting for before-acquire."""
         self._addresses: dict[str, tuple[Address, ...]] = {}
         """The addresses of each group, including removed groups whose release hook has yet to run."""
-        programs.listeners.append(member.preparation_changed)
+        programs.listeners.append(self._scripts_changed)
 
     def configure(self) -> tuple[()]:
         core = self._member.desired.core
@@ -86,6 +92,7 @@ class HookComponent(Component):
                     self._prepare(group, notice)
             case Decided(group, before, after) if before in OWNING and after not in OWNING:
                 self._claims.pop(group, None)
+                self._programs.drop_conflicts(self._member.desired.config.cluster, group)
                 if group in self._acquired:
                     self._acquired.pop(group).release()
                 self._release(group, notice)
@@ -110,6 +117,7 @@ class HookComponent(Component):
         return running + [group.name for group in groups if group.name not in begun]
 
     def problems(self) -> Iterator[Problem]:
+        yield from self._refused_hooks()
         for group, repeats in self._acquired.items():
             if repeats.failure:
                 cure = "it is repeated until it succeeds"
@@ -128,7 +136,8 @@ class HookComponent(Component):
                 )
 
     def notices(self) -> Iterator[Problem]:
-        """Yield the slow runs of acquire and reacquire. They may still succeed, so they are not among `problems`."""
+        """Yield what is no problem yet: slow runs of acquire and reacquire, and directories that a group can change."""
+        yield from self._group_writable_directories()
         for group, repeats in self._acquired.items():
             if hook := repeats.slow_hook:
                 yield Problem(
@@ -145,7 +154,54 @@ class HookComponent(Component):
     async def close(self, *, keep: bool) -> None:
         for repeats in self._acquired.values():
             repeats.close()
-        self._programs.listeners.remove(self._member.preparation_changed)
+        self._programs.listeners.remove(self._scripts_changed)
+
+    def _scripts_changed(self) -> None:
+        self._member.preparation_changed()
+        self._member.problems_changed()
+
+    def _refused_hooks(self) -> Iterator[Problem]:
+        """Yield one problem for each cause. A hook that is not executable is taken to be turned off on purpose."""
+        if not self._member.desired.core.my_groups:
+            return
+        by_refusal: dict[str, list[HookEvent]] = {}
+        for hook in HookEvent:
+            permissions = self._programs.permissions.get(hook)
+            if permissions is not None and permissions.is_executable and permissions.refusal:
+                by_refusal.setdefault(permissions.refusal, []).append(hook)
+
+        for refusal, refused in by_refusal.items():
+            risks_outage = any(hook in _NEEDED_BY_CLIENTS for hook in refused)
+            noun = "hook" if len(refused) == 1 else "hooks"
+            yield Problem(
+                kind=ProblemKind.HOOK,
+                name=refused[0],
+                state=DegradedReason.HOOK_REFUSED,
+                effect=FailoverEffect.RISKS_OUTAGE if risks_outage else FailoverEffect.NONE,
+                message=f"{self._member.desired.config.node} does not run the {noun} {', '.join(refused)}, because "
+                f"{refusal}: correct that owner or mode, or move the script",
+                cause=refusal,
+            )
+
+    def _group_writable_directories(self) -> Iterator[Problem]:
+        probes = (check.probe for group in self._member.desired.core.my_groups for check in group.checks)
+        commands = [probe.command for probe in probes if isinstance(probe, ExecProbe)]
+        by_directory: dict[Path, list[str]] = {}
+        for script, permissions in self._programs.permissions.items():
+            if permissions.is_executable and script in (*HookEvent, *commands):
+                for directory in permissions.group_writable:
+                    by_directory.setdefault(directory, []).append(script)
+
+        for directory, scripts in by_directory.items():
+            yield Problem(
+                kind=ProblemKind.HOOK,
+                name=scripts[0],
+                state="GroupWritable",
+                effect=FailoverEffect.NONE,
+                message=f"the users in the group of {directory} can replace {', '.join(scripts)}, which root runs on "
+                f"{self._member.desired.config.node}: remove the group's write permission, or move the script",
+                cause=str(directory),
+            )
 
     def _acquire(self, group: str) -> None:
         claim = self._claims[group]

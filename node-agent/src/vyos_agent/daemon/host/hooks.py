@@ -15,7 +15,8 @@ variables. The hooks of one group run one at a time, in the order of the events,
 The background jobs of a hook that ends by itself keep running.
 
 Any host on the LAN can cause the event conflict, and must not be able to harm the other hooks in this way. So these
-events wait apart: they run only while no other event waits, and neither shorten nor displace another hook.
+events wait apart: they run only while no other event waits, and neither shorten nor displace another hook. Only the
+newest conflict of each address waits.
 
 A hook's output may have secrets, so it goes only to the node's journal. A daemon in a container has the host's systemd
 run the hooks, because the container has none of the host's programs.
@@ -30,11 +31,12 @@ import collections
 import concurrent.futures
 import dataclasses
 import logging
-import stat
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
+from vyos_agent.daemon.host import script_permissions
+from vyos_agent.daemon.host.script_permissions import Permissions
 from vyos_agent.daemon.process import realtime
 from vyos_api.escaping import printable
 from vyos_api.host_units import ENABLE_HINT
@@ -52,7 +54,7 @@ CONTENDED_S = 10.0
 POLL_S = 0.1
 """How often to look whether anything waits for a hook that is older than CONTENDED_S."""
 SCAN_S = 5.0
-"""How often the directory is checked for a new or removed before-acquire or verdict-changed hook."""
+"""How often the directory is checked for new and removed hooks, and for their permissions."""
 QUEUE_MAX = 16
 """How many conflicts, and how many other events, may wait in one group. If more arrive, the oldest is dropped."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -120,15 +122,23 @@ class Executor(Protocol):
 class Hooks:
     """Runs the hooks of all clusters, in order for each group. There is one per daemon."""
 
-    def __init__(self, directory: Path | None, executor: Executor) -> None:
+    def __init__(
+        self,
+        directory: Path | None,
+        executor: Executor,
+        inspect: Callable[[Path, str], Permissions | None] = script_permissions.inspect,
+    ) -> None:
         """Without a `directory`, no hook is run."""
         self._directory = directory
         self._executor = executor
+        self._inspect = inspect
         self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
         self._backlogs: dict[tuple[str, str], _Backlog] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
-        self._reported: dict[str, str] = {}
-        """Why each hook may not run, as it was logged."""
+        self._logged_refusals: dict[str, str] = {}
+        """Why each script may not run, as it was logged."""
+        self.permissions: dict[str, Permissions] = {}
+        """The latest permissions of each existing hook, and of each executable that a check has tried, by file name."""
         self._check_failures: dict[tuple[str, ...], int] = {}
         """How many runs in a row have failed, for each check that fails. It only selects the run whose output is
         logged. The verdict is up to `Damping`, which also counts a missing executable as a failed run."""
@@ -137,32 +147,28 @@ class Hooks:
         self.delays_addresses = False
         """Whether the latest scan found a before-acquire hook."""
         self.listeners: list[Callable[[], None]] = []
-        """Called when `delays_addresses` has changed."""
+        """Called when `delays_addresses` or `permissions` has changed."""
         self.has_verdict_hook = asyncio.Event()
         """Set if the latest scan found a verdict-changed hook."""
 
     def start(self) -> None:
-        """Check every SCAN_S whether the hooks before-acquire and verdict-changed exist."""
+        """Call `scan` every SCAN_S."""
         if self._directory is not None:
             self._scanning = asyncio.get_running_loop().create_task(self._scan_forever(), name="hooks")
 
     async def scan(self) -> None:
-        """Update `delays_addresses` and `has_verdict_hook`."""
-        events = (HookEvent.BEFORE_ACQUIRE, HookEvent.VERDICT_CHANGED)
-        installed = await asyncio.get_running_loop().run_in_executor(
-            self._reader, lambda: [event for event in events if self._path(event)]
-        )
-        if HookEvent.VERDICT_CHANGED in installed:
+        """Update `permissions`, `delays_addresses` and `has_verdict_hook`."""
+        await self._read_permissions(*dict.fromkeys([*HookEvent, *self.permissions]))
+        if self._runnable(HookEvent.VERDICT_CHANGED):
             self.has_verdict_hook.set()
         else:
             self.has_verdict_hook.clear()
-        exists = HookEvent.BEFORE_ACQUIRE in installed
+        exists = self._runnable(HookEvent.BEFORE_ACQUIRE) is not None
         if exists != self.delays_addresses:
             state = "found: new addresses wait for it" if exists else "removed: new addresses wait for no hook"
             logger.info("hook %s %s", HookEvent.BEFORE_ACQUIRE, state)
             self.delays_addresses = exists
-            for listener in tuple(self.listeners):
-                listener()
+            self._notify()
 
     def call(self, call: HookCall) -> asyncio.Future[HookResult]:
         """Queue a hook behind its group's earlier hooks. The future completes when the hook ends or is not found.
@@ -179,6 +185,8 @@ class Hooks:
             self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key), name=f"hooks of {key}")
         backlog = self._backlogs[key]
         queue = backlog.conflicts if call.event == HookEvent.CONFLICT else backlog.events
+        if queue is backlog.conflicts and _replace_conflict(queue, call, done):
+            return done
         if len(queue) >= QUEUE_MAX:
             dropped, waiter = queue.popleft()
             log = ClusterLogger(logger, f"{dropped.cluster}/{dropped.group}")
@@ -186,6 +194,13 @@ class Hooks:
             _end(waiter)
         queue.append((call, done))
         return done
+
+    def drop_conflicts(self, cluster: str, group: str) -> None:
+        """Drop the conflicts that wait in a group. A hook that already runs is left alone."""
+        backlog = self._backlogs.get((cluster, group))
+        while backlog is not None and backlog.conflicts:
+            _, waiter = backlog.conflicts.popleft()
+            _end(waiter)
 
     async def run(self, call: HookCall) -> HookResult:
         """Run a hook now, outside its group's queue. A cancellation kills it."""
@@ -204,7 +219,7 @@ class Hooks:
             return f"{command}: this daemon has no directory of hooks (--hooks); {ENABLE_HINT}"
         path = await self._find(command)
         if path is None:
-            return f"{command}: not in {self._directory}, or not allowed to run (see the agent's log)"
+            return f"{command}: {self._why_not_run(command) or f'not in {self._directory}'}"
         key = (call.cluster, call.group, *call.facts.values())
         failures = self._check_failures.pop(key, 0)
         problem = await self._executor.run_quietly(call.argv(path), call.environment(), limit_s, failures)
@@ -226,7 +241,27 @@ class Hooks:
         self._reader.shutdown(wait=False, cancel_futures=True)
 
     async def _find(self, name: str) -> Path | None:
-        return await asyncio.get_running_loop().run_in_executor(self._reader, self._path, name)
+        """Return the path of a script if it exists and root may run it now."""
+        await self._read_permissions(name)
+        return self._runnable(name)
+
+    async def _read_permissions(self, *names: str) -> None:
+        """Update `permissions` for these scripts from the disk."""
+        directory = self._directory
+        if directory is None:
+            return
+        inspected = await asyncio.get_running_loop().run_in_executor(
+            self._reader, lambda: {name: self._inspect(directory, name) for name in names}
+        )
+        latest = self.permissions | inspected
+        existing = {name: permissions for name, permissions in latest.items() if permissions is not None}
+        if existing != self.permissions:
+            self.permissions = existing
+            self._notify()
+
+    def _notify(self) -> None:
+        for listener in tuple(self.listeners):
+            listener()
 
     async def _scan_forever(self) -> None:
         while True:
@@ -310,35 +345,38 @@ class Hooks:
         log.log(level, "hook %s: %s (%d ms)", call.event, problem or "done", took_ms)
         return problem
 
-    def _path(self, name: str) -> Path | None:
-        """Return the executable if only root can change it. May block on a slow disk."""
-        if self._directory is None:
+    def _runnable(self, name: str) -> Path | None:
+        """Return the path of a script if `permissions` let root run it. Otherwise, log the reason once."""
+        if self._directory is None or name not in self.permissions:
             return None
-        path = self._directory / name
-        try:
-            problem = _unsafe(self._directory) or _unsafe(path)
-        except OSError:
-            return None
-        if problem is None:
-            if self._reported.pop(name, None):
+        refusal = self._why_not_run(name)
+        if not refusal:
+            if self._logged_refusals.pop(name, None):
                 logger.info("hook %s may run again", name)
-            return path
-        if problem not in list(self._reported.values()):  # a copy, because hooks are looked up in several threads
-            logger.error("hook not run: %s", problem)
-        self._reported[name] = problem
+            return self._directory / name
+        if refusal not in self._logged_refusals.values():
+            logger.error("hook not run: %s", refusal)
+        self._logged_refusals[name] = refusal
         return None
 
+    def _why_not_run(self, name: str) -> str:
+        """Return why root does not run a script; "" if it does, or if the script does not exist."""
+        permissions = self.permissions.get(name)
+        if permissions is None:
+            return ""
+        if not permissions.is_executable:
+            return f"{self._directory}/{name} is not executable"
+        return permissions.refusal
 
-def _unsafe(path: Path) -> str | None:
-    """Return why root must not run this file, or None if it may. Raises OSError if the file does not exist."""
-    status = path.stat()
-    if status.st_uid != 0:
-        return f"{path} does not belong to root"
-    if status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
-        return f"{path} is writable by users other than root"
-    if not status.st_mode & stat.S_IXUSR:
-        return f"{path} is not executable"
-    return None
+
+def _replace_conflict(queue: _Queue, call: HookCall, done: asyncio.Future[HookResult]) -> bool:
+    """Put a conflict in the place of the waiting one for the same address. Returns whether there was one."""
+    for position, (waiting, waiter) in enumerate(queue):
+        if waiting.facts.get("ADDRESS") == call.facts.get("ADDRESS"):
+            queue[position] = (call, done)
+            _end(waiter)
+            return True
+    return False
 
 
 def _end(waiter: asyncio.Future[HookResult], result: HookResult = None) -> None:

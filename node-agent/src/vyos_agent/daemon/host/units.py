@@ -273,7 +273,9 @@ class UnitGroup:
                 continue
             except StoppedByLease as unit:
                 self._is_stopped_by_lease = True
-                await self._failed(Serving.FAILED, f"{unit} was stopped, because this daemon renewed its lease too late")
+                await self._failed(
+                    Serving.FAILED, f"{unit} was stopped, because this daemon renewed its lease too late"
+                )
                 self._is_stopped_by_lease = False
             except UnitError as problem:
                 await self._failed(problem.state, str(problem))

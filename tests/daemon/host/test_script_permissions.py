@@ -1,0 +1,140 @@
+"""Which scripts root runs, by the permissions of the way to them, and what the status says about the others."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from daemon.support import values
+from daemon.support.hook_members import Cluster
+from documents import reading
+from vyos_agent.daemon.host.child_process import ChildProcesses
+from vyos_agent.daemon.host.hooks import HookCall, Hooks
+from vyos_api.agent.node_config import Check, ExecProbe
+from vyos_api.states_and_reasons import FailoverEffect, HookEvent
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
+
+LAYOUT = """
+umask 022
+mkdir -p etc/hooks srv/app opt
+printf '#!/bin/sh\\necho "$0" >> %s/runs\\n' "$PWD" > srv/app/script
+chmod +x srv/app/script
+ln -s "$PWD/srv/app/script" etc/hooks/acquire
+"""
+"""The hook acquire is a link to root's script in srv/app. Each run appends its path to the file `runs`."""
+VIA_OPT = "ln -s ../srv/app/script opt/link; ln -sf ../../opt/link etc/hooks/acquire"
+ACQUIRE = HookCall(HookEvent.ACQUIRE, "edge", "cluster")
+OTHER_USER = pytest.mark.root("a second user")
+
+
+def shell(directory: Path, script: str) -> str:
+    return subprocess.run(["bash", "-ec", script], cwd=directory, check=True, capture_output=True, text=True).stdout
+
+
+@pytest.fixture
+async def hooks(tmp_path: Path) -> AsyncIterator[Hooks]:
+    shell(tmp_path, LAYOUT)
+    made = Hooks(tmp_path / "etc/hooks", ChildProcesses())
+    yield made
+    await made.close()
+
+
+def documented_audit(root: Path) -> str:
+    """Return the output of the documented command that finds the scripts that root would refuse."""
+    (fence,) = (fence for fence in reading.fences("docs/host-services.md") if "namei" in fence.text)
+    output = shell(root, fence.text.replace("/etc/vyos-cluster/hooks", str(root / "etc/hooks")))
+    # In a user namespace, the directories above the test's own belong to `nobody`.
+    return "\n".join(line for line in output.splitlines() if line.split()[-1] not in root.parts)
+
+
+@pytest.mark.parametrize(
+    ("change", "culprit"),
+    [
+        pytest.param("chown 65534 srv/app", "srv/app", marks=OTHER_USER),
+        pytest.param("chown 65534 srv", "srv", marks=OTHER_USER),
+        pytest.param("chown 65534 etc", "etc", marks=OTHER_USER),
+        pytest.param("chown 65534 srv; chmod 1777 srv", "srv", marks=OTHER_USER),
+        pytest.param(f"{VIA_OPT}; chown 65534 opt", "opt", marks=OTHER_USER),
+        pytest.param(f"{VIA_OPT}; chmod 1777 opt; chown -h 65534 opt/link", "opt/link", marks=OTHER_USER),
+        ("chmod 757 srv/app", "srv/app"),
+        ("chmod 777 etc", "etc"),
+        ("mv etc/hooks opt; ln -s ../opt/hooks etc/hooks; chmod 777 opt", "opt"),
+        ("ln -s ../srv/app opt/app; ln -sf ../../opt/app/../app/script etc/hooks/acquire; chmod 777 srv", "srv"),
+    ],
+)
+async def test_script_that_another_user_could_swap_is_not_run(
+    hooks: Hooks, tmp_path: Path, change: str, culprit: str
+) -> None:
+    shell(tmp_path, change)
+    assert await hooks.call(ACQUIRE) is None
+    assert f"{tmp_path / culprit} " in str(await hooks.check("acquire", 30, ACQUIRE))
+    assert not (tmp_path / "runs").exists()
+    assert Path(culprit).name in documented_audit(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("change", "group_writable"),
+    [
+        ("true", []),
+        (VIA_OPT, []),
+        ("chmod 1777 srv/app etc", []),
+        ("chmod 777 opt", []),
+        ("chmod 2775 srv srv/app", ["srv", "srv/app"]),
+        ("chmod 775 etc", ["etc"]),
+    ],
+)
+async def test_other_scripts_run_by_their_own_path(
+    hooks: Hooks, tmp_path: Path, change: str, group_writable: list[str]
+) -> None:
+    shell(tmp_path, change)
+    assert await hooks.call(ACQUIRE) == ""
+    assert await hooks.check("acquire", 30, ACQUIRE) == ""
+    assert (tmp_path / "runs").read_text().split() == [f"{tmp_path}/etc/hooks/acquire"] * 2
+    assert documented_audit(tmp_path) == ""
+
+    component = Cluster(hooks).moves
+    assert list(component.problems()) == []
+    assert [notice.cause for notice in component.notices()] == [str(tmp_path / name) for name in group_writable]
+
+
+async def test_group_writable_directory_of_a_check_is_named_while_it_is_configured(
+    hooks: Hooks, tmp_path: Path
+) -> None:
+    shell(tmp_path, "mv etc/hooks/acquire etc/hooks/mine; chmod 775 srv")
+    cluster = Cluster(hooks)
+    assert await hooks.check("mine", 30, ACQUIRE) == ""
+    assert list(cluster.moves.notices()) == []
+    check = Check("mine", ExecProbe("mine"), 1000, 1000, 1, 1)
+    cluster.desired = values.desired("r1", values.group(checks=(check,)))
+    assert [notice.cause for notice in cluster.moves.notices()] == [str(tmp_path / "srv")]
+
+
+@pytest.mark.parametrize("hook", HookEvent)
+@pytest.mark.parametrize("path", ["etc/hooks", "srv/app", "srv/app/script"])
+async def test_refused_hook_is_reported_before_it_is_due(hooks: Hooks, tmp_path: Path, hook: str, path: str) -> None:
+    (tmp_path / "etc/hooks/acquire").rename(tmp_path / "etc/hooks" / hook)
+    component = Cluster(hooks).moves
+    shell(tmp_path, f"chmod o+w {path}")
+    await hooks.scan()
+    (problem,) = component.problems()
+    risks_outage = hook in ("acquire", "before-acquire")
+    assert problem.effect == (FailoverEffect.RISKS_OUTAGE if risks_outage else FailoverEffect.NONE)
+    assert hook in problem.message
+    assert str(tmp_path / path.replace("srv/app/script", f"etc/hooks/{hook}")) in problem.message
+
+    shell(tmp_path, f"chmod o-w {path}")
+    await hooks.scan()
+    assert list(component.problems()) == []
+
+
+@pytest.mark.parametrize("change", ["chmod -x srv/app/script", "mv etc/hooks/acquire etc/hooks/acquire.old"])
+async def test_hook_that_is_turned_off_is_not_reported(hooks: Hooks, tmp_path: Path, change: str) -> None:
+    shell(tmp_path, f"{change}; chmod 777 etc/hooks")
+    await hooks.scan()
+    component = Cluster(hooks).moves
+    assert [*component.problems(), *component.notices()] == []
