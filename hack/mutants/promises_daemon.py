@@ -129,8 +129,8 @@ _HOLDERS = (
         "holder-second-daemon",
         "concepts.md: a router runs one daemon for a cluster",
         _DAEMON + "process/cluster_lock.py",
-        'vyos-cluster/{cluster}"',
-        'vyos-cluster/{cluster}{sock.fileno()}"',
+        '{PREFIX}{cluster}"',
+        '{PREFIX}{cluster}{sock.fileno()}"',
         "daemon/test_daemon.py::test_only_one_daemon_per_cluster",
     ),
 )

@@ -164,7 +164,8 @@ class Daemon:
         self._ports = DaemonPorts(
             spawn=self._spawn,
             capacity_error=self._capacity_error,
-            applied=self._save,
+            lock_objects=lambda desired: self._object_locks.take(desired.core),
+            applied=self._applied,
             changed=self._report_revision.compare_soon,
         )
 
@@ -271,6 +272,7 @@ class Daemon:
         """Serve exactly these clusters. Returns those that were rejected, or that do not run as requested."""
         async with self._lock:
             request = self._with_saved(request)
+            was_rejected = {rejection.cluster for rejection in self._rejections()}
             previous = {cluster_id: supervisor.desired for cluster_id, supervisor in self._supervisors.items()}
             self._finder.keep({desired.config.cluster for desired in (*request.clusters, *previous.values())})
 
@@ -297,16 +299,17 @@ class Daemon:
                 self._leaving[cluster_id] = self._spawn(self._leave(cluster_id))
             await self._await_conflicting(wanted.values())
 
-            # Start or update each wanted cluster, unless it conflicts with another cluster or daemon.
+            # Start or update each wanted cluster, unless it conflicts with another cluster.
             await self._track(wanted.values())
             rejected = list(request.rejected)
             kept = spared | unchanged
             for cluster_id, desired in wanted.items():
                 try:
-                    self._object_locks.check(desired.core)
                     configure_request.check_shares_no_target(desired, targets)
-                    for other_id, other in kept.items():
-                        if other_id != cluster_id:
+                    for other_id in kept:
+                        if other_id == cluster_id:
+                            continue
+                        for other in self._supervisors[other_id].configurations:
                             configure_request.check_no_collision(desired, other)
                 except ConfigError as error:
                     rejected.append(configure_request.reject(desired, str(error)))
@@ -322,7 +325,6 @@ class Daemon:
             # Clean up what is no longer used, and report.
             await self._track()
             await self._sweep()
-            was_rejected = {rejection.cluster for rejection in self._rejected}
             self._rejected = tuple(rejected)
             self._log_rejections(was_rejected)
             self._report_revision.compare_soon()
@@ -400,7 +402,13 @@ class Daemon:
             return ""
         return f"this node already serves {CLUSTERS_MAX} clusters, which is the maximum: use another node"
 
-    def _save(self, desired: DesiredCluster) -> None:
+    def _configurations(self) -> list[DesiredCluster]:
+        return [desired for supervisor in self._supervisors.values() for desired in supervisor.configurations]
+
+    def _applied(self, desired: DesiredCluster) -> None:
+        """Release the locks of a cluster's previous configuration, and save the new one."""
+        if not self._lock.locked():  # a supervisor's retry; `configure` releases them once, for all clusters
+            self._object_locks.hold([config.core for config in self._configurations()])
         if not self._keep_configs:
             self._state.save_last_valid(desired.config, desired.keys)
         elif not desired.from_file:
@@ -428,10 +436,8 @@ class Daemon:
 
     async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
         """For all current and `coming` clusters, monitor interfaces, exempt ports from conntrack, and lock objects."""
-        configs = list(coming)
-        for supervisor in self._supervisors.values():
-            configs += supervisor.configurations
-        self._object_locks.hold(desired.core for desired in configs)
+        configs = [*coming, *self._configurations()]
+        self._object_locks.hold([desired.core for desired in configs])
 
         interfaces: set[str] = set()
         ports: set[int] = set()

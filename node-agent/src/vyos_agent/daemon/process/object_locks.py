@@ -11,11 +11,14 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.process import cluster_lock
-from vyos_api.agent.node_config import ConfigError, KernelObject
+from vyos_api.agent.node_config import KernelObject
+
+SHOWN_CHARACTERS = 14
+"""How much of a lock's name is in a message, which the status of a resource cuts short: "objects/" and six digits."""
 
 
 class ObjectLocks:
@@ -25,35 +28,50 @@ class ObjectLocks:
         self._lock = lock
         self._locks: dict[str, socket.socket] = {}
 
-    def hold(self, configs: Iterable[Config]) -> None:
-        """Lock the objects of these configurations unless another daemon has locked them. Release all other locks."""
-        names = {_name(used) for config in configs for used in _objects(config)}
-        for name in self._locks.keys() - names:
-            self._locks.pop(name).close()
-        for name in names - self._locks.keys():
-            with contextlib.suppress(cluster_lock.ClusterLocked, OSError):  # a cluster also works without its locks
-                self._locks[name] = self._lock(name)
+    def hold(self, configs: Collection[Config]) -> None:
+        """Lock the objects of these configurations if possible, and release all other locks."""
+        self._release(self._locks.keys() - {_name(used) for config in configs for used in _objects(config)})
+        for config in configs:
+            self.take(config)
 
-    def check(self, config: Config) -> None:
-        """Raise ConfigError if another daemon has locked an object of this configuration."""
-        for used in _objects(config):
-            if _name(used) not in self._locks and self.is_locked(used):
-                if isinstance(used, str):
-                    text = used
-                    hint = "change one virtualMAC"
-                else:
-                    text = used.text
-                    hint = used.HINT
-                raise ConfigError(f"groups: {text} belongs to a cluster of another heartbeat daemon here; {hint}")
+    def take(self, config: Config) -> str:
+        """Lock the objects of a configuration. Returns an error message if another process has locked one, or else "".
+
+        In that case, no lock is taken. Otherwise, two daemons that want the same two routes could get one each, and
+        wait for each other forever.
+        """
+        missing = {name: used for used in _objects(config) if (name := _name(used)) not in self._locks}
+        for name in sorted(missing):
+            try:
+                with contextlib.suppress(OSError):  # a cluster also works without its locks
+                    self._locks[name] = self._lock(name)
+            except cluster_lock.ClusterLocked:
+                self._release(missing.keys() & self._locks.keys())
+                return _rejection(missing[name])
+        return ""
 
     def is_locked(self, used: KernelObject | str) -> bool:
-        """Return whether any daemon has locked a route, a rule, or the macvlan of this name."""
+        """Return whether any process has locked a route, a rule, or the macvlan of this name."""
         try:
             with contextlib.suppress(OSError):
                 self._lock(_name(used)).close()  # test the lock by taking it briefly
         except cluster_lock.ClusterLocked:
             return True
         return _name(used) in self._locks
+
+    def _release(self, names: Iterable[str]) -> None:
+        for name in names:
+            self._locks.pop(name).close()
+
+
+def _rejection(used: KernelObject | str) -> str:
+    if isinstance(used, str):
+        text = used
+        hint = "change one virtualMAC"
+    else:
+        text = f"the {used.text}"
+        hint = used.HINT
+    return "groups: " + cluster_lock.rejection(text, _name(used)[:SHOWN_CHARACTERS], hint)
 
 
 def _objects(config: Config) -> list[KernelObject | str]:
