@@ -73,10 +73,15 @@ class AddressComponent(Component):
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.core.me
+        cluster = self._member.desired.config.cluster
         for group in self._member.desired.core.my_groups:
             for address in group.addresses:
                 if address in self._failed:
-                    why = "the log of its heartbeat daemon gives the reason"
+                    # Only an owner adds addresses, so a standby cannot notice a repair.
+                    why = (
+                        "the log of its heartbeat daemon gives the reason; repair it, then clear this with "
+                        f"vyos-cluster force active {cluster}/{group.name} there"
+                    )
                     link = self._links.get(address.interface)
                     if address.interface and link is not None and link.port_of:
                         why = name_advice.instead_of_port(me, address.interface, link.port_of)

@@ -30,6 +30,8 @@ rules are added after the addresses and before the result. A macvlan is set up b
 before the result that they are gone. Whatever clients do not wait for follows the result. After an addition, it also
 waits until the event loop has announced the addresses, because the two threads share the GIL.
 
+A rejected address is reported at once, unless it was held and IPv6 has just been disabled (`ipv6_grace`).
+
 An `Address` is what the configuration says. An *entry* (`KernelAddress`) is the *form* that it has in the kernel: with
 an interface index, a prefix and a broadcast address. An edit can change the form. *Objects* are routes and rules.
 A `Grant` is a lifetime that the core has given to an address. The kernel stores a *mark* on the addresses that we add.
@@ -52,7 +54,7 @@ from typing import Any, NamedTuple
 
 from vyos_agent.core.effects import Objects
 from vyos_agent.core.events import Held
-from vyos_agent.daemon.kernel.addresses import address_diff, subnet_routes
+from vyos_agent.daemon.kernel.addresses import address_diff, ipv6_grace, subnet_routes
 from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS, AddressDiff, Grant, KernelSnapshot, granted
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
@@ -150,6 +152,7 @@ class AddressScope:
         # Used by the worker thread only:
         self.objects = GroupObjects(name, release)
         self.macvlans = Macvlans(name, release)
+        self.ipv6_grace = ipv6_grace.Ipv6Grace()
         self.placed: dict[Address, KernelAddress] = {}
         """The wanted addresses that the kernel has."""
         self.own: set[KernelAddress] = set()
@@ -392,6 +395,7 @@ class AddressWorker(threading.Thread):
         if wanted is None:
             return
 
+        scope.ipv6_grace.begin_pass(wanted, scope.placed)
         if this_pass is _Pass.REVIEW and not self._matches_baseline(kernel, scope, wanted, named):
             this_pass = _Pass.RECONCILE
         if this_pass is not _Pass.RENEW:
@@ -409,7 +413,10 @@ class AddressWorker(threading.Thread):
             failed = dict.fromkeys(wanted, error.strerror or str(error))
             self._verify_next(scope)
 
-        scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers), uplinks)
+        waiting = scope.ipv6_grace.waiting.values()
+        if waiting:
+            self._call_in_loop(self._loop.call_later, ipv6_grace.RETRY_MS / 1000, self._verify_now, scope)
+        scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers, *waiting), uplinks)
         if uplinks and scope.gate(self._clock()):
             scope.macvlans.set_uplinks_up(kernel, [macvlan for macvlan, up in uplinks.items() if up])
 
@@ -677,7 +684,7 @@ class AddressWorker(threading.Thread):
             scope.placed = {address: entry for address, entry in scope.placed.items() if address not in puts}
         if failed or len(scope.placed) < len(wanted):
             self._verify_next(scope)
-        self._written(scope, wanted, puts)
+        self._written(scope, wanted, puts.keys() - scope.ipv6_grace.waiting.keys())  # a retry needs its grant
         return failed
 
     def _put(self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put]) -> dict[Address, str]:
@@ -689,7 +696,8 @@ class AddressWorker(threading.Thread):
                 if address in scope.placed:  # after a rejected renewal, the address stays until it expires
                     del scope.placed[address]
                     scope.leftovers.add(put.entry)
-                failed[address] = error.strerror or str(error)
+                if not scope.ipv6_grace.excuses(address, put.entry, error, self._clock()):
+                    failed[address] = error.strerror or str(error)
                 continue
             if put.new:
                 scope.placed[address] = put.entry
@@ -735,16 +743,16 @@ class AddressWorker(threading.Thread):
         with self._lock:
             scope.verify = True
 
-    def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], puts: Mapping[Address, Put]) -> None:
-        """Mark the grants of `puts` as written. A newer grant that has arrived during the call stays due."""
+    def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], addresses: Collection[Address]) -> None:
+        """Mark these addresses' grants as written. A newer grant that has arrived during the call stays due."""
         with self._lock:
             if scope.wanted is not None:
                 scope.wanted = {
-                    address: grant.written() if address in puts and grant is wanted.get(address) else grant
+                    address: grant.written() if address in addresses and grant is wanted.get(address) else grant
                     for address, grant in scope.wanted.items()
                 }
 
-    def _call_in_loop(self, callback: Callable[..., None], *args: object) -> None:
+    def _call_in_loop(self, callback: Callable[..., object], *args: object) -> None:
         with contextlib.suppress(RuntimeError):  # the event loop is closed
             self._loop.call_soon_threadsafe(callback, *args)
 
@@ -754,6 +762,10 @@ class AddressWorker(threading.Thread):
         """Request the checks that have waited for the announcements. The core has sent those during `_deliver`."""
         with self._lock:
             scope.announcing = False
+        self._verify_now(scope)
+
+    def _verify_now(self, scope: AddressScope) -> None:
+        with self._lock:
             if not scope.closed:
                 scope.verify = True
                 self._wake(scope)
