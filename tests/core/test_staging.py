@@ -160,8 +160,10 @@ def test_former_port_is_closed_after_every_member_has_changed() -> None:
 @pytest.mark.rule("SKEW-9")
 def test_former_port_is_kept_for_an_hour_for_a_dead_member() -> None:
     hour_ms = 3_600_000
-    lab = Lab(staged(config(groups=[group(members="ab")], keepalive_ms=5 * K, dead_ms=5 * D)))
-    lab.run(hour_ms - 5 * D)
+    keepalive_ms = 20 * K  # few frames make hours quick to simulate
+    dead_ms = 20 * D
+    lab = Lab(staged(config(groups=[group(members="ab")], keepalive_ms=keepalive_ms, dead_ms=dead_ms)))
+    lab.run(hour_ms - dead_ms)
     at = lab.now
     peer = lab.scripted_peer("b").set_state(State.STANDBY)
     peer.hears, peer.link = FORMER, 1
@@ -170,10 +172,10 @@ def test_former_port_is_kept_for_an_hour_for_a_dead_member() -> None:
     peer.stop_sending()
     lab.run(hour_ms)
     assert not lab.node.former_links_unused
-    assert both_ways(lab, lab.now - 5 * K)
-    lab.run(at + hour_ms + 6 * D - lab.now)
+    assert both_ways(lab, lab.now - keepalive_ms)
+    lab.run(at + hour_ms + dead_ms + 2 * keepalive_ms - lab.now)
     assert lab.node.former_links_unused
-    assert both_ways(lab, lab.now - D) == []
+    assert both_ways(lab, lab.now - keepalive_ms) == []
 
 
 def test_new_incarnation_must_prove_the_new_port_again() -> None:

@@ -306,6 +306,33 @@ class TestHealth:
             server.cancel()
             await asyncio.gather(server, return_exceptions=True)
 
+    async def test_at_most_16_connections_are_served_at_a_time(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr(http_server, "REQUEST_S", 60)  # on a busy machine, too, no connection times out
+        get = b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"
+        begun = asyncio.Semaphore(0)
+        may_end = asyncio.Event()
+
+        async def slow_page() -> http_server.Response:
+            begun.release()
+            await may_end.wait()
+            return 200, b"", "text/plain"
+
+        port = reserve_port()
+        server = asyncio.create_task(Server({b"/metrics": slow_page}).serve(port))
+        try:
+            await listens(port)
+            scrapes = []
+            async with asyncio.timeout(30):
+                for _ in range(16):
+                    scrapes.append(asyncio.create_task(ask(port, get)))
+                    await begun.acquire()
+                assert await ask(port, b"") == "", "a further connection is closed at once"
+            may_end.set()
+            assert all(reply.startswith("HTTP/1.1 200 ") for reply in await asyncio.gather(*scrapes))
+        finally:
+            server.cancel()
+            await asyncio.gather(server, return_exceptions=True)
+
     async def test_head_request_is_answered_without_a_body(self) -> None:
         port = reserve_port()
         server = asyncio.create_task(Server({}).serve(port))

@@ -466,6 +466,21 @@ async def test_host_systemd_runs_the_hook(
     await until(lambda: not hook_units(host))
 
 
+@pytest.mark.netns
+async def test_host_systemd_gets_the_timeouts_of_hooks_and_checks(desk: Desk, by_host: Hooks, host: Host) -> None:
+    """systemd kills them, so its setting is what counts, and not the time that our message names."""
+    desk.write(HookEvent.ACQUIRE, SLOW)
+    results = asyncio.gather(by_host.call(call()), by_host.check(HookEvent.ACQUIRE, 25, call(group="other")))
+
+    def timeouts() -> list[str]:
+        return [host.ctl("show", "-P", "TimeoutStartUSec", f"vyos-cluster-{kind}-*") for kind in ("hook", "check")]
+
+    await until(lambda: all(timeouts()))
+    assert timeouts() == ["30s", "25s"], "the fixture generous_time_limits has set the first"
+    desk.log.with_suffix(".go").touch()
+    assert await results == ["", ""]
+
+
 def hook_units(host: Host) -> str:
     return host.ctl("list-units", "--all", "--plain", "--no-legend", "vyos-cluster-hook-*")
 

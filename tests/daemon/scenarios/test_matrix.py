@@ -26,7 +26,6 @@ from testbed.matrix.site import MORE_HOSTS, RealSite, site
 from testbed.matrix.systems import Plain, Recommended
 from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, BROADCAST, ETH_P_ARP
 from vyos_agent.daemon.lan.listener import ETHERNET
-from vyos_agent.daemon.lan.port_budget import PACKETS_MAX
 
 pytestmark = pytest.mark.netns
 
@@ -150,7 +149,7 @@ def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
             assert all(rate.peak < SWITCH_LIMIT for rate in in_doubt.values())
             if fault.part == "cable":  # r2 then claims the group, and the announcements of a move do not wait
                 in_doubt = {port: rate for port, rate in in_doubt.items() if port.startswith("r1")}
-            assert all(rate.budgeted_peak <= PACKETS_MAX for rate in in_doubt.values())
+            assert all(rate.budgeted_peak <= 10 for rate in in_doubt.values())
 
 
 @pytest.mark.e2e_long

@@ -5,16 +5,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-import itertools
 import socket
-import time
 from pathlib import Path
 
 import pytest
 
+import virtual_time
 from daemon.support.datagrams import V4, A, B
 from testbed import netns
-from testbed.lan.waiting import until, wait
+from testbed.lan.waiting import wait
 from testbed.netns import ip
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.transport import memberships
@@ -65,20 +64,22 @@ def test_switch_learns_a_group_that_two_sockets_have_joined(group: str, version:
             assert group in netns.run("bridge", "mdb")
 
 
-async def test_sockets_share_their_reports_until_all_receive_frames(monkeypatch: pytest.MonkeyPatch) -> None:
-    gap_s = 0.05
-    monkeypatch.setattr(memberships, "REPORT_S", gap_s)
+def test_sockets_share_one_report_a_second_until_all_receive_frames() -> None:
     sent_s: list[float] = []
-    links = Links(on_links=lambda links: None, on_address=lambda index, port: None)
-    silent = Memberships(links, lambda sock, membership: sent_s.append(time.monotonic()))
-    idle_tasks = asyncio.all_tasks()
-    with socket.socket() as first, socket.socket() as second:
-        for sock in (first, second):
-            silent.start_reports(sock, Membership(V4.group, 1))
-        for sock in (first, second):
-            expected = len(sent_s) + 3
-            await until(lambda expected=expected: len(sent_s) >= expected)
-            silent.stop_reports(sock)
-        await until(lambda: asyncio.all_tasks() == idle_tasks)
-    await links.close()
-    assert min(later - earlier for earlier, later in itertools.pairwise(sent_s)) >= gap_s
+
+    async def main() -> None:
+        links = Links(on_links=lambda links: None, on_address=lambda index, port: None)
+        silent = Memberships(links, lambda sock, membership: sent_s.append(virtual_time.now_s()))
+        idle_tasks = asyncio.all_tasks()
+        with socket.socket() as first, socket.socket() as second:
+            for sock in (first, second):
+                silent.start_reports(sock, Membership(V4.group, 1))
+            for sock in (first, second):
+                await asyncio.sleep(2.25)
+                silent.stop_reports(sock)
+            await asyncio.sleep(10)
+            assert asyncio.all_tasks() == idle_tasks
+        await links.close()
+
+    virtual_time.run(main())
+    assert sent_s == [0, 1, 2, 3, 4]

@@ -15,7 +15,7 @@ from unittest import mock
 import pytest
 
 from sim import ports
-from sim.cluster import UNITS, cluster
+from sim.cluster import UNITS, cluster, reconfigure
 from sim.machine import systemd
 from sim.machine.agent import Agent
 from sim.machine.surroundings import Lan, ProfileReader
@@ -25,10 +25,11 @@ from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.host.restart_history import RestartHistory
 from vyos_agent.daemon.host.units import UnitTimeouts
+from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.sync_protocol import MergeResult
-from vyos_api.agent.control_protocol import ClusterStatus
+from vyos_api.agent.control_protocol import ClusterStatus, Problem
 from vyos_api.agent.node_config import Check, LinkProbe
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, Serving, State
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, Serving, State
 
 UNIT = UNITS[0]
 HOUR_MS = 3_600_000
@@ -184,6 +185,20 @@ def test_cluster_that_cannot_start_is_tried_again_after_1_s_to_60_s(monkeypatch:
     world.run(200_000)
     delays_s = [later_s - attempt_s for attempt_s, later_s in itertools.pairwise(attempts_s)]
     assert delays_s == pytest.approx([1, 2, 4, 8, 16, 32, 60, 60], abs=0.1)
+
+
+# -- docs/operations.md
+
+
+def test_deferred_edit_is_tried_every_second(monkeypatch: pytest.MonkeyPatch) -> None:
+    problem = Problem(ProblemKind.AGENT, "", "Deferred", effect=FailoverEffect.NONE, message="eth9 is missing")
+    defer = mock.Mock(side_effect=lambda kernel, desired, previous: dataclasses.replace(desired, deferred=(problem,)))
+    world = quiet_cluster()
+    monkeypatch.setattr(deferred_edits, "has_new_parts", lambda desired, previous: True)
+    monkeypatch.setattr(deferred_edits, "defer", defer)
+    reconfigure(world, "a")
+    world.run(10_500)
+    assert defer.call_count == 1 + 10
 
 
 # -- docs/health-checks.md
