@@ -15,6 +15,7 @@ from testbed.lan import disturbances
 from testbed.lan.gateway import OUTSIDE, Gateway
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
+from testbed.programs.keepalived import pid_options
 from vyos_agent.conntrack.entry import PASS_S
 from vyos_agent.conntrack.schedule import CHECK_S
 
@@ -188,7 +189,7 @@ class Keepalived(System):
         for router in routers.routers:
             path = router.directory / "keepalived.conf"
             path.write_text(keepalived_conf.text(routers.spec, router.directory, has_virtual_mac=self.has_virtual_mac))
-            files = [f"--use-file={path}", *(f"--{name}={router.directory}/{name}" for name in ("pid", "vrrp_pid"))]
+            files = [f"--use-file={path}", *pid_options(router.directory)]
             # A restarted child would remove the addresses before the backup takes over, which stalls connections.
             routers.run(router, "keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files)
             wait((router.directory / "vrrp_pid").exists, "keepalived's VRRP process")

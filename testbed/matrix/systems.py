@@ -13,6 +13,7 @@ from testbed.lan.mistakes import FAR, RULES
 from testbed.lan.routers import Router
 from testbed.matrix import status
 from testbed.matrix.faults import PAIR, Fault
+from testbed.programs.keepalived import PID_FILES, pid_options
 from vyos_agent.daemon.config import standalone_config
 from vyos_api.agent.control_protocol import Report
 from vyos_cluster.lab import wiring
@@ -175,10 +176,9 @@ class Keepalived(Recommended):
             (router.directory / "keepalived.conf").write_text(configuration)
 
     def start(self, router: Router) -> None:
-        files = [f"--use-file={router.directory}/keepalived.conf"]
-        for option in ("pid", "vrrp_pid"):
-            (router.directory / option).unlink(missing_ok=True)  # a killed keepalived leaves it behind
-            files.append(f"--{option}={router.directory}/{option}")
+        files = [f"--use-file={router.directory}/keepalived.conf", *pid_options(router.directory)]
+        for name in PID_FILES:
+            (router.directory / name).unlink(missing_ok=True)  # a killed keepalived leaves it behind
         self.routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", "--log-console", *files)
 
     def reports(self, running: list[Router]) -> set[str]:

@@ -21,6 +21,7 @@ from daemon.support.keepalived_conf import block
 from testbed.lan.routers import START_S, lan
 from testbed.lan.waiting import wait
 from testbed.programs import packages
+from testbed.programs.keepalived import pid_options
 
 
 def users(*lines: str) -> str:
@@ -192,6 +193,7 @@ def test_written_files_call_what_keepalived_runs(name: str, directory: Path) -> 
 
 @pytest.mark.netns
 @pytest.mark.e2e_long
+@pytest.mark.host_programs
 @pytest.mark.root("a second user")
 @pytest.mark.parametrize("name", CASES)
 def test_keepalived_and_the_written_files_run_the_same(name: str, directory: Path, tmp_path: Path) -> None:
@@ -203,7 +205,7 @@ def test_keepalived_and_the_written_files_run_the_same(name: str, directory: Pat
     clock = script("clock", "user root", name="clock") + instance(block("track_script", "clock"))
     clock = clock.replace("V {", "Clock {").replace("_id 1", "_id 2").replace(".101/", ".102/")
     Path("keepalived.conf").write_text(Path("r1").read_text() + clock)
-    options = [f"--use-file={directory}/keepalived.conf", f"--pid={tmp_path}/pid", f"--vrrp_pid={tmp_path}/vrrp_pid"]
+    options = [f"--use-file={directory}/keepalived.conf", *pid_options(tmp_path)]
     command = ["keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", "--log-console", *options]
     with (
         lan(tmp_path, "r1") as network,

@@ -19,6 +19,7 @@ from documents.running import BIN, marked
 from testbed.lan.routers import Router, lan
 from testbed.lan.waiting import wait
 from testbed.programs import packages
+from testbed.programs.keepalived import pid_options
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(300, func_only=True)]
 
@@ -37,7 +38,7 @@ class Machine:
         for fence in reading.fences(PAGE):
             if fence.file:
                 (self.home / fence.file).write_text(fence.text)
-        pid_files = (f"--{option}={self.home}/{option}" for option in ("pid", "vrrp_pid"))
+        pid_files = pid_options(self.home)
         command = ("keepalived", "--dont-fork", "--no-syslog", f"--use-file={self.home}/{router.name}.conf", *pid_files)
         self.keepalived = subprocess.Popen(["ip", "netns", "exec", router.place, *command])
 

@@ -19,6 +19,7 @@ from testbed.lan.gateway import INSIDE, OUTSIDE, Gateway, gateway
 from testbed.lan.routers import START_S, Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
+from testbed.programs.keepalived import pid_options
 from vyos_cluster.__main__ import app
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.host_programs, pytest.mark.timeout(300)]
@@ -73,7 +74,7 @@ def start_original(site: Site, routers: Gateway) -> None:
             routers.run(router, "conntrackd", "-C", str(path))
             wait((router.directory / "conntrackd.sock").exists, "conntrackd")
         (router.directory / "use-file").write_text(keepalived_conf(site, router))
-        files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
+        files = [f"--use-file={router.directory}/use-file", *pid_options(router.directory)]
         routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", f"--config-id={router.name}", *files)
 
 

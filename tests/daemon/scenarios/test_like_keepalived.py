@@ -24,6 +24,7 @@ from daemon.support.keepalived_conf import GLOBAL, block, instance
 from testbed.lan.routers import START_S, Lan, Router, lan
 from testbed.lan.waiting import wait
 from testbed.programs import packages
+from testbed.programs.keepalived import pid_options
 from vyos_cluster.__main__ import app
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.host_programs, pytest.mark.timeout(300)]
@@ -40,7 +41,8 @@ Holders = dict[str, list[str]]
 
 def script(weight: int = 0) -> str:
     """Return a script that passes while the router has an interface `healthy`, so all routers can run the same."""
-    return block("vrrp_script s", 'script "/bin/ip link show dev healthy"', f"weight {weight}")
+    ip = Path("/bin/ip").resolve()  # keepalived 2.3.3 disables a script whose path has the symbolic link /bin
+    return block("vrrp_script s", f'script "{ip} link show dev healthy"', f"weight {weight}")
 
 
 TRACK = block("track_script", "s")
@@ -118,7 +120,7 @@ class Original(Converted):
 
     def start(self, router: Router) -> None:
         options = [f"--use-file={self.directory}/keepalived.conf", f"--config-id={router.name}"]
-        options += [f"--{file}={router.directory}/{file}" for file in ("pid", "vrrp_pid")]
+        options += pid_options(router.directory)
         command = ["keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", "--log-console", *options]
         with (router.directory / "log").open("ab") as log:
             self.processes[router.name] = subprocess.Popen(

@@ -23,6 +23,7 @@ from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair,
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
+from testbed.programs.keepalived import pid_options
 
 pytestmark = pytest.mark.netns
 
@@ -308,7 +309,7 @@ def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Pat
             # With arp_filter, the macvlan of keepalived replies to no ARP request.
             router.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.default.arp_filter=0")
             (router.directory / "use-file").write_text(KEEPALIVED.format(priority=priority, address=INSIDE))
-            files = (f"--{option}={router.directory}/{option}" for option in ("use-file", "pid", "vrrp_pid"))
+            files = [f"--use-file={router.directory}/use-file", *pid_options(router.directory)]
             routers.run(router, "keepalived", "--dont-fork", "--vrrp", "--no-syslog", *files)
         wait(routers.traffic.passes, "keepalived")
         monitor = ["ip", "-n", client.place, "monitor", "neigh"]
