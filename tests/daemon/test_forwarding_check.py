@@ -1,13 +1,15 @@
-"""The verdict of a forwarding check while the owner dials, or forwards only at times."""
+"""The verdict of a forwarding check while the owner dials, or forwards only at times or late."""
 
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 from unittest import mock
 
 import pytest
 
 import virtual_time
+from vyos_agent.daemon.gateway import client as client_module
 from vyos_agent.daemon.gateway import forwarding_check
 from vyos_agent.daemon.gateway.client import Client
 from vyos_api.agent.node_config import Check, ForwardingProbe
@@ -49,3 +51,24 @@ async def test_repeated_short_outages_are_reported_and_fail_nothing(runs: str, i
         await check.repeat(client, {}, lambda: notified.append(check.is_intermittent))
     assert check.passes
     assert notified[-1] == is_reported
+
+
+@pytest.mark.parametrize(("delay_s", "counts"), [(9.9, True), (10.6, False)])
+def test_reply_counts_if_it_is_at_most_10_s_late(monkeypatch: pytest.MonkeyPatch, delay_s: float, counts: bool) -> None:
+    """The owner replies at once, and the target after `delay_s`. Each run takes 0.5 s, and follows the previous one."""
+    source, owner, target = map(ipaddress.ip_address, ("192.0.2.12", "192.0.2.1", "198.51.100.1"))
+    client = Client(mock.Mock(), mock.Mock())
+
+    def echo(packet: bytes, link_address: object) -> None:
+        readable = mock.Mock(recv=mock.Mock(side_effect=[packet[:40], BlockingIOError]))  # up to the request's token
+        after_s = delay_s if target.packed == packet[16:20] else 0
+        asyncio.get_running_loop().call_later(after_s, client._receive, readable, 20)  # noqa: SLF001
+
+    monkeypatch.setattr(client_module, "now", virtual_time.now_ms)
+    monkeypatch.setattr(client, "_path", lambda *_: mock.Mock(source=source, gateway=owner))
+    monkeypatch.setattr(client, "_open", lambda version: mock.Mock(sendto=echo))
+
+    async def results() -> list[bool]:
+        return [await client.run(ForwardingProbe((str(target),)), {}, timeout_s=0.5) for _ in range(25)]
+
+    assert any(virtual_time.run(results())) == counts

@@ -28,7 +28,7 @@ from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.sync_protocol import MergeResult
 from vyos_api.agent.control_protocol import ClusterStatus, Problem
-from vyos_api.agent.node_config import Check, LinkProbe
+from vyos_api.agent.node_config import Check, LinkProbe, Route
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, Serving, State
 
 UNIT = UNITS[0]
@@ -253,12 +253,15 @@ def test_problem_of_a_gateway_is_reported_in_time(
 # -- docs/platforms.md and docs/limits.md
 
 
-def test_standby_asks_for_the_owner_every_20_s_on_a_lan_without_heartbeats() -> None:
-    world = ports.with_guests()
+@pytest.mark.parametrize(
+    ("routes", "interval_s"), [([], 20), ([Route("0.0.0.0/0", ports.GUEST)], 2)], ids=["LAN", "uplink"]
+)
+def test_standby_asks_for_the_owner_on_an_interface_without_heartbeats(routes: list[Route], interval_s: int) -> None:
+    world = ports.with_guests(objects=routes)
     world.run(5_000)
     world.neighbors.requests.clear()
     world.run(40_000)
-    assert world.neighbors.requests == {"eth2": 2}
+    assert world.neighbors.requests == {"eth2": 40 // interval_s}
 
 
 def test_one_unheard_member_is_asked_for_every_5_s(monkeypatch: pytest.MonkeyPatch) -> None:
