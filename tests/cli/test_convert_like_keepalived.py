@@ -85,8 +85,9 @@ CASES = {
         "a=daemon:bin n=bin",
     ),
     "sync group": Case(users("root") + script() + sync_group(TRACK, NOTIFY) + instance() + NOBODY, "a=nobody n=nobody"),
+    # The instance tracks the script: keepalived 2.2.7 would still run one that this sync group tracks, but 2.3.3 not
     "second list of members": Case(
-        NOBODY + script() + sync_group(TRACK, "group { W }", NOTIFY) + instance(), "a=nobody", "group { W }"
+        NOBODY + script() + sync_group("group { W }", NOTIFY) + instance(TRACK), "a=nobody", "group { W }"
     ),
     "numeric user": Case(NOBODY + script("a", "user 0") + instance(TRACK, NOTIFY), "n=nobody", "vrrp_script s {"),
     "numeric group": Case(NOBODY + script() + instance(TRACK, f"{NOTIFY} bin 2"), "a=nobody", f"{NOTIFY} bin 2"),

@@ -236,6 +236,7 @@ def test_guardian_ends_the_service_lease(serving: Lan, machines: dict[str, Host]
 
 
 @pytest.mark.e2e_long
+@pytest.mark.host_programs
 @pytest.mark.parametrize("fault", ["daemon stalls", "daemon and guardian stall", "heartbeats are rejected"])
 @pytest.mark.parametrize(
     "lines",
