@@ -86,6 +86,7 @@ async def test_script_that_another_user_could_swap_is_not_run(
         ("chmod 777 opt", []),
         ("chmod 2775 srv srv/app", ["srv", "srv/app"]),
         ("chmod 775 etc", ["etc"]),
+        (f"{VIA_OPT}; chmod 1775 opt", []),
     ],
 )
 async def test_other_scripts_run_by_their_own_path(
@@ -100,6 +101,13 @@ async def test_other_scripts_run_by_their_own_path(
     component = Cluster(hooks).moves
     assert list(component.problems()) == []
     assert [notice.cause for notice in component.notices()] == [str(tmp_path / name) for name in group_writable]
+
+
+@OTHER_USER
+async def test_sticky_directory_of_a_group_is_named_if_the_link_belongs_to_a_user(hooks: Hooks, tmp_path: Path) -> None:
+    shell(tmp_path, f"{VIA_OPT}; chmod 1775 opt; chown -h 65534 opt/link")
+    await hooks.scan()
+    assert [notice.cause for notice in Cluster(hooks).moves.notices()] == [str(tmp_path / "opt")]
 
 
 async def test_group_writable_directory_of_a_check_is_named_while_it_is_configured(

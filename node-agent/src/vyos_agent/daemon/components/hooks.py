@@ -198,8 +198,8 @@ class HookComponent(Component):
                 name=scripts[0],
                 state="GroupWritable",
                 effect=FailoverEffect.NONE,
-                message=f"the users in the group of {directory} can replace {', '.join(scripts)}, which root runs on "
-                f"{self._member.desired.config.node}: remove the group's write permission, or move the script",
+                message=f"the group or the ACL of {directory} lets other users replace {', '.join(scripts)}, which "
+                f"root runs on {self._member.desired.config.node}: run chmod g-w on it, or move the script",
                 cause=str(directory),
             )
 

@@ -8,7 +8,7 @@ the way can swap the file in between. For example, with the link /etc/vyos-clust
 
 A sticky directory, such as /tmp, may be writable by all, because only its owner and an entry's owner can replace that
 entry. A directory on the way that a group can write to is tolerated and reported: an administrator has chosen that
-group, as with `staff` in Debian's /usr/local.
+group, as with `staff` in Debian's /usr/local. A write permission in an ACL shows in the mode as that of the group.
 """
 
 from __future__ import annotations
@@ -46,10 +46,16 @@ def inspect(directory: Path, name: str) -> Permissions | None:
 
         group_writable = []
         for parent, entry in _steps(path):
-            if refusal := _replaceable(parent, entry):
-                return Permissions(is_executable, refusal)
-            mode = parent.stat().st_mode
-            if mode & stat.S_IWGRP and not mode & stat.S_ISVTX and parent not in group_writable:
+            status = parent.stat()
+            if _is_other_user(status.st_uid):
+                return Permissions(is_executable, f"the directory {parent} does not belong to root")
+            is_sticky = status.st_mode & stat.S_ISVTX
+            if is_sticky and not _is_other_user(entry.lstat().st_uid):
+                continue
+            if status.st_mode & stat.S_IWOTH:
+                refusal = f"the directory {parent} is writable by all users"
+                return Permissions(is_executable, f"{entry} does not belong to root" if is_sticky else refusal)
+            if status.st_mode & stat.S_IWGRP and parent not in group_writable:
                 group_writable.append(parent)
     except OSError:
         return None
@@ -64,18 +70,6 @@ def _not_only_roots(path: Path) -> str:
     if status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
         return f"{path} is writable by users other than root"
     return ""
-
-
-def _replaceable(parent: Path, entry: Path) -> str:
-    """Return why a user other than root can replace an entry of a directory on the way to a script, or ""."""
-    status = parent.stat()
-    if _is_other_user(status.st_uid):
-        return f"the directory {parent} does not belong to root"
-    if not status.st_mode & stat.S_IWOTH:
-        return ""
-    if not status.st_mode & stat.S_ISVTX:
-        return f"the directory {parent} is writable by all users"
-    return f"{entry} does not belong to root" if _is_other_user(entry.lstat().st_uid) else ""
 
 
 def _steps(path: Path) -> Iterator[tuple[Path, Path]]:
