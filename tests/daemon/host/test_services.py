@@ -16,6 +16,7 @@ from daemon.support import hosts
 from daemon.support.host_services import TIMES, Desk, config
 from daemon.support.hosts import Host
 from testbed.lan.waiting import until
+from testbed.machines import cgroups
 from vyos_agent.core.events import Served
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.host import service_lease, systemd
@@ -578,5 +579,21 @@ async def test_restart_by_systemd_is_not_requested_again(host: Host) -> None:
                 desk.slot.configure(config(unit, dead_ms=21_000 + edit))
                 await asyncio.sleep(0.05)
         assert start_unit.call_count == 1
+    finally:
+        await desk.close()
+
+
+@pytest.mark.skipif(not cgroups.IS_V2, reason="systemd freezes units only with cgroup v2")
+async def test_frozen_unit_stops_without_a_kill_and_can_start_again(host: Host) -> None:
+    desk = Desk(host, "sleeper.service", times=dataclasses.replace(TIMES, stop_s=1000))
+    try:
+        await desk.run("sleeper.service")
+        host.ctl("freeze", "sleeper")
+        desk.slot.check_soon()
+        await asyncio.sleep(LOOKS_S)
+        assert host.ctl("show", "-P", "FreezerState", "sleeper") == "frozen", "on the owner, it must be left alone"
+        desk.serve()
+        await desk.until(Serving.STOPPED)
+        await desk.run("sleeper.service")
     finally:
         await desk.close()

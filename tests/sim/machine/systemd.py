@@ -155,6 +155,9 @@ class Connection:
         elif self._systemd.leases.pop(unit, None) is None:
             raise SystemdError(NO_SUCH_UNIT, unit)
 
+    async def thaw_if_frozen(self, state: UnitState) -> None:
+        """No simulated unit is frozen."""
+
     async def kill_unit(self, unit: str, number: int) -> None:
         """A unit that is stuck does not react."""
 

@@ -53,6 +53,7 @@ AFFECTED_MAX = 256
 NO_SUCH_UNIT = "org.freedesktop.systemd1.NoSuchUnit"
 ABSENT = frozenset({"org.freedesktop.DBus.Error.NoReply", "org.freedesktop.DBus.Error.ServiceUnknown"})
 """Errors with which the bus itself replies while systemd restarts (`systemctl daemon-reexec`)."""
+CLOSED = "the bus closed the connection"
 AWAITS_RESTART = frozenset({"auto-restart", "auto-restart-queued"})
 """The substates of a service between two runs (Restart=). The second one exists since systemd 254."""
 # Each ActiveState of systemd 257 (systemctl(1), "Unit ACTIVE states") is in one of these three sets.
@@ -302,6 +303,12 @@ class Systemd:
         """Queue a stop."""
         await self._call("StopUnit", "ss", [unit, "replace"])
 
+    async def thaw_if_frozen(self, state: UnitState) -> None:
+        """End a `systemctl freeze`. systemd does not stop a frozen unit, and one that is killed cannot start again."""
+        with contextlib.suppress(SystemdError):  # systemd before 246 has no freezer
+            if await self._property(state.path, "Unit", "FreezerState") == "frozen":
+                await self._call("ThawUnit", "s", [state.id])
+
     async def restart_unit(self, unit: str) -> None:
         """Queue a restart."""
         await self._call("RestartUnit", "ss", [unit, "replace"])
@@ -411,9 +418,11 @@ class Systemd:
                     self._tried.set()
                     self._on_link(None)
                     await _end(bus)
-                self._error = "the bus closed the connection"
+                self._error = CLOSED
             except Exception as error:  # includes any error that dbus-fast raises for invalid data
                 self._error = _text(error)
+                if self._bus is None and self._error == CLOSED:  # during the handshake
+                    self._error = "the bus rejects this user"
             finally:
                 if self._bus is not None:
                     self._begin_silence()
@@ -515,5 +524,5 @@ def _text(error: BaseException) -> str:
     if isinstance(error, OSError) and error.errno == errno.ENOENT:
         return f"there is no system bus in /run/dbus; {ENABLE_HINT}"
     if isinstance(error, ConnectionResetError | EOFError):
-        return "the bus rejects this user"
+        return CLOSED
     return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -501,6 +501,7 @@ class UnitGroup:
             return
         self._report(Serving.STOPPING)
         self._acted = True
+        await self._systemd.thaw_if_frozen(state)
         await self._systemd.stop_unit(unit)
         state = await self._settle(unit, lambda state: state.at_rest, self.times.stop_s)
         if not state.at_rest:
