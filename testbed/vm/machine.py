@@ -14,12 +14,13 @@ BOOT_S = 900
 EXEC_S = 200
 """Timeout for a command in a machine."""
 DATA = "/data"
-_MEMORY_MIB = 1024
 _BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
 class Guest(ABC):
     """A QEMU process with a guest agent. Switch it on with `power_on`. Subclasses add a system and network cards."""
+
+    memory_mib = 1024
 
     def __init__(self, name: str, number: int, folder: Path, logs: Path) -> None:
         self.name = name
@@ -107,7 +108,7 @@ class Guest(ABC):
 
     def _options(self) -> list[str]:
         return [
-            *("-accel", "tcg", "-smp", "1", "-m", f"{_MEMORY_MIB}", "-nodefaults", "-display", "none"),
+            *("-accel", "tcg", "-smp", "1", "-m", f"{self.memory_mib}", "-nodefaults", "-display", "none"),
             *("-drive", f"file={self._disk},format=raw,if=virtio"),
             *("-qmp", f"unix:{self._socket('monitor')},server=on,wait=off"),
             *("-chardev", f"file,id=kernel,path={self.kernel_log},append=on", "-serial", "chardev:kernel"),

@@ -25,11 +25,13 @@ _PACKAGES = [
     *("python3-minimal", f"lib{environment.VERSION}-stdlib", "iproute2", "nftables", "base-passwd", "ca-certificates"),
     *("conntrack", "systemd", "dbus", "ppp", "pppoe", "wireguard-tools", "bash"),
 ]
+BOOT_UNITS = ("usr/lib/systemd/system/*.wants", "usr/lib/systemd/system-generators")
+"""What systemd would start at each boot. That would take minutes, so the guests do not have these files."""
 # Not needed, and more than half of the size
 _UNUSED = [
     *("boot", "dev", "usr/share/[!d]*", "usr/share/doc", "usr/lib/udev", "usr/bin/perl*"),
     *("usr/lib/x86_64-linux-gnu/gconv", "usr/lib/x86_64-linux-gnu/*perl*"),
-    *("usr/lib/systemd/system/*.wants", "usr/lib/systemd/system-generators"),  # they would take minutes at each boot
+    *BOOT_UNITS,
 ]
 _MODULES = [
     *("virtio_pci", "virtio_blk", "virtio_console", "virtio_net", "ext4", "crc32c_generic"),
@@ -74,15 +76,24 @@ def built(name: str, key: str, what: str, build: Callable[[Path], None]) -> Path
     return folder
 
 
-def _build_debian(folder: Path) -> None:
+def unpack(folder: Path, packages: list[str], architecture: str, unused: list[str]) -> Path:
+    """Unpack Debian's packages to `root` in a folder, and return that directory. Their kernel is `vmlinuz` beside it.
+
+    `unused` has glob patterns, relative to `root`, of the files and directories to remove.
+    """
     archive, root = folder / "root.tar", folder / "root"
-    debian.extract(archive, _PACKAGES, "amd64")
+    debian.extract(archive, packages, architecture)
     root.mkdir()
     run("tar", "-xf", str(archive), "-C", str(root))
     archive.unlink()
     shutil.copy(next((root / "boot").glob("vmlinuz-*")), folder / "vmlinuz")
-    for path in [path for pattern in _UNUSED for path in root.glob(pattern)]:
+    for path in [path for pattern in unused for path in root.glob(pattern)]:
         shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
+    return root
+
+
+def _build_debian(folder: Path) -> None:
+    root = unpack(folder, _PACKAGES, "amd64", _UNUSED)
     run("chroot", str(root), "/usr/bin/busybox", "--install", "-s", "/usr/bin")
     run("chroot", str(root), "systemd-sysusers")
     (version,) = (root / "usr/lib/modules").iterdir()
