@@ -370,6 +370,23 @@ async def test_received_descriptors_are_closed(
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
+async def test_descriptors_of_a_message_that_cannot_be_decoded_are_closed(
+    client_name: str, desk: Desk, stranger: MessageBus
+) -> None:
+    """dbus-daemon passes on this many nested variants, but dbus-fast drops the connection."""
+    nested = Variant("ay", b"x")
+    for _ in range(63):
+        nested = Variant("v", nested)
+    before = len(os.listdir("/proc/self/fd"))
+    with open(os.devnull) as file:  # noqa: ASYNC230 - this file never blocks
+        descriptors = [file.fileno()] * 16
+        signal = Message(client_name, "/", "a.b", "C", MessageType.SIGNAL, signature="v", body=[nested])
+        signal.unix_fds = descriptors
+        await stranger.send(signal)
+        await until(lambda: desk.links[1:] and desk.links[-1] is None)
+    assert len(os.listdir("/proc/self/fd")) <= before
+
+
 async def test_request_stays_outstanding_despite_signals_and_other_replies(desk: Desk) -> None:
     """What systemd has sent just before the bus froze may be read after the next request has been sent."""
     await desk.systemd.state("a.service")

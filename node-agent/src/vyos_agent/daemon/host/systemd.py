@@ -435,9 +435,6 @@ class Systemd:
             await asyncio.sleep(backoff.failed() / 1000)
 
     def _on_message(self, message: Message) -> None:
-        # Nothing that this process asks for has a file descriptor, and dbus-fast would leave them open.
-        for descriptor in message.unix_fds:
-            os.close(descriptor)
         if message.message_type in (MessageType.METHOD_RETURN, MessageType.ERROR):
             self._on_reply(message)
         elif message.message_type is MessageType.SIGNAL and not message.destination:
@@ -463,15 +460,28 @@ class Systemd:
                 self._bus.disconnect()  # systemd was restarted and has lost this process's subscription
 
 
+class _SendsDescriptors(MessageBus):
+    """A connection that can send file descriptors, but receives none.
+
+    Any user can attach descriptors to a signal. dbus-fast leaves them open, and does not even show those of a message
+    that it cannot decode. It has one setting for both directions, and reads it for its writer before the
+    authentication, and for its reader afterwards. Without the setting, the reader uses recv(2), and the kernel closes
+    the descriptors.
+    """
+
+    async def _authenticate(self) -> None:
+        await super()._authenticate()
+        self._negotiate_unix_fd = False
+
+
 @contextlib.asynccontextmanager
 async def _connected(address: str, on_message: Callable[[Message], None]) -> AsyncIterator[MessageBus]:
     """Connect and subscribe to systemd's signals; the connection is closed at the end."""
     bus = None  # a cancelled `connect` closes the socket itself, but may not reset `bus.connected`
     try:
         async with asyncio.timeout(CALL_S):
-            unconnected = MessageBus(bus_address=address, negotiate_unix_fd=True)
-            unconnected.add_message_handler(on_message)  # messages with descriptors can arrive before `connect` returns
-            bus = await unconnected.connect()
+            bus = await _SendsDescriptors(bus_address=address, negotiate_unix_fd=True).connect()
+            bus.add_message_handler(on_message)
             await _call_on(bus, Message(SYSTEMD, PATH, MANAGER, "Subscribe"))
             rule = f"type='signal',sender='{BUS}',member='NameOwnerChanged',arg0='{SYSTEMD}'"
             await _call_on(bus, Message(BUS, BUS_PATH, BUS, "AddMatch", signature="s", body=[rule]))
