@@ -270,6 +270,22 @@ def test_only_candidate_starts_the_service_that_its_lease_has_stopped(
     assert running(machines) == {"r1"}
 
 
+@pytest.mark.e2e_long
+@pytest.mark.host_programs
+def test_owner_that_cannot_send_does_not_start_the_service_beside_its_successor(
+    serving: Lan, machines: dict[str, Host]
+) -> None:
+    """It hears no standby, but that does not show that there is none."""
+    chains = (
+        f"chain {hook} {{ type filter hook {hook} priority 0; udp dport 694 drop; }};" for hook in ("input", "output")
+    )
+    started_s = machines["r1"].started_s(UNIT)
+    serving["r1"].exec("nft", f"table inet t {{ {' '.join(chains)} }}")
+    wait(lambda: running(machines) == {"r2"}, "the service to run at the new owner")
+    time.sleep(4 * D / 1000)
+    assert machines["r1"].started_s(UNIT) == started_s
+
+
 def test_failed_host_service_moves_the_group(serving: Lan, machines: dict[str, Host]) -> None:
     machines["r1"].ctl("kill", "-s", "KILL", UNIT)
     serving.held_by("r2")

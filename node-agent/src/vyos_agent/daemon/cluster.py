@@ -500,6 +500,7 @@ class Cluster:
             self._prepare_guardian(frame)
         accepted = self._heartbeats.send(frame.datagrams)
         self._link_states.sent()
+        self._services.is_sending = accepted
         if accepted or self.node.members.alone:
             self._services.units.renew()
         return accepted

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from vyos_agent.core.effects import Effect, Serve
 from vyos_agent.core.events import Served
 from vyos_agent.core.ownership.waits import NoMove
+from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api import host_units
@@ -22,6 +23,8 @@ class ServiceComponent(Component):
         name = member.desired.config.cluster
         self.units = services.open(name, member.turn, member.crashed, member.problems_changed)
         """The host services. The cluster renews their leases after each heartbeat that it sends."""
+        self.is_sending = False
+        """Whether a link has accepted the latest heartbeat. The cluster sets it."""
 
     def configure(self) -> list[Served]:
         return self.units.configure(self._member.desired.core)
@@ -31,11 +34,19 @@ class ServiceComponent(Component):
             self.units.serve(effect.running)
 
     def observe(self, notice: Notice) -> None:
-        if notice is not Change.REPORT:
-            return
-        for report in self._member.node.report().groups:
-            if report.state is State.OWNER and report.wait in (NoMove.NO_STANDBY, NoMove.NO_CANDIDATE):
-                self.units.restart_after_lease(report.name)
+        if notice is Change.REPORT:
+            for report in self._member.node.report().groups:
+                if self._keeps_group(report):
+                    self.units.restart_after_lease(report.name)
+
+    def _keeps_group(self, report: CoreGroupReport) -> bool:
+        """Return whether this member serves a group with a fault, because no other member can take it.
+
+        Hearing no standby is not enough. If a firewall blocks the heartbeats, a standby has taken over and runs the
+        services. This member then cannot send, or leaves the addresses to that standby.
+        """
+        has_no_candidate = report.wait in (NoMove.NO_STANDBY, NoMove.NO_CANDIDATE)
+        return report.state is State.OWNER and has_no_candidate and self.is_sending and not report.withheld
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.core.me

@@ -162,7 +162,7 @@ class UnitGroup:
         self._round_revision = 0
         """The revision at which the current pass began."""
         self._changed = asyncio.Event()
-        """Set when `serve` has changed anything."""
+        """Set to begin a new pass at once, as when `serve` has changed anything. That also ends a backoff."""
         self._signaled = asyncio.Event()
         """Set by `check_soon`."""
         self._signals = 0
@@ -276,7 +276,7 @@ class UnitGroup:
                 await self._failed(
                     Serving.FAILED, f"{unit} was stopped, because this daemon renewed its lease too late"
                 )
-                self._is_stopped_by_lease = False
+                self._is_stopped_by_lease = False  # the backoff is over, so there is nothing left to shorten
             except UnitError as problem:
                 await self._failed(problem.state, str(problem))
             except SystemdError as error:
