@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import subprocess
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from daemon.support import values
 from daemon.support.hook_members import Cluster
 from documents import reading
+from testbed.lan.waiting import until
+from vyos_agent.core.effects import Acquired
+from vyos_agent.daemon.host import script_permissions
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_api.agent.node_config import Check, ExecProbe
-from vyos_api.states_and_reasons import FailoverEffect, HookEvent
+from vyos_api.states_and_reasons import FailoverEffect, HookEvent, State
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
 
@@ -42,6 +48,13 @@ async def hooks(tmp_path: Path) -> AsyncIterator[Hooks]:
     made = Hooks(tmp_path / "etc/hooks", ChildProcesses())
     yield made
     await made.close()
+
+
+def configure_check(cluster: Cluster, **fields: Any) -> None:
+    """Give the group a check that runs the script `mine`."""
+    check = Check("mine", ExecProbe("mine"), 1000, 1000, 1, 1, **fields)
+    cluster.desired = values.desired("r1", values.group(checks=(check,)))
+    cluster.moves.configure()
 
 
 def documented_audit(root: Path) -> str:
@@ -106,7 +119,7 @@ async def test_other_scripts_run_by_their_own_path(
 @OTHER_USER
 async def test_sticky_directory_of_a_group_is_named_if_the_link_belongs_to_a_user(hooks: Hooks, tmp_path: Path) -> None:
     shell(tmp_path, f"{VIA_OPT}; chmod 1775 opt; chown -h 65534 opt/link")
-    await hooks.scan()
+    await hooks.survey()
     assert [notice.cause for notice in Cluster(hooks).moves.notices()] == [str(tmp_path / "opt")]
 
 
@@ -117,8 +130,7 @@ async def test_group_writable_directory_of_a_check_is_named_while_it_is_configur
     cluster = Cluster(hooks)
     assert await hooks.check("mine", 30, ACQUIRE) == ""
     assert list(cluster.moves.notices()) == []
-    check = Check("mine", ExecProbe("mine"), 1000, 1000, 1, 1)
-    cluster.desired = values.desired("r1", values.group(checks=(check,)))
+    configure_check(cluster)
     assert [notice.cause for notice in cluster.moves.notices()] == [str(tmp_path / "srv")]
 
 
@@ -128,7 +140,7 @@ async def test_refused_hook_is_reported_before_it_is_due(hooks: Hooks, tmp_path:
     (tmp_path / "etc/hooks/acquire").rename(tmp_path / "etc/hooks" / hook)
     component = Cluster(hooks).moves
     shell(tmp_path, f"chmod o+w {path}")
-    await hooks.scan()
+    await hooks.survey()
     (problem,) = component.problems()
     risks_outage = hook in ("acquire", "before-acquire")
     assert problem.effect == (FailoverEffect.RISKS_OUTAGE if risks_outage else FailoverEffect.NONE)
@@ -136,13 +148,78 @@ async def test_refused_hook_is_reported_before_it_is_due(hooks: Hooks, tmp_path:
     assert str(tmp_path / path.replace("srv/app/script", f"etc/hooks/{hook}")) in problem.message
 
     shell(tmp_path, f"chmod o-w {path}")
-    await hooks.scan()
+    await hooks.survey()
     assert list(component.problems()) == []
 
 
 @pytest.mark.parametrize("change", ["chmod -x srv/app/script", "mv etc/hooks/acquire etc/hooks/acquire.old"])
 async def test_hook_that_is_turned_off_is_not_reported(hooks: Hooks, tmp_path: Path, change: str) -> None:
     shell(tmp_path, f"{change}; chmod 777 etc/hooks")
-    await hooks.scan()
+    await hooks.survey()
     component = Cluster(hooks).moves
     assert [*component.problems(), *component.notices()] == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_reported"),
+    [({"when": "Owner"}, True), ({"when": "Owner", "members": ("r2",)}, False), ({}, False)],
+    ids=["on the owner", "on another member", "always, so it fails"],
+)
+async def test_refused_check_that_a_standby_does_not_run_is_reported(
+    hooks: Hooks, tmp_path: Path, fields: dict[str, Any], is_reported: bool
+) -> None:
+    shell(tmp_path, "mv etc/hooks/acquire etc/hooks/mine; chmod 777 srv")
+    cluster = Cluster(hooks)
+    configure_check(cluster, **fields)
+    await hooks.survey()
+    effects = [problem.effect for problem in cluster.moves.problems()]
+    assert effects == ([FailoverEffect.RISKS_OUTAGE] if is_reported else [])
+
+
+@pytest.mark.parametrize(
+    ("fault", "state", "runs"),
+    [
+        ("chmod 777 srv", State.OWNER, ["0"]),
+        ("chmod 777 srv", State.GIVING, []),
+        ("chmod -x srv/app/script", State.OWNER, []),
+        ("true", State.OWNER, ["0"]),
+    ],
+)
+async def test_acquire_that_was_refused_runs_after_the_repair(
+    hooks: Hooks, tmp_path: Path, fault: str, state: State, runs: list[str]
+) -> None:
+    """Otherwise, the repair would clear the report although the hook's work has never been done."""
+    shell(tmp_path, f"sed -i 's/$0/$VYOS_CLUSTER_AGAIN/' srv/app/script; touch runs; {fault}")
+    cluster = Cluster(hooks)
+    cluster.node.state = lambda group: state
+    cluster.decided(State.STANDBY, State.OWNER)
+    cluster.moves.perform(Acquired("cluster"), 0)
+    last_in_the_queue = HookCall(HookEvent.STANDBY, "edge", "cluster")
+    await hooks.call(last_in_the_queue)
+    for repair in ("chmod 755 srv srv/app/script", "chmod 775 srv"):
+        shell(tmp_path, repair)
+        await hooks.survey()
+        await hooks.call(last_in_the_queue)
+    assert (tmp_path / "runs").read_text().split() == runs
+    await cluster.moves.close(keep=False)
+
+
+async def test_hook_on_a_hung_file_system_delays_no_other_script_until_it_is_due(tmp_path: Path) -> None:
+    hangs = threading.Event()
+    is_over = threading.Event()
+
+    def inspect(directory: Path, name: str) -> script_permissions.Permissions | None:
+        if name == HookEvent.STANDBY:
+            hangs.set()
+            is_over.wait()
+        return script_permissions.inspect(directory, name)
+
+    shell(tmp_path, LAYOUT)
+    hooks = Hooks(tmp_path / "etc/hooks", ChildProcesses(), inspect)
+    hooks.start()
+    try:
+        await until(hangs.is_set)
+        assert await asyncio.wait_for(hooks.check("acquire", 30, ACQUIRE), 10) == ""
+    finally:
+        is_over.set()
+        await hooks.close()

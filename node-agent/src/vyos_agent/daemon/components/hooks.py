@@ -10,7 +10,8 @@ This component decides which hook is due, and `Hooks` runs the executables. For 
 
 The hook conflict runs when another host replies for one of the addresses.
 
-It also reports the hooks that root refuses to run because of their permissions (`script_permissions`).
+It also reports the scripts that root refuses to run because of their permissions (`script_permissions`). An acquire
+that was refused runs when the permissions have been repaired: otherwise, the report would end with its work undone.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ import asyncio
 import dataclasses
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from vyos_agent.core.effects import Acquired, Decided, Effect, Offer, Prepare
 from vyos_agent.daemon.components.component import Change, Component, DuplicateAddress, LocalMember, Notice
@@ -40,6 +42,16 @@ from vyos_api.states_and_reasons import (
 
 _NEEDED_BY_CLIENTS = (HookEvent.BEFORE_ACQUIRE, HookEvent.ACQUIRE)
 """The hooks without which clients may not reach a new owner, as when one moves the address in a provider's network."""
+_REPAIR = "correct that owner or mode, or move the script"
+
+
+class _ExecCheck(NamedTuple):
+    """A check that this member runs from the directory of the hooks."""
+
+    group: str
+    name: str
+    command: str
+    is_only_on_owner: bool
 
 
 class HookComponent(Component):
@@ -53,6 +65,8 @@ class HookComponent(Component):
         """How this member got each group that it owns."""
         self._acquired: dict[str, AcquireRepeats] = {}
         """The owned groups whose acquire hook has run."""
+        self._refused_acquires: dict[str, bool] = {}
+        """The owned groups whose latest acquire was refused, each with whether an earlier one ran for this move."""
         self._started: set[str] = set()
         """The groups in which this member has had a role since it started."""
         self._preparations: dict[str, asyncio.Future[HookResult]] = {}
@@ -67,6 +81,8 @@ class HookComponent(Component):
         previous = {name: addresses for name, addresses in self._addresses.items() if name in unreleased}
         self._addresses = previous | {group.name: group.addresses for group in core.groups}
         self._started &= {group.name for group in core.my_groups}
+        cluster = self._member.desired.config.cluster
+        self._programs.check_commands[cluster] = [check.command for check in self._exec_checks()]
         return ()
 
     def perform(self, effect: Effect, at_ms: int) -> None:
@@ -92,6 +108,7 @@ class HookComponent(Component):
                     self._prepare(group, notice)
             case Decided(group, before, after) if before in OWNING and after not in OWNING:
                 self._claims.pop(group, None)
+                self._refused_acquires.pop(group, None)
                 self._programs.drop_conflicts(self._member.desired.config.cluster, group)
                 if group in self._acquired:
                     self._acquired.pop(group).release()
@@ -102,6 +119,7 @@ class HookComponent(Component):
                     self._call(HookEvent.STANDBY, group, notice)
             case Change.REPORT if self._acquired:
                 self._find_suspects()
+                self._run_refused_acquires()
             case DuplicateAddress(address, mac):
                 config = self._member.desired.config
                 variables = {"NODE": config.node, "ADDRESS": address.text, "MAC": mac.hex(":")}
@@ -118,6 +136,7 @@ class HookComponent(Component):
 
     def problems(self) -> Iterator[Problem]:
         yield from self._refused_hooks()
+        yield from self._refused_owner_checks()
         for group, repeats in self._acquired.items():
             if repeats.failure:
                 cure = "it is repeated until it succeeds"
@@ -155,10 +174,24 @@ class HookComponent(Component):
         for repeats in self._acquired.values():
             repeats.close()
         self._programs.listeners.remove(self._scripts_changed)
+        self._programs.check_commands.pop(self._member.desired.config.cluster, None)
 
     def _scripts_changed(self) -> None:
         self._member.preparation_changed()
         self._member.problems_changed()
+        self._run_refused_acquires()
+
+    def _refusal(self, script: str) -> str:
+        """Return why root refuses to run an existing, executable script, or ""."""
+        permissions = self._programs.permissions.get(script)
+        return permissions.refusal if permissions is not None and permissions.is_executable else ""
+
+    def _exec_checks(self) -> Iterator[_ExecCheck]:
+        core = self._member.desired.core
+        for group in core.my_groups:
+            for check in group.checks:
+                if isinstance(check.probe, ExecProbe) and check.runs_on(core.me):
+                    yield _ExecCheck(group.name, check.name, check.probe.command, check.when == "Owner")
 
     def _refused_hooks(self) -> Iterator[Problem]:
         """Yield one problem for each cause. A hook that is not executable is taken to be turned off on purpose."""
@@ -166,9 +199,8 @@ class HookComponent(Component):
             return
         by_refusal: dict[str, list[HookEvent]] = {}
         for hook in HookEvent:
-            permissions = self._programs.permissions.get(hook)
-            if permissions is not None and permissions.is_executable and permissions.refusal:
-                by_refusal.setdefault(permissions.refusal, []).append(hook)
+            if refusal := self._refusal(hook):
+                by_refusal.setdefault(refusal, []).append(hook)
 
         for refusal, refused in by_refusal.items():
             risks_outage = any(hook in _NEEDED_BY_CLIENTS for hook in refused)
@@ -179,13 +211,28 @@ class HookComponent(Component):
                 state=DegradedReason.HOOK_REFUSED,
                 effect=FailoverEffect.RISKS_OUTAGE if risks_outage else FailoverEffect.NONE,
                 message=f"{self._member.desired.config.node} does not run the {noun} {', '.join(refused)}, because "
-                f"{refusal}: correct that owner or mode, or move the script",
+                f"{refusal}: {_REPAIR}",
                 cause=refusal,
             )
 
+    def _refused_owner_checks(self) -> Iterator[Problem]:
+        """Yield the refused checks with `when: Owner` of a standby, which would fail only after a takeover."""
+        me = self._member.desired.core.me
+        for check in self._exec_checks():
+            refusal = self._refusal(check.command)
+            if refusal and check.is_only_on_owner and check.group not in self._claims:
+                yield Problem(
+                    kind=ProblemKind.HOOK,
+                    name=check.name,
+                    state=DegradedReason.HOOK_REFUSED,
+                    group=check.group,
+                    effect=FailoverEffect.RISKS_OUTAGE,
+                    message=f"{me} would fail the check {check.name} as the owner, because {refusal}: {_REPAIR}",
+                    cause=refusal,
+                )
+
     def _group_writable_directories(self) -> Iterator[Problem]:
-        probes = (check.probe for group in self._member.desired.core.my_groups for check in group.checks)
-        commands = [probe.command for probe in probes if isinstance(probe, ExecProbe)]
+        commands = [check.command for check in self._exec_checks()]
         by_directory: dict[Path, list[str]] = {}
         for script, permissions in self._programs.permissions.items():
             if permissions.is_executable and script in (*HookEvent, *commands):
@@ -205,7 +252,17 @@ class HookComponent(Component):
 
     def _acquire(self, group: str) -> None:
         claim = self._claims[group]
+        has_run = self._refused_acquires.pop(group, group in self._acquired)
+        if group in self._acquired and not has_run:
+            self._acquired.pop(group).close()  # so that this run gets AGAIN=0
         result = self._call_acquire(group, claim)
+
+        def remember_refusal(_: object) -> None:
+            is_skipped = not result.cancelled() and result.result() is None
+            if is_skipped and self._refusal(HookEvent.ACQUIRE) and self._claims.get(group) is claim:
+                self._refused_acquires.setdefault(group, has_run)
+
+        result.add_done_callback(remember_refusal)
         if group not in self._acquired:
             self._acquired[group] = AcquireRepeats(
                 run=lambda: self._programs.run(
@@ -217,6 +274,14 @@ class HookComponent(Component):
             )
         self._acquired[group].follow(result)
         self._find_suspects()
+
+    def _run_refused_acquires(self) -> None:
+        """Run each acquire that was refused, once it may run, unless another member is taking the group."""
+        if HookEvent.ACQUIRE not in self._programs.permissions or self._refusal(HookEvent.ACQUIRE):
+            return
+        for group in list(self._refused_acquires):
+            if self._member.node.state(group) is State.OWNER:
+                self._acquire(group)
 
     def _call_acquire(self, group: str, claim: Decided) -> asyncio.Future[HookResult]:
         """Queue acquire. Behind an unfinished run, RETRY is known only when that one ends, or is killed for this one.

@@ -31,7 +31,7 @@ import collections
 import concurrent.futures
 import dataclasses
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 from typing import Protocol
 
@@ -133,16 +133,20 @@ class Hooks:
         self._executor = executor
         self._inspect = inspect
         self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
+        self._surveyor = concurrent.futures.ThreadPoolExecutor(1, "survey", realtime.use_worker_priority)
+        """A thread of its own, because a link to a hung NFS mount must not block the scripts that are due."""
         self._backlogs: dict[tuple[str, str], _Backlog] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._logged_refusals: dict[str, str] = {}
         """Why each script may not run, as it was logged."""
         self.permissions: dict[str, Permissions] = {}
-        """The latest permissions of each existing hook, and of each executable that a check has tried, by file name."""
+        """The latest permissions of the existing hooks and executables of checks, by file name."""
+        self.check_commands: dict[str, Collection[str]] = {}
+        """The executables of the configured checks, by cluster. Each cluster sets its own."""
         self._check_failures: dict[tuple[str, ...], int] = {}
         """How many runs in a row have failed, for each check that fails. It only selects the run whose output is
         logged. The verdict is up to `Damping`, which also counts a missing executable as a failed run."""
-        self._scanning: asyncio.Task[None] | None = None
+        self._scans: list[asyncio.Task[None]] = []
         self._is_closing = False
         self.delays_addresses = False
         """Whether the latest scan found a before-acquire hook."""
@@ -152,18 +156,23 @@ class Hooks:
         """Set if the latest scan found a verdict-changed hook."""
 
     def start(self) -> None:
-        """Call `scan` every SCAN_S."""
+        """Call `scan` and `survey` every SCAN_S."""
         if self._directory is not None:
-            self._scanning = asyncio.get_running_loop().create_task(self._scan_forever(), name="hooks")
+            self._scans = [asyncio.create_task(_repeat(scan), name="hooks") for scan in (self.scan, self.survey)]
+
+    async def survey(self) -> None:
+        """Update `permissions` for all scripts, so that a refusal can be reported before the script is due."""
+        commands = (command for of_cluster in self.check_commands.values() for command in of_cluster)
+        await self._read_permissions(self._surveyor, *HookEvent, *commands)
 
     async def scan(self) -> None:
-        """Update `permissions`, `delays_addresses` and `has_verdict_hook`."""
-        await self._read_permissions(*dict.fromkeys([*HookEvent, *self.permissions]))
-        if self._runnable(HookEvent.VERDICT_CHANGED):
+        """Update `delays_addresses` and `has_verdict_hook`."""
+        await self._read_permissions(self._reader, HookEvent.BEFORE_ACQUIRE, HookEvent.VERDICT_CHANGED)
+        if self._path_or_log_refusal(HookEvent.VERDICT_CHANGED):
             self.has_verdict_hook.set()
         else:
             self.has_verdict_hook.clear()
-        exists = self._runnable(HookEvent.BEFORE_ACQUIRE) is not None
+        exists = self._path_or_log_refusal(HookEvent.BEFORE_ACQUIRE) is not None
         if exists != self.delays_addresses:
             state = "found: new addresses wait for it" if exists else "removed: new addresses wait for no hook"
             logger.info("hook %s %s", HookEvent.BEFORE_ACQUIRE, state)
@@ -230,8 +239,8 @@ class Hooks:
     async def close(self) -> None:
         """Run the waiting hooks, for at most CONTENDED_S."""
         self._is_closing = True
-        if self._scanning is not None:
-            self._scanning.cancel()
+        for scan in self._scans:
+            scan.cancel()
         tasks = list(self._tasks.values())
         if tasks:
             await asyncio.wait(tasks, timeout=CONTENDED_S)
@@ -239,19 +248,20 @@ class Hooks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         self._reader.shutdown(wait=False, cancel_futures=True)
+        self._surveyor.shutdown(wait=False, cancel_futures=True)
 
     async def _find(self, name: str) -> Path | None:
         """Return the path of a script if it exists and root may run it now."""
-        await self._read_permissions(name)
-        return self._runnable(name)
+        await self._read_permissions(self._reader, name)
+        return self._path_or_log_refusal(name)
 
-    async def _read_permissions(self, *names: str) -> None:
+    async def _read_permissions(self, thread: concurrent.futures.Executor, *names: str) -> None:
         """Update `permissions` for these scripts from the disk."""
         directory = self._directory
         if directory is None:
             return
         inspected = await asyncio.get_running_loop().run_in_executor(
-            self._reader, lambda: {name: self._inspect(directory, name) for name in names}
+            thread, lambda: {name: self._inspect(directory, name) for name in names}
         )
         latest = self.permissions | inspected
         existing = {name: permissions for name, permissions in latest.items() if permissions is not None}
@@ -262,11 +272,6 @@ class Hooks:
     def _notify(self) -> None:
         for listener in tuple(self.listeners):
             listener()
-
-    async def _scan_forever(self) -> None:
-        while True:
-            await self.scan()
-            await asyncio.sleep(SCAN_S)
 
     async def _work(self, key: tuple[str, str]) -> None:
         backlog = self._backlogs[key]
@@ -345,7 +350,7 @@ class Hooks:
         log.log(level, "hook %s: %s (%d ms)", call.event, problem or "done", took_ms)
         return problem
 
-    def _runnable(self, name: str) -> Path | None:
+    def _path_or_log_refusal(self, name: str) -> Path | None:
         """Return the path of a script if `permissions` let root run it. Otherwise, log the reason once."""
         if self._directory is None or name not in self.permissions:
             return None
@@ -367,6 +372,12 @@ class Hooks:
         if not permissions.is_executable:
             return f"{self._directory}/{name} is not executable"
         return permissions.refusal
+
+
+async def _repeat(scan: Callable[[], Awaitable[None]]) -> None:
+    while True:
+        await scan()
+        await asyncio.sleep(SCAN_S)
 
 
 def _replace_conflict(queue: _Queue, call: HookCall, done: asyncio.Future[HookResult]) -> bool:
