@@ -1,4 +1,4 @@
-"""When an owner invites its standbys to probe a next hop that is far away, with a real kernel.
+"""When an owner invites probes of a next hop that is far away, and what a standby then finds, with a real kernel.
 
 tests/daemon/scenarios/test_delay.py shows what follows from that for a whole pair.
 """
@@ -31,7 +31,7 @@ PROVIDER = ipaddress.ip_address("192.168.0.12")
 
 @pytest.fixture
 def network(tmp_path: Path) -> Iterator[Lan]:
-    with lan(tmp_path, "owner", "provider") as network:
+    with lan(tmp_path, "owner", "provider", "standby") as network:
         yield network
 
 
@@ -77,3 +77,29 @@ def test_reply_after_a_repeated_request_invites_no_probe(network: Lan) -> None:
     delay = Delay(round_trip_s=0.26)
     network.delay("provider", delay)
     assert invited_behind(network, delay) == []
+
+
+async def state_after_invitation(mac: bytes) -> NextHop:
+    """Accept one invitation as a standby without an address, and return the state of the next hop a second later."""
+    with contextlib.closing(Kernel()) as kernel:
+        link = kernel.link("eth0")
+    assert link is not None
+    situation = Situation(owns=False, sender=lambda: None, of_peers=[NextHop.REPLIES], invite=lambda mac: None)
+    with contextlib.closing(NeighborQuery()) as query, contextlib.closing(NextHopTest(query, link, PROVIDER)) as test:
+        assert await test.run(situation) == NextHop.UNKNOWN
+        test.accept_invitation(mac)
+        await asyncio.sleep(1)  # longer than the round trip, so that a late reply cannot count for the next call
+        return await test.run(situation)
+
+
+def test_standby_at_another_site_gets_the_reply_of_a_slow_next_hop(network: Lan) -> None:
+    network.delay("provider", Delay(round_trip_s=0.25))
+    network.delay("standby", Delay(round_trip_s=0.45))
+    mac = bytes.fromhex(network["provider"].exec("cat", "/sys/class/net/eth0/address").replace(":", ""))
+
+    def gets_reply() -> bool:
+        """Probe once. A busy machine can make the reply too late, and the daemon tolerates a miss, too."""
+        state = netns.within(network["standby"].place, lambda: asyncio.run(state_after_invitation(mac)))
+        return state == NextHop.REPLIES
+
+    wait(gets_reply, "a reply to the standby's probe", 10)

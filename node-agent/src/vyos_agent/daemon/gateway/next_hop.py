@@ -31,8 +31,13 @@ from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, Neighb
 
 WAITS_S = (0.25, 0.25, 0.5, 0.5)
 """How long to wait after each request. Together, they outlast a rate limit of one reply a second."""
-PROBE_WAITS_S = (0.5,)
-"""A probe from 0.0.0.0 is never repeated, because the next hop may have restarted meanwhile."""
+PROBE_WAITS_S = (0.8,)
+"""A probe from 0.0.0.0 is never repeated, because the next hop may have restarted meanwhile.
+
+A standby at another site reaches the next hop by way of the owner's site. So the wait covers INVITING_REPLY_S plus a
+round trip of 0.5 s between the members (docs/limits.md). It must be shorter than DOUBT_GAP_S, because a standby that
+still waits for a reply ignores the next invitation.
+"""
 INVITING_REPLY_S = WAITS_S[0]
 """The latest reply that allows a probe, counted from the first request (docs/limits.md).
 
@@ -171,7 +176,7 @@ class NextHopTest:
         return self._next_hop.listener.fits(link)
 
     async def run(self, situation: Situation) -> NextHop:
-        """Test the next hop if that is due, and return its state. Takes up to 2 s. Raises OSError."""
+        """Test the next hop if that is due, and return its state. Takes up to 2.3 s. Raises OSError."""
         async with self._lock:
             self.used_s = time.monotonic()
             self._needs_invitation = situation.sender() is None
