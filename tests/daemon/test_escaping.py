@@ -152,3 +152,12 @@ async def test_file_name_and_request_add_no_line_to_the_status(tmp_path: Path) -
         await desk.owns("edge")
         (group,) = from_daemon.groups(await desk.daemon.status(None, 0))
     assert ESCAPED in group_verdict.of_daemon(group, has_rejection=False).sentence
+
+
+@pytest.mark.netns
+@pytest.mark.usefixtures("own_netns")
+async def test_every_error_of_an_invalid_file_is_logged(tmp_path: Path) -> None:
+    errors = [f"spec.field{number}: is unknown" for number in range(2 * logs.SIMILAR_MAX)]
+    async with at_work(tmp_path) as desk:
+        output = logged(lambda: desk.daemon.reject_file("\n".join(errors)))
+    assert [error for error in errors if error not in output] == []

@@ -23,8 +23,8 @@ from testbed.shell import run
 from vyos_agent.core.effects import Stopped
 from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
-from vyos_agent.daemon import supervisor
-from vyos_agent.daemon.config.configure_request import DesiredClusters
+from vyos_agent.daemon import daemon, supervisor
+from vyos_agent.daemon.config.configure_request import DesiredClusters, Identity
 from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_api.agent.node_config import Address, Group, Route
@@ -41,6 +41,7 @@ WITH_MACVLAN = msgspec.structs.replace(
 
 @pytest.fixture
 async def desk(tmp_path: Path, own_netns: None, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
+    monkeypatch.setattr(daemon, "LOCKS_POLL_S", 0.02)
     monkeypatch.setattr(supervisor, "RETRY_MS", 20)
     monkeypatch.setattr(supervisor, "RETRY_MAX_MS", 20)
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
@@ -159,3 +160,68 @@ async def test_waiting_cluster_holds_none_of_its_locks(desk: Desk, taken: Route)
         others_locks = lock_names()
         assert await desk.configure(first(groups=(values.group(objects=ROUTES),)))
         assert lock_names() == others_locks
+
+
+async def test_file_applies_until_the_configuration_from_kubernetes_does(desk: Desk) -> None:
+    from_file = values.desired("r1", uid=FILE_UID, init_dead_ms=1000)
+    await desk.daemon.configure(DesiredClusters((from_file,), (), from_file=True))
+    with locked(WITH_ROUTE):
+        assert await desk.configure(first(groups=(WITH_ROUTE,)))
+        assert desk.daemon.takes_file(from_file)
+        await desk.daemon.configure(DesiredClusters((from_file,), (), from_file=True))
+    await until(lambda: has_route(ROUTES[0]))
+    assert not desk.daemon.takes_file(from_file)
+
+
+async def test_waiting_file_does_not_replace_the_configuration_from_kubernetes(desk: Desk) -> None:
+    from_file = values.desired("r1", WITH_ROUTE, uid=FILE_UID, init_dead_ms=1000)
+    with locked(WITH_ROUTE):
+        assert await desk.daemon.configure(DesiredClusters((from_file,), (), from_file=True))
+        assert not await desk.configure(first())
+    await desk.owns("edge")
+    await desk.rests()
+    assert not has_route(ROUTES[0])
+
+
+@pytest.mark.parametrize(
+    ("later", "starts"),
+    [
+        (DesiredClusters((), (), from_file=True), True),
+        (DesiredClusters((), (), frozenset({Identity(values.UID, "edge")})), True),
+        (DesiredClusters((), ()), False),
+    ],
+    ids=["other-source", "without-keys", "deleted"],
+)
+async def test_cluster_waits_until_a_request_removes_it(desk: Desk, later: DesiredClusters, starts: bool) -> None:
+    with locked(WITH_ROUTE):
+        await desk.configure(first(groups=(WITH_ROUTE,)))
+        assert bool(await desk.daemon.configure(later)) == starts
+    if starts:
+        await desk.owns("edge")
+    await desk.rests()
+    assert desk.served() == (["edge"] if starts else [])
+
+
+async def test_interface_is_looked_up_while_an_edit_waits(desk: Desk) -> None:
+    running = msgspec.structs.replace(values.group(), addresses=(Address("10.5.0.9", 24, None),))
+    edited = msgspec.structs.replace(running, objects=ROUTES[:1])
+    assert not await desk.configure(first(groups=(running,)))
+    with locked(edited):
+        assert await desk.configure(first(groups=(edited,), generation=2))
+        ip("addr", "add", "10.5.0.1/24", "dev", "eth0")
+        await desk.owns("edge")
+        assert ip("addr", "show", "eth0", "to", "10.5.0.9")
+        assert not has_route(ROUTES[0])
+    await until(lambda: has_route(ROUTES[0]))
+
+
+async def test_address_moves_to_another_cluster_only_with_the_edit_that_removes_it(desk: Desk) -> None:
+    edited = values.group("cluster", "192.168.0.200/24/eth0", objects=ROUTES[:1])
+    await desk.configure(first(), second())
+    await desk.owns("edge", "second")
+    with locked(edited):
+        await desk.configure(first(groups=(edited,), generation=2), second("192.168.0.123/24/eth0", generation=2))
+        await desk.rests()
+        assert rejected(await desk.report()) == ["edge", "second"]
+    await desk.reports(lambda report: not rejected(report))
+    assert [cluster["generation"] for cluster in (await desk.clusters()).values()] == [2, 2]

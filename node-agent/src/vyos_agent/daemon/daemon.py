@@ -10,6 +10,9 @@ to the previous run. `program.py` creates the daemon, and `control/handlers.py` 
 A cluster that is no longer wanted is *leaving* while it hands over its groups, which may take seconds. All others are
 *staying*. `configure` waits for a leaving cluster only if a wanted one needs its addresses or other resources.
 Dictionaries of clusters are keyed by the cluster ID, a hash of the cluster's name.
+
+A configuration is *waiting* if it was rejected because another process has the lock of one of its routes, rules or
+macvlans. No supervisor gets it until the lock is free, so until then it has no more effect than any rejected one.
 """
 
 from __future__ import annotations
@@ -67,8 +70,20 @@ CONFIRM_S = 30.0
 """How long the daemon in a new pod waits for kube-sync before it serves the clusters in its state directory."""
 TARGETS_POLL_S = 0.05
 """How often a `force` command checks whether its target is ready and in sync."""
+LOCKS_POLL_S = 1.0
+"""How often the locks of waiting configurations are tried. The kernel sends no event when one is free."""
 
 T = TypeVar("T")
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Waiting:
+    """A configuration that is applied when a lock is free."""
+
+    desired: DesiredCluster
+    rejection: RejectedCluster
+    needs_lock: bool
+    """False if it only needs something, such as an address, that another cluster gives up in a waiting edit."""
 
 
 class Daemon:
@@ -113,6 +128,8 @@ class Daemon:
         """The task of each cluster that is stopping. Stopping takes seconds if a host service is slow."""
         self._rejected: tuple[RejectedCluster, ...] = ()
         """The clusters of the latest `configure` request that failed validation."""
+        self._waiting: dict[bytes, _Waiting] = {}
+        self._lock_poller: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
@@ -164,8 +181,7 @@ class Daemon:
         self._ports = DaemonPorts(
             spawn=self._spawn,
             capacity_error=self._capacity_error,
-            lock_objects=lambda desired: self._object_locks.take(desired.core),
-            applied=self._applied,
+            applied=self._save,
             changed=self._report_revision.compare_soon,
         )
 
@@ -243,6 +259,7 @@ class Daemon:
                 *self._leaving.values(), *(supervisor.stop() for supervisor in self._staying().values())
             )
             self._supervisors.clear()
+            self._waiting.clear()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -299,36 +316,58 @@ class Daemon:
                 self._leaving[cluster_id] = self._spawn(self._leave(cluster_id))
             await self._await_conflicting(wanted.values())
 
-            # Start or update each wanted cluster, unless it conflicts with another cluster.
-            await self._track(wanted.values())
-            rejected = list(request.rejected)
-            kept = spared | unchanged
-            for cluster_id, desired in wanted.items():
-                try:
-                    configure_request.check_shares_no_target(desired, targets)
-                    for other_id in kept:
-                        if other_id == cluster_id:
-                            continue
-                        for other in self._supervisors[other_id].configurations:
-                            configure_request.check_no_collision(desired, other)
-                except ConfigError as error:
-                    rejected.append(configure_request.reject(desired, str(error)))
-                    continue
-                if cluster_id not in self._supervisors:
-                    self._supervisors[cluster_id] = Supervisor(desired, self._shared, self._ports)
-                elif previous[cluster_id].from_file and not desired.from_file:
-                    log = ClusterLogger(logger, desired.config.cluster)
-                    log.info("Kubernetes has taken over: the file no longer applies")
-                    self._state.retire_manifest(cluster_id)
-                await self._supervisors[cluster_id].configure(desired)
+            conflicts, waiting = await self._admit(wanted, spared | unchanged, targets)
 
             # Clean up what is no longer used, and report.
             await self._track()
             await self._sweep()
-            self._rejected = tuple(rejected)
+            self._rejected = (*request.rejected, *conflicts)
+            self._waiting = waiting | {
+                cluster_id: entry
+                for cluster_id, entry in self._waiting.items()
+                if _still_wanted(entry.desired, request)
+            }
+            if self._waiting and (self._lock_poller is None or self._lock_poller.done()):
+                self._lock_poller = self._spawn(self._poll_locks())
             self._log_rejections(was_rejected)
             self._report_revision.compare_soon()
             return self._rejections()
+
+    async def _admit(
+        self, wanted: Mapping[bytes, DesiredCluster], kept: Mapping[bytes, DesiredCluster], targets: Mapping[str, str]
+    ) -> tuple[list[RejectedCluster], dict[bytes, _Waiting]]:
+        """Start or update each wanted cluster that can run now.
+
+        Returns those that conflict with a `kept` configuration or the heartbeat `targets`, and those that must wait.
+        """
+        await self._track(wanted.values())
+        lock_errors = {cluster_id: self._object_locks.take(desired.core) for cluster_id, desired in wanted.items()}
+        held_back = {
+            cluster_id: supervisor.desired
+            for cluster_id, supervisor in self._supervisors.items()
+            if lock_errors.get(cluster_id)
+        }
+        conflicts = []
+        waiting = {}
+        for cluster_id, desired in wanted.items():
+            if error := _conflict(desired, kept, targets):
+                conflicts.append(configure_request.reject(desired, error))
+            elif error := lock_errors[cluster_id] or _conflict(desired, held_back, {}):
+                rejection = configure_request.reject(desired, error)
+                waiting[cluster_id] = _Waiting(desired, rejection, needs_lock=bool(lock_errors[cluster_id]))
+            else:
+                await self._serve(desired)
+        return conflicts, waiting
+
+    async def _serve(self, desired: DesiredCluster) -> None:
+        cluster_id = desired.core.cluster_id
+        if cluster_id not in self._supervisors:
+            self._supervisors[cluster_id] = Supervisor(desired, self._shared, self._ports)
+        elif self._supervisors[cluster_id].desired.from_file and not desired.from_file:
+            log = ClusterLogger(logger, desired.config.cluster)
+            log.info("Kubernetes has taken over: the file no longer applies")
+            self._state.retire_manifest(cluster_id)
+        await self._supervisors[cluster_id].configure(desired)
 
     def _log_rejections(self, was_rejected: set[str]) -> None:
         """Log the present rejections, and the end of those of the clusters in `was_rejected`."""
@@ -366,13 +405,15 @@ class Daemon:
 
     def reject_file(self, message: str) -> None:
         """Log that the manifest is invalid, and report that for its cluster until the next `configure`."""
-        logger.error("the file is invalid; the previous configuration stays in use:")
-        for line in message.splitlines():
-            logger.error("%s", line)
-        running = (supervisor.desired for supervisor in self._staying().values())
+        # One record has all errors, because the log's rate limit would drop some of many records.
+        logger.error(
+            "the file is invalid; the previous configuration stays in use: %s", "; ".join(message.splitlines())
+        )
+        waiting = {cluster_id: entry.desired for cluster_id, entry in self._waiting.items()}
+        configs = waiting | {cluster_id: supervisor.desired for cluster_id, supervisor in self._staying().items()}
         self._rejected = (
             *(rejection for rejection in self._rejected if rejection.uid != FILE_UID),
-            *(configure_request.reject(desired, message) for desired in running if desired.from_file),
+            *(configure_request.reject(desired, message) for desired in configs.values() if desired.from_file),
         )
         self._report_revision.compare_soon()
 
@@ -402,13 +443,7 @@ class Daemon:
             return ""
         return f"this node already serves {CLUSTERS_MAX} clusters, which is the maximum: use another node"
 
-    def _configurations(self) -> list[DesiredCluster]:
-        return [desired for supervisor in self._supervisors.values() for desired in supervisor.configurations]
-
-    def _applied(self, desired: DesiredCluster) -> None:
-        """Release the locks of a cluster's previous configuration, and save the new one."""
-        if not self._lock.locked():  # a supervisor's retry; `configure` releases them once, for all clusters
-            self._object_locks.hold([config.core for config in self._configurations()])
+    def _save(self, desired: DesiredCluster) -> None:
         if not self._keep_configs:
             self._state.save_last_valid(desired.config, desired.keys)
         elif not desired.from_file:
@@ -436,7 +471,9 @@ class Daemon:
 
     async def _track(self, coming: Iterable[DesiredCluster] = ()) -> None:
         """For all current and `coming` clusters, monitor interfaces, exempt ports from conntrack, and lock objects."""
-        configs = [*coming, *self._configurations()]
+        configs = list(coming)
+        for supervisor in self._supervisors.values():
+            configs += supervisor.configurations
         self._object_locks.hold([desired.core for desired in configs])
 
         interfaces: set[str] = set()
@@ -457,6 +494,43 @@ class Daemon:
     async def _track_remaining(self) -> None:
         async with self._lock:
             await self._track()
+
+    # -- configurations that wait for a lock
+
+    async def _poll_locks(self) -> None:
+        while self._waiting:
+            await asyncio.sleep(LOCKS_POLL_S)
+            async with self._lock:
+                # The sources take turns, because only the clusters of one request are known not to collide.
+                await self._retry_waiting(from_file=False)
+                await self._retry_waiting(from_file=True)
+
+    async def _retry_waiting(self, *, from_file: bool) -> None:
+        """Try the waiting configurations of one source again, unless all the locks that they need are still taken."""
+        entries = [entry for entry in self._waiting.values() if entry.desired.from_file == from_file]
+        lock_errors = [self._object_locks.take(entry.desired.core) for entry in entries if entry.needs_lock]
+        if not entries or (lock_errors and all(lock_errors)):
+            return
+
+        was_rejected = {rejection.cluster for rejection in self._rejections()}
+        located = await self._located([entry.desired for entry in entries])
+        await self._await_conflicting(located)
+        running = {cluster_id: supervisor.desired for cluster_id, supervisor in self._staying().items()}
+        retried = {desired.core.cluster_id: desired for desired in located}
+        wanted = _without_shared_targets(retried, running)
+        kept = {cluster_id: desired for cluster_id, desired in running.items() if cluster_id not in wanted}
+        for desired in wanted.values():
+            self._shared.services.restorer.ledger.list_units(desired.config.cluster, desired.core)
+        targets = configure_request.node_targets((kept | wanted).values())
+        conflicts, waiting = await self._admit(wanted, kept, targets)
+
+        await self._track()
+        self._rejected = (*self._rejected, *conflicts)
+        self._waiting = waiting | {
+            cluster_id: entry for cluster_id, entry in self._waiting.items() if cluster_id not in wanted
+        }
+        self._log_rejections(was_rejected)
+        self._report_revision.compare_soon()
 
     # -- addresses without an interface
 
@@ -601,7 +675,8 @@ class Daemon:
 
     def _rejections(self) -> tuple[RejectedCluster, ...]:
         of_supervisors = (supervisor.rejection for supervisor in self._staying().values())
-        return (*self._rejected, *filter(None, of_supervisors))
+        of_waiting = (waiting.rejection for waiting in self._waiting.values())
+        return (*self._rejected, *of_waiting, *filter(None, of_supervisors))
 
     def _query(self, name: str, read: Callable[[Cluster], T | None], cluster: str | None = None) -> tuple[T, ...]:
         results = (supervisor.query(name, read) for supervisor in self._named(cluster))
@@ -633,6 +708,27 @@ def _without_shared_targets(
         cluster_id: configure_request.without_targets(desired, shared_ips, previous.get(cluster_id))
         for cluster_id, desired in wanted.items()
     }
+
+
+def _conflict(desired: DesiredCluster, others: Mapping[bytes, DesiredCluster], targets: Mapping[str, str]) -> str:
+    """Return why a configuration cannot run beside the other clusters and their heartbeat `targets`, or ""."""
+    try:
+        configure_request.check_shares_no_target(desired, targets)
+        for other_id, other in others.items():
+            if other_id != desired.core.cluster_id:
+                configure_request.check_no_collision(desired, other)
+    except ConfigError as error:
+        return str(error)
+    return ""
+
+
+def _still_wanted(waiting: DesiredCluster, request: DesiredClusters) -> bool:
+    """Return whether a request neither replaces nor removes a waiting configuration."""
+    if request.from_file and not waiting.from_file:  # a file never replaces a configuration from Kubernetes
+        return True
+    if any(desired.core.cluster_id == waiting.core.cluster_id for desired in request.clusters):
+        return False
+    return request.keeps(waiting) or _may_concern(request.rejected, waiting)
 
 
 def _may_concern(rejected: Iterable[RejectedCluster], desired: DesiredCluster) -> bool:

@@ -1,7 +1,6 @@
 """Keep one cluster running: start it, update it, restart it after a failure, and keep its errors from other clusters.
 
-* A failed start or update is repeated after a delay, or at the next `configure`. That includes one for which another
-  process has a lock.
+* A failed start or update is repeated after a delay, or at the next `configure`.
 * Parts of an edit that this node cannot apply yet are *deferred* (kernel/deferred_edits.py). The rest is applied, and
   the edit is repeated until it is complete.
 * After an internal error, the cluster releases everything, and restarts after a delay that `configure` cannot shorten.
@@ -46,8 +45,6 @@ class DaemonPorts:
     spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
     capacity_error: Callable[[], str]
     """Returns why no further cluster may start, or ""."""
-    lock_objects: Callable[[DesiredCluster], str]
-    """Locks the routes, rules and macvlans of a configuration. Returns why that is impossible now, or ""."""
     applied: Callable[[DesiredCluster], None]
     """Called after a successful start or update, so that the daemon saves the configuration."""
     changed: Callable[[], None]
@@ -68,8 +65,6 @@ class Supervisor:
         self._shared = shared
         self._daemon = daemon
         self._lock = asyncio.Lock()
-        self._in_use: DesiredCluster | None = None
-        """The configuration of the last successful start or update, without its deferred edits."""
         self._problem = ""
         """Why `desired` is not in use."""
         self._failing_queries: set[str] = set()
@@ -83,11 +78,10 @@ class Supervisor:
 
     @property
     def configurations(self) -> tuple[DesiredCluster, ...]:
-        """The desired configuration, and the one that runs or ran last if it differs."""
-        running = self._in_use if self.cluster is None else self.cluster.desired
-        if running is None or running is self.desired:
+        """The desired configuration, and the running one if it differs."""
+        if self.cluster is None or self.cluster.desired is self.desired:
             return (self.desired,)
-        return self.desired, running
+        return self.desired, self.cluster.desired
 
     @property
     def rejection(self) -> RejectedCluster | None:
@@ -156,13 +150,6 @@ class Supervisor:
         """Start or update the cluster, or schedule another attempt. The caller has the lock."""
         self._cancel_timer()
         desired = self.desired
-        if lock_error := self._daemon.lock_objects(desired):
-            if self.cluster is None and self._in_use is not None:  # an edit that waits must not prevent a restart
-                await self._start(self._in_use)
-            self._problem = lock_error
-            self._try_again(self._retries)
-            return
-
         try:
             usable = await self._usable(desired)
         except Exception:
@@ -178,7 +165,6 @@ class Supervisor:
             return
 
         self._retries.worked()
-        self._in_use = usable
         groups = AppliedGroups(written=desired.core.groups, in_use=usable.core.groups)
         self._shared.state.save_groups(desired.core.cluster_id, groups)
         self._daemon.applied(desired)
