@@ -4,4 +4,4 @@ import sys
 from pathlib import Path
 
 # The testbed builds its networks with vyos_cluster.lab.wiring, and runs without a virtual environment
-sys.path.append(str(Path(__file__).resolve().parents[1] / "cli/src"))
+sys.path += [str(Path(__file__).resolve().parents[1] / sources) for sources in ("cli/src", "api/src")]
