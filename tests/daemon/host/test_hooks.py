@@ -140,15 +140,15 @@ async def test_hook_that_does_not_belong_to_root_is_not_run(
     assert str(desk.directory) in caplog.text
 
 
-@pytest.mark.parametrize("fault", ["writable", pytest.param("foreign", marks=pytest.mark.root("a second user"))])
+@pytest.mark.parametrize(
+    ("owner", "mode"), [(0, 0o757), (0, 0o775), pytest.param(65534, 0o755, marks=pytest.mark.root("a second user"))]
+)
 async def test_nothing_is_run_from_a_directory_that_another_user_can_change(
-    desk: Desk, hooks: Hooks, fault: str
+    desk: Desk, hooks: Hooks, owner: int, mode: int
 ) -> None:
     script = desk.write(HookEvent.ACQUIRE)
-    if fault == "writable":
-        desk.directory.chmod(0o757)
-    else:
-        os.chown(desk.directory, 65534, 65534)
+    desk.directory.chmod(mode)
+    os.chown(desk.directory, owner, owner)
     assert await hooks.call(call()) is None
     assert await hooks.check(script.name, 30, call())
     assert desk.calls() == []
