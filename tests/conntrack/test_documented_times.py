@@ -73,8 +73,8 @@ def test_client_that_does_not_authenticate_is_closed_after_3_s() -> None:
     async def closed_after_s() -> float:
         accepted, client = socket.socketpair()
         with client:
-            port._handshakes[accepted] = True  # noqa: SLF001
-            await port._serve(accepted)  # noqa: SLF001
+            port._handshakes[accepted] = True  # noqa: SLF001 - the listener's own accept needs a real port
+            await port._serve(accepted)  # noqa: SLF001 - the same
             assert client.recv(1, socket.MSG_DONTWAIT) == b""
         return virtual_time.now_s()
 

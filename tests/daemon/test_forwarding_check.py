@@ -62,7 +62,8 @@ def test_reply_counts_if_it_is_at_most_10_s_late(monkeypatch: pytest.MonkeyPatch
     def echo(packet: bytes, link_address: object) -> None:
         readable = mock.Mock(recv=mock.Mock(side_effect=[packet[:40], BlockingIOError]))  # up to the request's token
         after_s = delay_s if target.packed == packet[16:20] else 0
-        asyncio.get_running_loop().call_later(after_s, client._receive, readable, 20)  # noqa: SLF001
+        receive = client._receive  # noqa: SLF001 - no real socket becomes readable in virtual time
+        asyncio.get_running_loop().call_later(after_s, receive, readable, 20)
 
     monkeypatch.setattr(client_module, "now", virtual_time.now_ms)
     monkeypatch.setattr(client, "_path", lambda *_: mock.Mock(source=source, gateway=owner))

@@ -249,7 +249,8 @@ def test_guardian_ends_the_service_lease(serving: Lan, machines: dict[str, Host]
 def test_only_candidate_starts_the_service_that_its_lease_has_stopped(
     serving: Lan, machines: dict[str, Host], fault: str, lines: list[str]
 ) -> None:
-    owner, machine = serving["r1"], machines["r1"]
+    owner = serving["r1"]
+    machine = machines["r1"]
     machine.service("sleeper", *lines)
     for router in serving.routers.values():
         group = {"units": (UNIT,), "maintenance": ("r2",)}

@@ -60,7 +60,8 @@ def test_agent_of_an_earlier_release_needs_no_lease() -> None:
 
 
 def test_lease_that_is_never_renewed_expires_but_not_right_after_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
-    now_s, leases = 0, AgentLeases()
+    now_s = 0
+    leases = AgentLeases()
     monkeypatch.setattr(agent_leases, "time", SimpleNamespace(monotonic=lambda: now_s, time=time.time))
     for node in ("silent", "wrong-clock"):
         leases.observe(node, None)
@@ -75,7 +76,8 @@ def test_lease_that_is_never_renewed_expires_but_not_right_after_an_outage(monke
 
 
 def test_lease_expires_40_s_after_its_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
-    now_s, leases = 0, AgentLeases()
+    now_s = 0
+    leases = AgentLeases()
     monkeypatch.setattr(agent_leases, "time", SimpleNamespace(monotonic=lambda: now_s, time=time.time))
     leases.observe("node1", "2001-01-01T00:00:00Z")
     now_s += 10

@@ -53,8 +53,9 @@ def inspect(directory: Path, name: str) -> Permissions | None:
             if is_sticky and not _is_other_user(entry.lstat().st_uid):
                 continue
             if status.st_mode & stat.S_IWOTH:
-                refusal = f"the directory {parent} is writable by all users"
-                return Permissions(is_executable, f"{entry} does not belong to root" if is_sticky else refusal)
+                if is_sticky:
+                    return Permissions(is_executable, f"{entry} does not belong to root")
+                return Permissions(is_executable, f"the directory {parent} is writable by all users")
             if status.st_mode & stat.S_IWGRP and parent not in group_writable:
                 group_writable.append(parent)
     except OSError:
