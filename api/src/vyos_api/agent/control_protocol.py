@@ -81,7 +81,7 @@ class Problem(Message, frozen=True):
     group: str = ""
     """The affected group; empty if the problem concerns all groups of the member, or none."""
     message: str = ""
-    """A sentence with the member, the cause and the fix, without a full stop. Programs must not parse it."""
+    """A sentence without a full stop: `fact`, a colon, and `advice`. Programs must not parse it."""
     cause: str = ""
     """The cause without the fix, such as an interface, a MAC address or the kernel's error."""
     since_ms: int = 0
@@ -92,14 +92,21 @@ class Problem(Message, frozen=True):
     """The reason for a condition; empty if that is `state`."""
     member: str = ""
     """The member that has the problem; empty if that is the observer."""
+    fact: str = ""
+    """What is wrong, and where: "eth1 is down on r2". A daemon before 0.7 and the resource have only `message`."""
+    advice: str = ""
+    """What to do, if that is known: "connect it and set it up"."""
 
     def __post_init__(self) -> None:
-        """Escape the texts, which may quote systemd, a peer or a reply to a check.
+        """Derive `message` from a `fact`, and escape the texts, which may quote systemd, a peer or a reply to a check.
 
         msgspec also calls this after `decode` and `replace`, so it covers the problems of an older daemon.
         """
-        msgspec.structs.force_setattr(self, "message", printable(self.message))
-        msgspec.structs.force_setattr(self, "cause", printable(self.cause))
+        if self.fact:
+            message = f"{self.fact}: {self.advice}" if self.advice else self.fact
+            msgspec.structs.force_setattr(self, "message", message)
+        for field in ("message", "cause", "fact", "advice"):
+            msgspec.structs.force_setattr(self, field, printable(getattr(self, field)))
 
     @property
     def endangers_failover(self) -> bool:
