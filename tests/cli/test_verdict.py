@@ -85,7 +85,7 @@ def test_golden_verdicts(golden: Golden) -> None:
             ("Programmed", "False", "NotAccepted", "See it."),
         ),
         "known only to the operator": in_kubernetes(("FailoverReady", "False", "NodeHasAddress", "The warning.")),
-        "listed once": in_kubernetes(
+        "a condition with another reason": in_kubernetes(
             ("Degraded", "True", "RolloutWaiting", "It waits. Group cluster: the Service problem."),
             problems=(FAILED_UNIT,),
         ),

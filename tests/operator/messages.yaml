@@ -73,7 +73,7 @@ test_available_and_degraded_conditions[just after a handover, only the new owner
 - Every group has one owner, and all live members agree on it.
 - No member reports a problem.
 test_available_and_degraded_conditions[no member has reported]:
-- No member has reported yet.
+- 'No member has reported yet: if this lasts, see the Programmed condition.'
 - 'node1, node2 and node3 have not reported yet: if this lasts, see the Programmed condition.'
 test_available_and_degraded_conditions[no record yet]:
 - node1 owns group cluster, but has not recorded this in status.groups yet. If this lasts, run `vyos-cluster explain` to see what the members are waiting for.
@@ -103,7 +103,7 @@ test_available_and_degraded_conditions[several things]:
 - Every group has one owner, and all live members agree on it.
 - node1 reports Down for Interface eth1. node1 reports Silent for Monitor 10.0.0.1.
 test_available_and_degraded_conditions[split brain]:
-- node1 and node2 do not receive each other's heartbeats, so each of them owns group cluster.
+- 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them.'
 - 'node1 and node2 do not receive each other''s heartbeats, so each of them owns group cluster: restore the network between them. Heartbeats from node2 do not reach node1: check the network between them, and that the firewalls allow spec.port and IGMP or MLD. Heartbeats from node1 do not reach node2: check the network between them, and that the firewalls allow spec.port and IGMP or MLD.'
 test_available_and_degraded_conditions[taken over from a dead one]:
 - Every group has one owner, and all live members agree on it.
@@ -133,7 +133,7 @@ test_conflict_with_a_new_node_is_reported_and_the_address_kept:
 test_invalid_edit_keeps_the_previous_configuration_and_its_conditions:
 - 'Generation 4 is not accepted (InvalidSpec): see the Accepted condition. The members keep generation 3.'
 test_member_heard_by_its_peers_is_alive_without_its_node[deleted]:
-- node2 is not a Node of this Kubernetes cluster (spec.groups[0].secondaries[0]). status.nodes may be out of date for node2.
+- 'node2 is not a Node of this Kubernetes cluster (spec.groups[0].secondaries[0]): correct the name, or add the Node. status.nodes may be out of date for node2.'
 test_member_heard_by_its_peers_is_alive_without_its_node[silent]:
 - 'node2 has a kubelet that does not report: check the Node and its connection to the API server. status.nodes may be out of date for node2.'
 test_members_without_heartbeat_links_are_not_reported_as_dead:
@@ -143,7 +143,35 @@ test_message_names_only_the_first_members:
 test_missing_agent_that_reported_before_keeps_the_spec_accepted:
 - 'spec.groups[0].secondaries[1]: there is no agent pod on node3: check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. The other members run the cluster.'
 test_missing_member_is_reported_with_the_reason:
-- node1 has a heartbeat container that crashes. node2 has a kubelet that does not report. node3 has no agent pod (spec.groups[0].secondaries[1]). No agent is left to report who owns the groups.
+- 'node1 has a heartbeat container that crashes: read its log. node2 has a kubelet that does not report: check the Node and its connection to the API server. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. No agent is left to report who owns the groups.'
+test_mistake_comes_with_its_advice[IPv6 address]:
+- 'Every group is served. Group cluster: monitor fd00:0:0:7:: is unreachable from node2: CHECK THE ROUTE.'
+test_mistake_comes_with_its_advice[Node was always off]:
+- 'Every group is served. node2 has a kubelet that does not report: check the Node and its connection to the API server. Group cluster has no standby that could take over.'
+test_mistake_comes_with_its_advice[agent never starts]:
+- 'Every group is served. node2 has an agent that is starting or restarting: if this lasts, check its pod with kubectl describe and kubectl logs. Group cluster has no standby that could take over.'
+test_mistake_comes_with_its_advice[an agent's problem]:
+- 'Every group is served. Group cluster: eth0 of node2 fails: REPLACE IT.'
+test_mistake_comes_with_its_advice[chart value]:
+- 'Every group is served. Group cluster: ssh.service may not run on node2, because no unit is allowed: in the chart, set agents.hostServices.enabled=true.'
+test_mistake_comes_with_its_advice[dead node]:
+- 'Every group is served. node1 is down (node2 received no heartbeats from it): check the node and its agent pod. Group cluster has no standby that could take over.'
+test_mistake_comes_with_its_advice[maintenance]:
+- 'Every group is served. node2 is in maintenance: remove it from the group''s maintenance. Group cluster has no standby that could take over.'
+test_mistake_comes_with_its_advice[no Node]:
+- 'Every group is served. spec.groups[0].secondaries[0]: this Kubernetes cluster has no Node named typo: correct the name, or add the Node. The other members run the cluster.'
+test_mistake_comes_with_its_advice[no Secret]:
+- 'spec.preSharedSecret.secretKeyRef: there is no Secret release/psk: create it with the key ''secret''.'
+test_mistake_comes_with_its_advice[no label at all]:
+- 'spec.groups[0].primary: there is no agent pod on node1: to match the agents'' nodeSelector, run `kubectl label --overwrite node node1 router=true`. spec.groups[0].secondaries[0]: there is no agent pod on node2: to match the agents'' nodeSelector, run `kubectl label --overwrite node node2 router=true`.'
+test_mistake_comes_with_its_advice[no label]:
+- 'Every group is served. spec.groups[0].secondaries[0]: there is no agent pod on node2: to match the agents'' nodeSelector, run `kubectl label --overwrite node node2 router=true`. The other members run the cluster.'
+test_mistake_comes_with_its_advice[rejected pods]:
+- 'node1 has no agent pod, and the API server rejects the DaemonSet''s pods (denied: a (b: c). d): admit them in the agents'' namespace. node2 has no agent pod, and the API server rejects the DaemonSet''s pods (denied: a (b: c). d): admit them in the agents'' namespace. No agent is left to report who owns the groups.'
+test_mistake_comes_with_its_advice[silent, but heard by its peer]:
+- 'Every group is served. node1 has a kubelet that does not report: check the Node and its connection to the API server. status.nodes may be out of date for node1.'
+test_mistake_comes_with_its_advice[taint]:
+- 'Every group is served. spec.groups[0].secondaries[0]: there is no agent pod on node2: check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. The other members run the cluster.'
 test_move_creates_an_event[entry0-previous0-Takeover-Warning]:
 - node1 sent no heartbeats for the dead interval, so node2 took over group cluster (epoch 7).
 test_move_creates_an_event[entry1-previous1-Takeover-Warning]:
@@ -201,30 +229,6 @@ test_older_service_has_precedence[one of several ports]:
 'test_older_service_has_precedence[the same age: by name]': []
 test_older_service_has_precedence[the same port]:
 - 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP: use another port, or select another address with the annotation cluster.vyos.io/address.'
-test_one_mistake_has_one_advice[Node was always off]:
-- Every group is served. node2 has a kubelet that does not report. Group cluster has no standby that could take over.
-test_one_mistake_has_one_advice[agent never starts]:
-- Every group is served. node2 has an agent that is starting or restarting. Group cluster has no standby that could take over.
-test_one_mistake_has_one_advice[an agent's problem]:
-- 'Every group is served. Group cluster: eth0 of node2 fails.'
-test_one_mistake_has_one_advice[dead node]:
-- Every group is served. node1 is down (node2 received no heartbeats from it). Group cluster has no standby that could take over.
-test_one_mistake_has_one_advice[maintenance]:
-- Every group is served. node2 is in maintenance. Group cluster has no standby that could take over.
-test_one_mistake_has_one_advice[no Node]:
-- 'Every group is served. spec.groups[0].secondaries[0]: this Kubernetes cluster has no Node named typo. The other members run the cluster.'
-test_one_mistake_has_one_advice[no Secret]:
-- 'spec.preSharedSecret.secretKeyRef: there is no Secret release/psk.'
-test_one_mistake_has_one_advice[no label at all]:
-- 'spec.groups[0].primary: there is no agent pod on node1. spec.groups[0].secondaries[0]: there is no agent pod on node2.'
-test_one_mistake_has_one_advice[no label]:
-- 'Every group is served. spec.groups[0].secondaries[0]: there is no agent pod on node2. The other members run the cluster.'
-test_one_mistake_has_one_advice[rejected pods]:
-- 'node1 has no agent pod, and the API server rejects the DaemonSet''s pods (denied: a (b: c). d). node2 has no agent pod, and the API server rejects the DaemonSet''s pods (denied: a (b: c). d). No agent is left to report who owns the groups.'
-test_one_mistake_has_one_advice[silent, but heard by its peer]:
-- Every group is served. node1 has a kubelet that does not report. status.nodes may be out of date for node1.
-test_one_mistake_has_one_advice[taint]:
-- 'Every group is served. spec.groups[0].secondaries[0]: there is no agent pod on node2. The other members run the cluster.'
 test_programmed_condition[generations0-expected0]:
 - All members run generation 3.
 test_programmed_condition[generations1-expected1]:
@@ -276,7 +280,7 @@ test_status_entry_of_a_dead_agent_is_out_of_date[no agent is left]:
 test_status_entry_of_a_dead_agent_is_out_of_date[one is dead, and another cannot report]:
 - 'node3 has a heartbeat container that crashes: read its log. node2 has a kube-sync container that crashes: read its log. status.nodes is out of date for node3. status.nodes may be out of date for node2.'
 test_status_entry_of_a_dead_agent_is_out_of_date[one never had an agent, so has no entry that could be stale]:
-- 'node1 has a heartbeat container that crashes: read its log. node3 has no agent pod (spec.groups[0].secondaries[1]). status.nodes is out of date for node1.'
+- 'node1 has a heartbeat container that crashes: read its log. node3 has no agent pod (spec.groups[0].secondaries[1]): check the nodeSelector, tolerations and Events of the agents'' DaemonSet (kubectl describe), or name another Node. status.nodes is out of date for node1.'
 test_status_entry_of_a_dead_agent_is_out_of_date[the owner is alive and cannot report]:
 - 'node1 has a kube-sync container that crashes: read its log. status.nodes may be out of date for node1.'
 test_status_entry_of_a_dead_agent_is_out_of_date[the owner is dead, and its peers have not reported it yet]:

@@ -1,20 +1,40 @@
-"""For one mistake, the column MESSAGE states the fact, and one condition has the advice."""
+"""For one mistake, the column MESSAGE and `vyos-cluster status` have the fact and the advice."""
 
 import dataclasses
 
 import pytest
 
+from vyos_api import host_units
 from vyos_api.models.v1alpha1 import parse
 from vyos_cluster.views import from_resource, verdict
 from vyos_operator.controllers.cluster.observed import World
-from vyos_operator.controllers.cluster.status import advice, agent_pods
+from vyos_operator.controllers.cluster.status import agent_pods
 
-from ..worlds import Golden, carried_out, cluster, group, node_entry, owned, reported, stated, working, world
+from ..worlds import Golden, carried_out, cluster, edited, group, node_entry, owned, reported, stated, working, world
 
 OWNER = node_entry("node1", cluster=("Owner", "node1"))
 SURVIVOR = node_entry("node2", dead={"node1": 60}, cluster=("Owner", "node2"))
 NO_LABEL = {"node1": ("router=true",), "node2": ("router=true",)}
 BROKEN_PORT = stated("Port", "eth0", "Failed", "cluster", "eth0 of node2 fails: REPLACE IT", effect="RanksLower")
+MONITOR = "fd00:0:0:7::"
+LOST_MONITOR = stated(
+    "Monitor",
+    MONITOR,
+    "Unreachable",
+    "cluster",
+    f"monitor {MONITOR} is unreachable from node2: CHECK THE ROUTE",
+    effect="RanksLower",
+    reason="MonitorUnreachable",
+)
+FORBIDDEN_UNIT = stated(
+    "Service",
+    "ssh.service",
+    "NotAllowed",
+    "cluster",
+    f"ssh.service may not run on node2, because {host_units.NONE_ALLOWED}: {host_units.ENABLE_HINT}",
+    effect="BlocksTakeover",
+    reason="ServiceNotAllowed",
+)
 
 
 def alone(observed: World) -> World:
@@ -25,6 +45,17 @@ def alone(observed: World) -> World:
 def with_problem(problem: tuple[str, ...]) -> World:
     standby = node_entry("node2", problems=(problem,), cluster=("Standby", "node1"))
     return reported(working(), OWNER, standby, groups=(owned("node1"),))
+
+
+def messages_of(observed: World) -> dict[str, str]:
+    conditions = carried_out(observed).cluster["status"]["conditions"]
+    return {condition["type"]: condition["message"] for condition in conditions}
+
+
+def status_of(observed: World) -> str:
+    """Return the beginning of `vyos-cluster status`."""
+    resource = parse(carried_out(observed).cluster)
+    return verdict.of_resources([view.group() for view in from_resource.views([resource], None)], [resource])
 
 
 @pytest.mark.parametrize(
@@ -72,39 +103,35 @@ def with_problem(problem: tuple[str, ...]) -> World:
             id="maintenance",
         ),
         pytest.param(with_problem(BROKEN_PORT), "eth0 of node2", "REPLACE IT", id="an agent's problem"),
+        pytest.param(with_problem(LOST_MONITOR), f"{MONITOR} ", "CHECK THE ROUTE", id="IPv6 address"),
+        pytest.param(with_problem(FORBIDDEN_UNIT), "ssh.service", "agents.hostServices.enabled", id="chart value"),
     ],
 )
-def test_one_mistake_has_one_advice(observed: World, subject: str, fix: str, golden: Golden) -> None:
-    body = carried_out(observed).cluster
-    messages = {condition["type"]: condition["message"] for condition in body["status"]["conditions"]}
+def test_mistake_comes_with_its_advice(observed: World, subject: str, fix: str, golden: Golden) -> None:
+    messages = messages_of(observed)
     assert subject in messages["Ready"]
-    assert not [kind for kind in messages if kind in messages["Ready"]], "the column refers to another condition"
-    assert sum(fix in message for message in messages.values()) == 1, messages
+    assert fix in messages["Ready"]
 
-    resource = parse(body)
-    status = verdict.of_resources([view.group() for view in from_resource.views([resource], None)], [resource])
-    assert status.count(fix) == 1, status
+    status = status_of(observed)
+    assert subject in status
+    assert fix in status
     golden(messages["Ready"])
 
 
 @pytest.mark.parametrize(
-    ("message", "repeated"),
+    ("observed", "fix"),
     [
-        ("r1 is down: check it.", "r1 is down."),
-        ("Group a, b and c: r1 is down: set `x: y`.", "Group a, b and c: r1 is down."),
-        ("spec.a[0] and spec.b: r1 is off (e: f (g. h)): check it.", "spec.a[0] and spec.b: r1 is off (e: f (g. h))."),
-        ("Group a: connection sync on r2: it has no NAT: load it.", "Group a: connection sync on r2: it has no NAT."),
-        ("r1 waits for 10.0.0.1. If this lasts, check it.", "r1 waits for 10.0.0.1."),
-        ("spec.deadInterval: must be longer.", "spec.deadInterval: must be longer."),
-        ("Group a: fe80::1 does not reply.", "Group a: fe80::1 does not reply."),
+        (reported(working(), OWNER, SURVIVOR, groups=(owned("node2"),)), "check the node"),
+        (with_problem(BROKEN_PORT), "REPLACE IT"),
+        (with_problem(LOST_MONITOR), "CHECK THE ROUTE"),
     ],
 )
-def test_repeated_message_keeps_only_its_facts(message: str, repeated: str) -> None:
-    other = "r2 is off: switch it on."
-    assert list(advice.once([message, other, message])) == [message, other, repeated]
+def test_status_gives_the_advice_for_one_fault_once(observed: World, fix: str) -> None:
+    assert status_of(observed).count(fix) == 1
 
 
-def test_event_gets_the_advice_back() -> None:
-    message = "Group a: r1 is down (e: f): check it. Group a: r1 is down (e: f): fix it. Group a has no standby."
-    _, brief = advice.once([message, message])
-    assert advice.restored(brief, [message, brief]) == message != brief
+def test_status_names_a_second_cause_that_only_the_operator_knows() -> None:
+    paused = edited(working(), cluster(paused=True, keepaliveInterval="1s"))
+    status = status_of(reported(paused, OWNER, SURVIVOR, groups=(owned("node2"),)))
+    assert "check the node" in status
+    assert "spec.paused" in status

@@ -193,9 +193,10 @@ def _describe_move(world: World, group: GroupRecord, status: Status) -> str:
     previous = world.previous_owners.get(group.name)
     other = previous if previous and previous != owner else ""
     who = other or "the previous owner"
+    subject = other or "The previous owner"
     took = f"{owner} took over {name}"
     failure = _describe_failed_check(world, group.name, other, status)
-    first_claim = f"{name} had no owner, so {owner} claimed it"
+    first_claim = f"Group {group.name} had no owner, so {owner} claimed it"
     if other:
         # If the owner had the group before another member was recorded, its claim keeps the original reason
         # ([EPOCH-5]).
@@ -203,37 +204,33 @@ def _describe_move(world: World, group: GroupRecord, status: Status) -> str:
 
     causes: dict[str, str] = {
         Reason.FIRST_CLAIM: first_claim,
-        Reason.PEER_DEAD: f"{who} sent no heartbeats for the dead interval, so {took}",
-        Reason.FAST_TAKEOVER: f"{who} replied to no echo request for fastTakeover.timeout, so {took}",
-        Reason.PEER_LEFT: f"{who} left the cluster, so {took}",
-        Reason.PEER_RELEASED: f"{who} released {name}, so {owner} took it over",
-        Reason.HANDOVER_REQUESTED: f"a user requested the handover, so {took} from {who}",
+        Reason.PEER_DEAD: f"{subject} sent no heartbeats for the dead interval, so {took}",
+        Reason.FAST_TAKEOVER: f"{subject} replied to no echo request for fastTakeover.timeout, so {took}",
+        Reason.PEER_LEFT: f"{subject} left the cluster, so {took}",
+        Reason.PEER_RELEASED: f"{subject} released {name}, so {owner} took it over",
+        Reason.HANDOVER_REQUESTED: f"A user requested the handover, so {took} from {who}",
         Reason.PORT_FAILED: f"A port of {who} does not reach its neighbors, so {owner} took over {name}",
         Reason.MONITORS_LOST: f"{owner} reaches more monitors than {who}, so it took over {name}",
         Reason.CHECK_FAILED: f"{failure}, so {took}",
-        Reason.MAINTENANCE: f"{who} is in maintenance, so {took}",
-        Reason.CORDONED: f"{who} is cordoned, so {took}",
-        Reason.SERVICE_FAILED: f"a host service failed on {who}, so {took}",
+        Reason.MAINTENANCE: f"{subject} is in maintenance, so {took}",
+        Reason.CORDONED: f"{subject} is cordoned, so {took}",
+        Reason.SERVICE_FAILED: f"A host service failed on {who}, so {took}",
         Reason.FAILBACK: f"{owner} is preferred to {who} and is available again, so it took back {name}",
         Reason.SETTLED: f"{owner} and {who} both owned {name}, so {who} released it and {owner} keeps it",
     }
-    text = causes.get(group.reason or "", f"{owner} owns {name}")
-    if text.startswith(owner) or (other and text.startswith(other)):
-        return text  # the name of a node is not capitalized
-    return text[0].upper() + text[1:]
+    return causes.get(group.reason or "", f"{owner} owns {name}")
 
 
 def _describe_failed_check(world: World, group: str, previous_owner: str, status: Status) -> str:
     """Return which of its three causes a move with the reason CheckFailed had. `previous_owner` is "" if unknown."""
-    who = previous_owner or "the previous owner"
     entries = (entry for entry in status.nodes if entry.name == previous_owner)
     reported = (problem for entry in entries for problem in entry.problems or ())
     rejected = (problem.name for problem in reported if problem.kind == ProblemKind.ROUTING and problem.group == group)
     if failed_object := next(rejected, None):
-        return f"{who} cannot add the {failed_object}"
+        return f"{previous_owner} cannot add the {failed_object}"
     if previous_owner and group in world.favored and previous_owner not in world.favored[group]:
-        return f"the Node {previous_owner} is not Ready"
-    return f"a health check failed on {who}"
+        return f"The Node {previous_owner} is not Ready"
+    return f"A health check failed on {previous_owner or 'the previous owner'}"
 
 
 def _is_recent(world: World, since: str | None) -> bool:
