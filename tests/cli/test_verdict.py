@@ -23,8 +23,15 @@ def problem(kind: str, state: str, effect: str, reason: str = "") -> dict[str, s
         "state": state,
         "effect": effect,
         "reason": reason,
-        "message": f"the {kind} problem",
+        "fact": f"the {kind} problem",
     }
+
+
+def without_fact(stated: dict[str, str]) -> dict[str, str]:
+    """Return a problem as the resource and a daemon of 0.6.0 have it."""
+    older = dict(stated)
+    older["message"] = older.pop("fact")
+    return older
 
 
 SILENT_PORT = [
@@ -51,7 +58,10 @@ def text_of(status: StatusAnswer) -> str:
 def in_kubernetes(*conditions: tuple[str, str, str, str], problems: tuple[dict[str, str], ...] = ()) -> str:
     cluster = clusters.cluster(
         [clusters.spec("r1", "r2")],
-        nodes=[clusters.entry("r1", "Owner", "r1"), clusters.entry("r2", "Standby", "r1", *problems)],
+        nodes=[
+            clusters.entry("r1", "Owner", "r1"),
+            clusters.entry("r2", "Standby", "r1", *map(without_fact, problems)),
+        ],
         groups=[clusters.record("r1")],
         conditions=[clusters.condition(*fields) for fields in conditions],
     )
@@ -133,17 +143,27 @@ def verdict_with(*problems: dict[str, str]) -> group_verdict.Verdict:
 
 
 @pytest.mark.parametrize("member", ["r1", "r2"])
-@pytest.mark.parametrize("cause", ["it fails (port 80: refused)", "connection sync on r2: its table is too small"])
+@pytest.mark.parametrize("cause", ["it fails (port 80: refused)", "monitor fd00:0:0:7:: is unreachable", "a (b: c"])
 def test_verdict_quotes_the_cause_once_and_without_the_advice(cause: str, member: str) -> None:
-    sentence = verdict_with(FAILED_UNIT | {"member": member, "message": f"{cause}: ADVICE: DETAIL"}).sentence
+    sentence = verdict_with(FAILED_UNIT | {"member": member, "fact": cause, "advice": "ADVICE: DETAIL"}).sentence
     assert sentence.count(cause) == 1
     assert "ADVICE" not in sentence
 
 
+def test_message_of_an_older_daemon_is_listed_whole_and_not_cut_for_the_verdict() -> None:
+    message = "monitor fd00:0:0:7:: is unreachable from r2: ADVICE"
+    monitor = problem("Monitor", "Unreachable", "RanksLower", "MonitorUnreachable") | {"fact": message}
+    sentence, *others = on_r1("r2", "Standby", "Owner", without_fact(monitor)).splitlines()
+    assert "MonitorUnreachable" in sentence
+    assert "r1" in sentence
+    assert "fd00" not in sentence
+    assert any(message in line for line in others)
+
+
 def test_verdict_stays_equal_while_only_the_text_of_its_cause_changes() -> None:
-    first = verdict_with(FAILED_UNIT | {"message": "it has crashed 3 times"})
-    assert verdict_with(FAILED_UNIT | {"message": "it has crashed 4 times"}) == first
-    assert verdict_with(FAILED_UNIT | {"message": "it has crashed 3 times", "name": "other"}) != first
+    first = verdict_with(FAILED_UNIT | {"fact": "it has crashed 3 times"})
+    assert verdict_with(FAILED_UNIT | {"fact": "it has crashed 4 times"}) == first
+    assert verdict_with(FAILED_UNIT | {"fact": "it has crashed 3 times", "name": "other"}) != first
 
 
 def test_notice_is_listed_below_a_healthy_verdict() -> None:

@@ -7,7 +7,6 @@ reporter may leave some fields empty, so readers first pass each problem through
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
@@ -73,8 +72,6 @@ _STATES_THAT_STOP_SERVICE = frozenset(
     }
 )
 _STATES_ABOUT_THE_OWNER = frozenset({FailoverReason.OWNER_UNHEALTHY, VerifiedReason.WRONG_MAC, VerifiedReason.TWO_MACS})
-_LABEL = re.compile(r"connection sync on \S+")
-"""The beginning of a message after whose colon comes what is wrong, and not the advice."""
 
 
 def complete(problem: Problem, reporter: str) -> Problem:
@@ -93,23 +90,6 @@ def of_entry(entry: NodeStatus) -> list[Problem]:
     """Return the complete problems in a member's status entry, without their times."""
     stated = (Problem(**problem.model_dump(exclude={"since"})) for problem in entry.problems or ())
     return [complete(problem, entry.name) for problem in stated]
-
-
-def without_advice(message: str) -> str:
-    """Return the part of a problem's message that says what is wrong.
-
-    The advice follows a colon, but an error in parentheses may have colons, too. For example, "check web fails on r1
-    (port 80: Connection refused): correct this there" loses only its last three words.
-    """
-    depth = 0
-    for position, character in enumerate(message):
-        if character == "(":
-            depth += 1
-        elif character == ")":
-            depth -= 1
-        elif depth <= 0 and message.startswith(": ", position) and not _LABEL.fullmatch(message[:position]):
-            return message[:position]
-    return message
 
 
 def is_about_owner(problem: Problem) -> bool:

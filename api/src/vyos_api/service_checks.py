@@ -1,4 +1,4 @@
-"""Health checks that the operator adds to a group for Services with externalTrafficPolicy Local: names and messages.
+"""Health checks that the operator adds to a group for Services with externalTrafficPolicy Local: their names.
 
 kube-proxy serves them on each node: status 200 if a ready pod of the Service runs there, and 503 otherwise. Standard
 library only.
@@ -13,11 +13,3 @@ PREFIX = "Service "
 def name(service: str) -> str:
     """Return the name of the check for a Service, given as NAMESPACE/NAME."""
     return f"{PREFIX}{service}"
-
-
-def explain(check: str, error: str, member: str) -> str:
-    """Return the cause and the fix of a Service's failed check, without a full stop."""
-    return (
-        f"{check} fails its health check on {member} ({error}). Status 503 means no ready pod there: run one, or set "
-        "externalTrafficPolicy to Cluster. Otherwise, check that kube-proxy runs"
-    )

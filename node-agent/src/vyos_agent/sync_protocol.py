@@ -14,6 +14,7 @@ import msgspec
 
 from vyos_agent.firewall_summary import Firewall
 from vyos_api.agent.control_protocol import ConnectionCounts
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect
 
 REPORT_S = 0.5
@@ -111,8 +112,8 @@ class MergeResult(msgspec.Struct, frozen=True):
     """The result of passing this node's entries to the owner, as requested by `GroupSyncConfig.merge`."""
 
     merge: int = 0
-    problem: str = ""
-    """A message that says why connections may be lost and how to fix it; "" if the merge was complete."""
+    problem: Finding | None = None
+    """Why connections may be lost, and how to fix it; None if the merge was complete."""
 
 
 class SyncProblem(msgspec.Struct, frozen=True):
@@ -120,7 +121,7 @@ class SyncProblem(msgspec.Struct, frozen=True):
 
     reason: str
     effect: FailoverEffect
-    message: str
+    finding: Finding
     """The cause and the fix. "it" is this member."""
 
 

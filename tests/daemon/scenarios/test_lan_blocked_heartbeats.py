@@ -12,7 +12,6 @@ from daemon.support.lan_pair import SHARED, config
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components.unheard_peers import ROUND_S
-from vyos_api.problems import without_advice
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
 
@@ -42,7 +41,7 @@ def names_port(router: Router, kind: str) -> bool:
 
 def diagnoses(router: Router, kind: str) -> set[str]:
     """Return which of the two standard terms a router's problems of this kind have before their advice."""
-    causes = " ".join(without_advice(problem.message) for problem in router.reported(kind))
+    causes = " ".join(problem.fact for problem in router.reported(kind))
     return {term for term in ("split brain", "duplicate address") if term in causes}
 
 

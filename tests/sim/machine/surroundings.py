@@ -198,7 +198,8 @@ class SyncProcess:
     def __init__(self, host: Host) -> None:
         self._host = host
         self.states: dict[GroupKey, GroupState] = {}
-        self.problem, self.errors = "", dict[str, int]()
+        self.problem = None
+        self.errors = dict[str, int]()
         self.listing = False
         self.listeners: set[Callable[[], None]] = set()
         self._config: ClusterSyncConfig | None = None

@@ -29,6 +29,7 @@ from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.sync_protocol import MergeResult
 from vyos_api.agent.control_protocol import ClusterStatus, Problem
 from vyos_api.agent.node_config import Check, LinkProbe, Route
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, Serving, State
 
 UNIT = UNITS[0]
@@ -191,7 +192,7 @@ def test_cluster_that_cannot_start_is_tried_again_after_1_s_to_60_s(monkeypatch:
 
 
 def test_deferred_edit_is_tried_every_second(monkeypatch: pytest.MonkeyPatch) -> None:
-    problem = Problem(ProblemKind.AGENT, "", "Deferred", effect=FailoverEffect.NONE, message="eth9 is missing")
+    problem = Problem(ProblemKind.AGENT, "", "Deferred", effect=FailoverEffect.NONE, fact="eth9 is missing")
     defer = mock.Mock(side_effect=lambda kernel, desired, previous: dataclasses.replace(desired, deferred=(problem,)))
     world = quiet_cluster()
     monkeypatch.setattr(deferred_edits, "has_new_parts", lambda desired, previous: True)
@@ -230,7 +231,7 @@ def test_problem_of_a_gateway_is_reported_in_time(
 ) -> None:
     """The fault begins just after an inspection, which is the worst case. tests/daemon shows how each one is found."""
     inspect = ProfileReader.inspect
-    fault = profile.problem(reason, FailoverEffect.RISKS_OUTAGE, "eth0", "a fault")
+    fault = profile.problem(reason, FailoverEffect.RISKS_OUTAGE, "eth0", Finding("a fault"))
     inspections_ms = []
 
     async def inspect_with_fault(reader: ProfileReader, *arguments: Any) -> profile.LocalProfile:

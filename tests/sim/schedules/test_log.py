@@ -244,8 +244,8 @@ def test_problem_gets_a_last_line_if_the_daemon_stops_first(caplog: Log) -> None
 
 
 def test_problems_that_differ_only_in_their_messages_end_separately(caplog: Log) -> None:
-    first = Problem("Gateway", "", "NoNAT", message="first")
-    second = Problem("Gateway", "", "NoNAT", message="second")
+    first = Problem("Gateway", "", "NoNAT", fact="first")
+    second = Problem("Gateway", "", "NoNAT", fact="second")
     log = problem_log.ProblemLog("edge", "a")
     log.update([first, second])
     caplog.clear()

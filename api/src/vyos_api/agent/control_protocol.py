@@ -15,6 +15,7 @@ from typing import Annotated, Any
 import msgspec
 
 from vyos_api.escaping import printable
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect, WitnessAnswer
 
 TIMEOUT_MS = 30_000
@@ -103,8 +104,7 @@ class Problem(Message, frozen=True):
         msgspec also calls this after `decode` and `replace`, so it covers the problems of an older daemon.
         """
         if self.fact:
-            message = f"{self.fact}: {self.advice}" if self.advice else self.fact
-            msgspec.structs.force_setattr(self, "message", message)
+            msgspec.structs.force_setattr(self, "message", Finding(self.fact, self.advice).message)
         for field in ("message", "cause", "fact", "advice"):
             msgspec.structs.force_setattr(self, field, printable(getattr(self, field)))
 

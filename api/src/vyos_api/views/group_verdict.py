@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.escaping import printable
-from vyos_api.problems import causes_first, is_about_owner, stops_service, without_advice
+from vyos_api.problems import causes_first, is_about_owner, stops_service
 from vyos_api.states_and_reasons import (
     EDIT_OVERDUE,
     OWNING,
@@ -26,7 +26,7 @@ from vyos_api.states_and_reasons import (
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
 
 _Describe = Callable[[Problem], str]
-"""Returns the text with which a clause quotes a problem."""
+"""Returns the end of a clause that quotes a problem, such as "(NoNAT): r1 has no rule for source NAT"."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     if group.owner == group.node:  # a heartbeat may be old, and a standby of version 0.5 does not state all problems
         ready += ", as far as heartbeats show"
     rejection = f"{group.node} has rejected an edit of its configuration" if has_rejection else ""
-    overdue = [without_advice(notice.message) for notice in group.notices if notice.reason == EDIT_OVERDUE]
+    overdue = [notice.fact or notice.message for notice in group.notices if notice.reason == EDIT_OVERDUE]
 
     # Without the absences, the loss of a faulty third member would read like its repair. They are not in the outline,
     # so that the steps of its boot send no messages.
@@ -68,11 +68,15 @@ def sentence(group: GroupSummary, failover: str, remark: str) -> str:
 
 def _cause(problem: Problem) -> str:
     needs_command = problem.kind == ProblemKind.SERVICE and problem.effect == FailoverEffect.IMPAIRS_SERVICE
-    return problem.message if needs_command else without_advice(problem.message)  # a repair alone does not end it
+    if needs_command:  # a repair alone does not end it
+        return f"({problem.reason}): {problem.message}"
+    if not problem.fact:  # it comes from the resource or from a daemon before 0.7, which have only the whole message
+        return f"({problem.reason} on {problem.member})"
+    return f"({problem.reason}): {problem.fact}"
 
 
 def _identity(problem: Problem) -> str:
-    return f"{problem.member} {problem.name}"
+    return f"({problem.reason}): {problem.member} {problem.name}"
 
 
 def _join(group: GroupSummary, clauses: Iterable[str]) -> str:
@@ -100,7 +104,7 @@ def _without_owner(group: GroupSummary, describe: _Describe) -> str:
     state = f"{group.node} cannot tell who serves" if _is_cut_off(group) or is_in_minority else "no member serves"
     cause = next((problem for problem in reported if problem.endangers_failover), None)
     if cause is not None and cause.reason != FailoverReason.NO_STANDBY:
-        return f"{state} ({cause.reason}): {describe(cause)}"
+        return f"{state} {describe(cause)}"
     return ": ".join(filter(None, (state, _absences(group))))
 
 
@@ -118,7 +122,7 @@ def _is_suspended_and_cut_off(group: GroupSummary) -> bool:
 
 def _service(group: GroupSummary, describe: _Describe) -> str:
     if faults := owner_faults(group):
-        return f"{group.owner} owns the group, but has a fault ({faults[0].reason}): {describe(faults[0])}"
+        return f"{group.owner} owns the group, but has a fault {describe(faults[0])}"
     if group.fails_through_owner:
         return f"{group.owner} owns the group, but the check {group.fails_through_owner[0]} fails through it"
     cause = next(iter(problems(group.members)), None)
@@ -148,7 +152,7 @@ def why_no_failover(group: GroupSummary, describe: _Describe = _cause) -> str:
     if dangers:
         faults = owner_faults(group)  # the clause before this one is about them
         cause = next((danger for danger in dangers if danger not in faults), None)
-        return f"a failover is at risk ({cause.reason}): {describe(cause)}" if cause else "a failover is at risk"
+        return f"a failover is at risk {describe(cause)}" if cause else "a failover is at risk"
     for member in present:
         if not member.candidate:
             return f"a failover is at risk: {member.name} is not a candidate"

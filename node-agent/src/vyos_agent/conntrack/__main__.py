@@ -211,7 +211,7 @@ class Sync:
 
 
 def _problems_for_peers(state: GroupState) -> str:
-    return "; ".join(problem.message for problem in state.problems)[:PROBLEM_MAX]
+    return "; ".join(problem.finding.message for problem in state.problems)[:PROBLEM_MAX]
 
 
 async def _run() -> None:

@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import CREATED, DELETED, Entry
+from vyos_api.finding import Finding
 
 SAMPLES_MAX = 32
 WATCH_S = 5.0
@@ -61,14 +62,14 @@ class Asymmetry:
         """Connections whose first packet this standby has forwarded, by `Entry.key`."""
         self._unreplied = 0
         """How many of those in a row have had no reply."""
-        self._message = ""
+        self._finding: Finding | None = None
         self._seen_s = 0.0
         """When an asymmetric connection was last found."""
 
     @property
-    def problem(self) -> str:
-        """The message for the status; "" if there is none."""
-        return self._message if self._seen_s > max(self._context.moved_s, time.monotonic() - REPORT_S) else ""
+    def problem(self) -> Finding | None:
+        """The problem for the status; None if there is none."""
+        return self._finding if self._seen_s > max(self._context.moved_s, time.monotonic() - REPORT_S) else None
 
     def observe(self, entries: Iterable[Entry]) -> None:
         """Sample the owner's new entries, and drop the samples that have ended or have seen a reply on the owner."""
@@ -111,7 +112,8 @@ class Asymmetry:
             self._record(
                 now_s,
                 f"replies from {server} to {client} arrive there, but the requests pass {self._owner}, so a stateful "
-                "firewall drops them: put the gateway addresses of both networks into one group, and use them",
+                "firewall drops them",
+                "put the gateway addresses of both networks into one group, and use them",
             )
         self._suspects = suspects
         self._check_forwarded(now_s)
@@ -120,10 +122,10 @@ class Asymmetry:
         """Drop the samples, because events of the owner were missed."""
         self._samples.clear()
 
-    def _record(self, now_s: float, message: str) -> None:
+    def _record(self, now_s: float, fact: str, advice: str) -> None:
         """Begin or prolong the problem. Its first message stays, because each new one causes a write to the status."""
         if not self.problem:
-            self._message = message
+            self._finding = Finding(fact, advice)
         self._seen_s = now_s
 
     def _check_forwarded(self, now_s: float) -> None:
@@ -139,8 +141,8 @@ class Asymmetry:
             client, server = map(ipaddress.ip_address, sample.hosts)
             self._record(
                 now_s,
-                f"requests from {client} to {server} pass this standby, and no reply does: route through the group's "
-                f"shared addresses, so that both directions pass {self._owner}",
+                f"requests from {client} to {server} pass this standby, and no reply does",
+                f"route through the group's shared addresses, so that both directions pass {self._owner}",
             )
 
     def _is_between_clients(self, sample: Entry) -> bool:

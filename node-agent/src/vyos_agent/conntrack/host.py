@@ -16,6 +16,7 @@ from vyos_agent.conntrack import nat, timeouts
 from vyos_agent.conntrack.entry import Timeouts
 from vyos_agent.conntrack.table import Table
 from vyos_agent.sync_protocol import GroupSyncConfig, SyncProblem
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
@@ -58,21 +59,21 @@ class ConntrackSettings:
         return self._hosts[group.addresses]
 
 
-def unsupported(table: Table) -> str:
-    """Return why this kernel cannot sync conntrack entries, and the fix; "" if it can."""
+def unsupported(table: Table) -> Finding | None:
+    """Return why this kernel cannot sync conntrack entries, and the fix; None if it can."""
     try:
         table.probe()
     except OSError as error:
-        return f"the conntrack table cannot be read ({error.strerror}): run modprobe nf_conntrack_netlink"
-    return "" if _sysctl(EVENTS) else f"the kernel sends no conntrack events: set the sysctl {EVENTS} to 1"
+        return Finding(f"the conntrack table cannot be read ({error.strerror})", "run modprobe nf_conntrack_netlink")
+    return None if _sysctl(EVENTS) else Finding("the kernel sends no conntrack events", f"set the sysctl {EVENTS} to 1")
 
 
 def owner_problems(mine: Host, group: GroupSyncConfig) -> Iterator[SyncProblem]:
     """Yield the problems of the owner's settings."""
     if missing := [FORWARDING[version] for version in _versions(group.networks) if version not in mine.forwards]:
         hint = f"set {' and '.join(missing)} to 1, or list only routed networks in connectionSync.networks"
-        message = f"the owner, {group.owner}, does not forward: {hint}"
-        yield SyncProblem(FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RISKS_OUTAGE, message)
+        finding = Finding(f"the owner, {group.owner}, does not forward", hint)
+        yield SyncProblem(FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RISKS_OUTAGE, finding)
 
 
 def compare(mine: Host, owners: Host, owner: str) -> Iterator[SyncProblem]:
@@ -84,18 +85,20 @@ def compare(mine: Host, owners: Host, owner: str) -> Iterator[SyncProblem]:
         return
     hint = f"load the same firewall as on {owner}"
     if owners.translates and not mine.translates:
-        yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, f"it has no NAT rules: {hint}")
+        finding = Finding("it has no NAT rules", hint)
+        yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, finding)
     elif address := _missing_snat(mine, owners):
-        message = f"it has no SNAT rule for {address}: {hint}"
-        yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, message)
+        finding = Finding(f"it has no SNAT rule for {address}", hint)
+        yield SyncProblem(FailoverReason.NO_NAT, FailoverEffect.LOSES_CONNECTIONS, finding)
     if address := _missing_snat(owners, mine):
-        message = f"the owner, {owner}, has no SNAT rule for {address}: load the same firewall as on its standby"
-        yield SyncProblem(FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RISKS_OUTAGE, message)
+        fact = f"the owner, {owner}, has no SNAT rule for {address}"
+        finding = Finding(fact, "load the same firewall as on its standby")
+        yield SyncProblem(FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RISKS_OUTAGE, finding)
     if mine.table_max < owners.table_max:
         hint = f"set {TABLE_MAX} to {owners.table_max}, as on {owner}"
         hint += "; kube-proxy overwrites it unless its conntrack.maxPerCore is 0"
-        message = f"its conntrack table holds only {mine.table_max} entries: {hint}"
-        yield SyncProblem(FailoverReason.TABLE_TOO_SMALL, FailoverEffect.LOSES_SOME_CONNECTIONS, message)
+        finding = Finding(f"its conntrack table holds only {mine.table_max} entries", hint)
+        yield SyncProblem(FailoverReason.TABLE_TOO_SMALL, FailoverEffect.LOSES_SOME_CONNECTIONS, finding)
 
 
 def _missing_snat(host: Host, other: Host) -> str | None:

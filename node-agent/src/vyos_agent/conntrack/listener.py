@@ -16,6 +16,7 @@ from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Malformed
 from vyos_agent.conntrack.sender import Sender
 from vyos_agent.conntrack.stream import Hello, Kind, Stream
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import SyncError
 
 HANDSHAKES_MAX = 64
@@ -38,7 +39,7 @@ class Listener:
     """The TCP ports of all clusters."""
 
     def __init__(self, context: Context, sender: Sender) -> None:
-        self.problems: dict[int, str] = {}
+        self.problems: dict[int, Finding] = {}
         """Why a port is not open."""
         self._context = context
         self._sender = sender
@@ -62,7 +63,8 @@ class Listener:
                 loop.add_reader(sock, self._accept, sock)
             except OSError as error:
                 if error.errno != errno.EAFNOSUPPORT:
-                    self.problems[port] = f"cannot listen on TCP port {port} ({error.strerror}): change spec.port"
+                    fact = f"cannot listen on TCP port {port} ({error.strerror})"
+                    self.problems[port] = Finding(fact, "change spec.port")
 
     def _accept(self, listening: socket.socket) -> None:
         try:

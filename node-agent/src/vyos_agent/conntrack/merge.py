@@ -26,6 +26,7 @@ from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.stream import SILENCE_S, Hello, Kind, Merged, Stream
 from vyos_agent.conntrack.writer import Writer
 from vyos_agent.sync_protocol import MERGE_S, GroupKey, MergeResult
+from vyos_api.finding import Finding
 
 LATE_MAX = 100_000
 """The maximum number of entries buffered for merges, across all groups. Each entry needs about 250 bytes."""
@@ -116,17 +117,18 @@ class Merges:
         if not self.is_due(key):
             return
         complete = self._late.pop(key, _Late()).complete
-        problem = ""
+        problem = None
         if reply is None:
-            problem = f"{winner} has not asked for the conntrack entries: see its log"
+            problem = Finding(f"{winner} has not asked for the conntrack entries", "see its log")
         elif reply.lost:
-            problem = (
+            problem = Finding(
                 f"{winner} could not add {reply.lost:,} of the conntrack entries, because it uses the same NAT port or "
-                "its kernel rejects them: give each router its own range of ports"
+                "its kernel rejects them",
+                "give each router its own range of ports",
             )
         elif not complete:
-            problem = (
-                "the kernel deleted too many conntrack entries with the address: replace masquerade with `snat to`"
+            problem = Finding(
+                "the kernel deleted too many conntrack entries with the address", "replace masquerade with `snat to`"
             )
         self.results[key] = MergeResult(self._context.groups[key].merge, problem)
         self._context.changed.set()

@@ -32,6 +32,7 @@ from vyos_agent.conntrack.stream import Hello, Kind, Merged, Ping, Pong, Stream
 from vyos_agent.conntrack.sweeper import Marks, Sweeper
 from vyos_agent.conntrack.writer import Writer
 from vyos_agent.sync_protocol import GroupKey, PeerPath, SyncProblem
+from vyos_api.finding import Finding
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, SyncError
 
@@ -52,7 +53,7 @@ CAUSES = {
     errno.EBADMSG: "they cannot be decoded",
     errno.ENOBUFS: "too many connections pass both routers",
 }
-COPYING = "it is waiting for a complete copy"
+COPYING = Finding("it is waiting for a complete copy")
 
 
 class Receiver:
@@ -71,8 +72,8 @@ class Receiver:
         self._asymmetry = Asymmetry(context, self.owner)
         self._key = key
         self._stream: Stream | None = None
-        self._missing = COPYING
-        """Why the copy is incomplete; "" if it is complete."""
+        self._missing: Finding | None = COPYING
+        """Why the copy is incomplete; None if it is complete."""
         self._finishing = False
         self._marks: Marks | None = None
         """The entries received since the last BEGIN; None if no sweep needs them."""
@@ -103,10 +104,10 @@ class Receiver:
             yield from host.compare(self._context.settings.of(group), self.pong.host, self.owner)
         skipped = max(self._skipped, self._skipped_before)
         if skipped:
-            why = CAUSES.get(self._error) or os.strerror(self._error)
+            error = CAUSES.get(self._error) or os.strerror(self._error)
             hint = f"compare its table size, firewall and modules for NAT and helpers with those of {self.owner}"
-            message = f"it skips conntrack entries ({why}): {hint}"
-            yield SyncProblem(FailoverReason.ENTRIES_REFUSED, FailoverEffect.LOSES_SOME_CONNECTIONS, message)
+            finding = Finding(f"it skips conntrack entries ({error})", hint)
+            yield SyncProblem(FailoverReason.ENTRIES_REFUSED, FailoverEffect.LOSES_SOME_CONNECTIONS, finding)
         if asymmetry := self._asymmetry.problem:
             yield SyncProblem(FailoverReason.ASYMMETRIC_PATH, FailoverEffect.RISKS_OUTAGE, asymmetry)
         if why := self._why_out_of_sync(skipped):
@@ -116,15 +117,15 @@ class Receiver:
         """Examine entries of this group that packets have created on this standby."""
         self._asymmetry.observe_local(entries)
 
-    def _why_out_of_sync(self, skipped: int) -> str:
+    def _why_out_of_sync(self, skipped: int) -> Finding | None:
         if self._missing:
             return self._missing
         if (self.lag_s or 0) > LAG_MAX_S:
-            return f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}"
+            return Finding(f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}")
         entries = None if self.pong is None else self.pong.entries
         if skipped > 1 and skipped * SKIPPED_SHARE > (entries or 0):
-            return "it skips too many conntrack entries"
-        return ""
+            return Finding("it skips too many conntrack entries")
+        return None
 
     def apply_config(self) -> None:
         """Apply a new configuration with the same owner."""
@@ -157,7 +158,7 @@ class Receiver:
                 why = await self._attempt(paths[attempts % len(paths)])
                 attempts += 1
             else:
-                why = f"no heartbeat of {self.owner} has arrived on an interface that connectionSync may use"
+                why = Finding(f"no heartbeat of {self.owner} has arrived on an interface that connectionSync may use")
 
             if not self._missing:  # the stream that has just ended had delivered a complete copy
                 backoff.worked()
@@ -168,8 +169,8 @@ class Receiver:
                 self._set_missing(why)
             await asyncio.sleep(backoff.failed() / 1000)
 
-    async def _attempt(self, path: PeerPath) -> str:
-        """Connect, and receive entries until the stream ends. Returns a message with the cause and the fix."""
+    async def _attempt(self, path: PeerPath) -> Finding:
+        """Connect, and receive entries until the stream ends. Returns why it has failed or ended."""
         cluster = self._context.cluster_of(self._key)
         group = self._context.groups[self._key]
         try:
@@ -177,11 +178,12 @@ class Receiver:
                 secured = await _connect(path, cluster.port, cluster.id, self._context.credentials[cluster.id].client)
         except ssl.SSLError as error:
             self._context.errors[SyncError.UNAUTHENTICATED] += 1
-            return f"TLS authentication with {self.owner} failed ({error.reason}): check that both have the same key"
+            hint = "check that both have the same key"
+            return Finding(f"TLS authentication with {self.owner} failed ({error.reason})", hint)
         except OSError as error:
             why = os.strerror(error.errno) if error.errno else "timeout"
             hint = f"allow TCP port {cluster.port} between the members, unless its sync process is just starting"
-            return f"it cannot connect to {self.owner} ({why}): {hint}"
+            return Finding(f"it cannot connect to {self.owner} ({why})", hint)
 
         self._stream = secured
         self._ping_s = None
@@ -200,7 +202,7 @@ class Receiver:
             await self._receive(secured)
         except Malformed as error:
             self._context.errors[SyncError.GARBAGE] += 1
-            return f"{self.owner} sends invalid data ({error}): run the same release on all members"
+            return Finding(f"{self.owner} sends invalid data ({error})", "run the same release on all members")
         except (OSError, EOFError):
             pass
         finally:
@@ -210,7 +212,8 @@ class Receiver:
             self._asymmetry.reset()
             pinging.cancel()
             secured.close()
-        return f"{self.owner} closed the stream: see its log, and its metric vyos_cluster_connection_sync_errors_total"
+        hint = "see its log, and its metric vyos_cluster_connection_sync_errors_total"
+        return Finding(f"{self.owner} closed the stream", hint)
 
     async def _ping(self, secured: Stream) -> None:
         while True:
@@ -242,7 +245,7 @@ class Receiver:
                 self._writer.retain(self._key, self._marks.has)
                 self._sweeper.request(self._key, self._marks)
                 self._skipped_before = 0
-                self._set_missing("")
+                self._set_missing(None)
             elif kind == Kind.LOST:
                 whole = False
                 self._asymmetry.reset()
@@ -297,7 +300,7 @@ class Receiver:
         if errors:
             self._error = errors[-1]
 
-    def _set_missing(self, why: str) -> None:
+    def _set_missing(self, why: Finding | None) -> None:
         if why != self._missing:
             self._missing = why
             self._context.changed.set()

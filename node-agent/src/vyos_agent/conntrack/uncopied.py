@@ -22,6 +22,7 @@ from vyos_agent.conntrack import entry, nat
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Ends
 from vyos_agent.sync_protocol import GroupKey, SyncProblem
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 EXAMPLES_MAX = 1_000
@@ -54,7 +55,7 @@ class _Example(NamedTuple):
 class _Evidence:
     examples: dict[bytes, _Example] = dataclasses.field(default_factory=dict)
     """The affected connections, by their original tuple."""
-    message: str = ""
+    finding: Finding | None = None
     """The text for the status. It stays the same until `recount_s`."""
     recount_s: float = 0.0
 
@@ -114,13 +115,14 @@ class Uncopied:
             addresses = [
                 example.address for example in evidence.examples.values() if self._applies(reason, example.address)
             ]
-            if addresses and time.monotonic() >= evidence.recount_s:
-                evidence.message = self._explain(key, reason, addresses[0], len(addresses))
+            if not addresses:
+                continue
+            if evidence.finding is None or time.monotonic() >= evidence.recount_s:
+                evidence.finding = self._explain(key, reason, addresses[0], len(addresses))
                 evidence.recount_s = time.monotonic() + RECOUNT_S
-            if addresses:
-                is_failing = reason == FailoverReason.ASYMMETRIC_PATH
-                effect = FailoverEffect.RISKS_OUTAGE if is_failing else FailoverEffect.LOSES_SOME_CONNECTIONS
-                yield SyncProblem(reason, effect, evidence.message)
+            is_failing = reason == FailoverReason.ASYMMETRIC_PATH
+            effect = FailoverEffect.RISKS_OUTAGE if is_failing else FailoverEffect.LOSES_SOME_CONNECTIONS
+            yield SyncProblem(reason, effect, evidence.finding)
 
     def _drop_services(self, evidence: _Evidence) -> None:
         if unknown := {example.target for example in evidence.examples.values()} - self._is_endpoint.keys():
@@ -223,7 +225,7 @@ class Uncopied:
             and route.interface == topology.route(source).interface
         )
 
-    def _explain(self, key: GroupKey, reason: FailoverReason, packed: bytes, count: int) -> str:
+    def _explain(self, key: GroupKey, reason: FailoverReason, packed: bytes, count: int) -> Finding:
         group = self._context.groups[key]
         address = ipaddress.ip_address(packed)
         if count == 1:
@@ -234,7 +236,8 @@ class Uncopied:
             amount = f"{count:,} connections are"
 
         if reason == FailoverReason.UNLISTED_NETWORK:
-            return f"{amount} not copied, for hosts such as {address}: list all clients in connectionSync.networks"
+            hint = "list all clients in connectionSync.networks"
+            return Finding(f"{amount} not copied, for hosts such as {address}", hint)
         amount += " using NAT to"
         if reason == FailoverReason.OWN_ADDRESS:
             subnets = [subnet for subnet in map(ipaddress.ip_network, group.subnets) if address in subnet]
@@ -243,7 +246,7 @@ class Uncopied:
                 if any(ipaddress.ip_address(shared) in subnet for subnet in subnets):
                     hint = f"use `snat to {shared}`"
                     break
-            return f"{amount} {group.owner}'s own address {address}: {hint}"
+            return Finding(f"{amount} {group.owner}'s own address {address}", hint)
         _, other = self._context.classifier.shared[packed]
         has = "no connectionSync" if reason == FailoverReason.NAT_NOT_SYNCED else "another owner"
-        return f"{amount} {address}, whose group {other} has {has}: move that address to group {group.name}"
+        return Finding(f"{amount} {address}, whose group {other} has {has}", f"move that address to group {group.name}")

@@ -44,26 +44,26 @@ class SelfCheck:
             if periods > before:
                 self._throttled_until_ms = now() + THROTTLED_MS
             problems = tuple(
-                Problem(ProblemKind.AGENT, name, reason, effect=FailoverEffect.NONE, message=text)
-                for name, reason, text in self._find(configs())
+                Problem(ProblemKind.AGENT, name, reason, effect=FailoverEffect.NONE, fact=fact, advice=advice)
+                for name, reason, fact, advice in self._find(configs())
             )
             if problems != self.problems:
                 self._log.update(problems)
                 self.problems = problems
                 on_change()
 
-    def _find(self, configs: Iterable[NodeConfig]) -> Iterator[tuple[str, DegradedReason, str]]:
-        """Yield the affected cluster ("" for all), the reason and the message of each problem."""
+    def _find(self, configs: Iterable[NodeConfig]) -> Iterator[tuple[str, DegradedReason, str, str]]:
+        """Yield the affected cluster ("" for all), the reason, the fact and the advice of each problem."""
         if problem := self._state.problem:
             effect = "so it would restart with an old configuration and old keys"
-            yield "", DegradedReason.STATE_NOT_SAVED, f"{self._daemon} {problem}, {effect}: make room there"
+            yield "", DegradedReason.STATE_NOT_SAVED, f"{self._daemon} {problem}, {effect}", "make room there"
         if now() < self._throttled_until_ms:
             hint = "remove the limit, which a LimitRange may have set"
-            yield "", DegradedReason.THROTTLED, f"a CPU limit has paused {self._daemon} in the last 10 minutes: {hint}"
+            yield "", DegradedReason.THROTTLED, f"a CPU limit has paused {self._daemon} in the last 10 minutes", hint
         for config in configs:
             if config.dead_ms < SHORT_DEAD_MS and not self._tuning.real_time:
                 hint = "allow it (agents.heartbeat.realTime), or set deadInterval to 1s or more"
-                yield config.cluster, DegradedReason.NOT_REAL_TIME, f"{self._daemon} lacks real-time scheduling: {hint}"
+                yield config.cluster, DegradedReason.NOT_REAL_TIME, f"{self._daemon} lacks real-time scheduling", hint
 
 
 def _throttled_periods() -> int:

@@ -78,13 +78,15 @@ class AddressComponent(Component):
             for address in group.addresses:
                 if address in self._failed:
                     # Only an owner adds addresses, so a standby cannot notice a repair.
-                    why = (
+                    fact = f"{me} cannot add {address.text}"
+                    hint = (
                         "the log of its heartbeat daemon gives the reason; repair it, then clear this with "
                         f"vyos-cluster force active {cluster}/{group.name} there"
                     )
                     link = self._links.get(address.interface)
                     if address.interface and link is not None and link.port_of:
-                        why = name_advice.instead_of_port(me, address.interface, link.port_of)
+                        mistake, hint = name_advice.instead_of_port(me, address.interface, link.port_of)
+                        fact += f": {mistake}"
                     yield Problem(
                         kind=ProblemKind.ADDRESS,
                         name=address.text,
@@ -92,7 +94,8 @@ class AddressComponent(Component):
                         group=group.name,
                         reason=DegradedReason.ADDRESS_FAILED,
                         effect=FailoverEffect.RANKS_LOWER,
-                        message=f"{me} cannot add {address.text}: {why}",
+                        fact=fact,
+                        advice=hint,
                     )
                 if address.interface is None:
                     text = f"{address.ip}/{address.prefix}"
@@ -103,7 +106,8 @@ class AddressComponent(Component):
                         group=group.name,
                         reason=DegradedReason.ADDRESS_FAILED,
                         effect=FailoverEffect.RANKS_LOWER,
-                        message=f"no interface of {me} is in the subnet of {text}: add the interface's name to it",
+                        fact=f"no interface of {me} is in the subnet of {text}",
+                        advice="add the interface's name to it",
                     )
 
         for address, interface in self._occupied.items():
@@ -117,7 +121,8 @@ class AddressComponent(Component):
                 group=self._member.desired.core.group_of(address),
                 reason=DegradedReason.ADDRESS_OCCUPIED,
                 effect=FailoverEffect.BLOCKS_TAKEOVER,
-                message=f"{address.ip} is configured permanently on {interface} of {me}: {hint}",
+                fact=f"{address.ip} is configured permanently on {interface} of {me}",
+                advice=hint,
                 cause=interface,
             )
 

@@ -28,14 +28,15 @@ class AuthenticationComponent(Component):
 
     def problems(self) -> Iterator[Problem]:
         if self._is_failing and (missing := self._missing()):
+            suspects = missing[0] if len(missing) == 1 else "the missing members"
             yield Problem(
                 kind=ProblemKind.AUTHENTICATION,
                 name="",
                 state="Failed",
                 reason=DegradedReason.PEER_UNHEARD,
                 effect=FailoverEffect.NONE,
-                message=f"{self._member.desired.core.me} receives heartbeats that fail authentication: compare its "
-                f"pre-shared secret with that of {missing[0] if len(missing) == 1 else 'the missing members'}",
+                fact=f"{self._member.desired.core.me} receives heartbeats that fail authentication",
+                advice=f"compare its pre-shared secret with that of {suspects}",
             )
 
     async def close(self, *, keep: bool) -> None:

@@ -63,8 +63,9 @@ class ConfigurationComponent(Component):
                     group=group.name,
                     member=peer if self._member.owns(group.name) else "",
                     effect=FailoverEffect.RISKS_OUTAGE,  # the owner's configuration may be the wrong one
-                    message=f"{' and '.join(sorted((core.me, peer)))} run different members, services, routes, "
-                    "uplinks, monitors or checks: apply the same manifest, and see whether one of them defers an edit",
+                    fact=f"{' and '.join(sorted((core.me, peer)))} run different members, services, routes, "
+                    "uplinks, monitors or checks",
+                    advice="apply the same manifest, and see whether one of them defers an edit",
                 )
 
     async def close(self, *, keep: bool) -> None:

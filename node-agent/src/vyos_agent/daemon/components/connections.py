@@ -30,6 +30,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupState, GroupSyncConfig, PeerPath, SyncProblem
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, subnets
+from vyos_api.finding import Finding
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import (
     CONNECTIONS_LOST,
@@ -46,7 +47,9 @@ CATCH_UP_S = 60.0
 """The longest time that a new member reports itself not ready while it waits for conntrack entries."""
 LOSS_REPORT_MS = 60_000
 """How long a failed merge is reported. This is long enough to cause a Kubernetes Event, but not an alert."""
-LATE = f"it could not pass its conntrack entries to the owner within {MERGE_S:g} s: see the condition FailoverReady"
+LATE = Finding(
+    f"it could not pass its conntrack entries to the owner within {MERGE_S:g} s", "see the condition FailoverReady"
+)
 
 
 class _Merge(NamedTuple):
@@ -60,7 +63,7 @@ class _Merge(NamedTuple):
 
 class _FailedMerge(NamedTuple):
     reported_until_ms: int
-    cause: str
+    cause: Finding
 
 
 class ConnectionComponent(Component):
@@ -215,7 +218,7 @@ class ConnectionComponent(Component):
         }
         for name, merge in list(self._merges.items()):
             state = self._process.states.get((self._id, name))
-            problem = LATE  # unless the process has a result for this merge, which is "" for success
+            problem: Finding | None = LATE  # unless the process has a result for this merge, which is None for success
             if state and state.merged.merge == merge.until_ms:
                 problem = state.merged.problem
             if problem != LATE or now() >= merge.until_ms:
@@ -269,8 +272,8 @@ class ConnectionComponent(Component):
             if state := self._state(name):
                 observed += ((name, problem) for problem in state.problems)
         for name, (_, cause) in self._failed_merges.items():
-            message = f"connections may have been lost when another owner replaced this one, because {cause}"
-            observed.append((name, SyncProblem(CONNECTIONS_LOST, FailoverEffect.NONE, message)))
+            fact = f"connections may have been lost when another owner replaced this one, because {cause.fact}"
+            observed.append((name, SyncProblem(CONNECTIONS_LOST, FailoverEffect.NONE, Finding(fact, cause.advice))))
         for group, problem in observed:
             yield Problem(
                 kind=ProblemKind.CONNECTIONS,
@@ -278,7 +281,8 @@ class ConnectionComponent(Component):
                 state=problem.reason,
                 group=group,
                 effect=problem.effect,
-                message=f"connection sync on {core.me}: {problem.message}",
+                fact=f"connection sync on {core.me}: {problem.finding.fact}",
+                advice=problem.finding.advice,
             )
 
     def _log(self, group: str) -> ClusterLogger:

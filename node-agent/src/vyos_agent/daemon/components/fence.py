@@ -115,7 +115,8 @@ class FenceComponent(Component):
                 state="Failed",
                 reason=DegradedReason.FENCE_FAILED,
                 effect=FailoverEffect.IMPAIRS_SERVICE if self._fence.is_stuck else FailoverEffect.NONE,
-                message=f"{me} cannot set up the nftables fence ({error}): correct this there, or change spec.fence",
+                fact=f"{me} cannot set up the nftables fence ({error})",
+                advice="correct this there, or change spec.fence",
                 cause=error,
             )
 

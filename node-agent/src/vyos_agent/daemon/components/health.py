@@ -17,7 +17,6 @@ from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_api import service_checks
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe, LinkProbe
 from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, ProblemKind
@@ -94,10 +93,16 @@ class HealthComponent(Component):
             error = self._problems.get(group, {}).get(check.name) or self._carriers.get((group, check.name))
             if not error:
                 continue
+            fact = f"health check {check.name} fails on {me} ({error})"
             hint = "correct this there, or change the check"
-            if isinstance(check.probe, ExecProbe):
+            if check.of_service:
+                fact = f"{check.name} fails its health check on {me} ({error})"
+                hint = (
+                    "if the status is 503, run a ready pod there, or set externalTrafficPolicy to Cluster; otherwise, "
+                    "check that kube-proxy runs"
+                )
+            elif isinstance(check.probe, ExecProbe):
                 hint = f"read its output there with {hooks.READ_OUTPUT}"
-            message = f"health check {check.name} fails on {me} ({error}): {hint}"
             yield Problem(
                 kind=ProblemKind.CHECK,
                 name=check.name,
@@ -105,7 +110,8 @@ class HealthComponent(Component):
                 group=group,
                 reason=DegradedReason.CHECK_FAILED,
                 effect=self._effect(group, check),
-                message=service_checks.explain(check.name, error, me) if check.of_service else message,
+                fact=fact,
+                advice=hint,
                 cause=error,
             )
 

@@ -149,8 +149,9 @@ class HookComponent(Component):
                     group=group,
                     reason=DegradedReason.HOOK_FAILED,
                     effect=FailoverEffect.RISKS_OUTAGE,
-                    message=f"the hook {repeats.last_hook} has failed on {self._member.desired.config.node} "
-                    f"({repeats.failure}): read its output there with {hooks.READ_OUTPUT}; {cure}",
+                    fact=f"the hook {repeats.last_hook} has failed on {self._member.desired.config.node} "
+                    f"({repeats.failure})",
+                    advice=f"read its output there with {hooks.READ_OUTPUT}; {cure}",
                     cause=repeats.failure,
                 )
 
@@ -165,9 +166,9 @@ class HookComponent(Component):
                     state="HookSlow",
                     group=group,
                     effect=FailoverEffect.NONE,
-                    message=f"the hook {hook} has not ended on {self._member.desired.config.node} after {SLOW_S:g} s, "
-                    f"so clients may not reach the group yet: read its output there with {hooks.READ_OUTPUT}; "
-                    f"it is killed after {hooks.HOOK_S:g} s",
+                    fact=f"the hook {hook} has not ended on {self._member.desired.config.node} after {SLOW_S:g} s, "
+                    "so clients may not reach the group yet",
+                    advice=f"read its output there with {hooks.READ_OUTPUT}; it is killed after {hooks.HOOK_S:g} s",
                 )
 
     async def close(self, *, keep: bool) -> None:
@@ -210,8 +211,9 @@ class HookComponent(Component):
                 name=refused[0],
                 state=DegradedReason.HOOK_REFUSED,
                 effect=FailoverEffect.RISKS_OUTAGE if risks_outage else FailoverEffect.NONE,
-                message=f"{self._member.desired.config.node} does not run the {noun} {', '.join(refused)}, because "
-                f"{refusal}: {_REPAIR}",
+                fact=f"{self._member.desired.config.node} does not run the {noun} {', '.join(refused)}, because "
+                f"{refusal}",
+                advice=_REPAIR,
                 cause=refusal,
             )
 
@@ -227,7 +229,8 @@ class HookComponent(Component):
                     state=DegradedReason.HOOK_REFUSED,
                     group=check.group,
                     effect=FailoverEffect.RISKS_OUTAGE,
-                    message=f"{me} would fail the check {check.name} as the owner, because {refusal}: {_REPAIR}",
+                    fact=f"{me} would fail the check {check.name} as the owner, because {refusal}",
+                    advice=_REPAIR,
                     cause=refusal,
                 )
 
@@ -245,8 +248,9 @@ class HookComponent(Component):
                 name=scripts[0],
                 state="GroupWritable",
                 effect=FailoverEffect.NONE,
-                message=f"the group or the ACL of {directory} lets other users replace {', '.join(scripts)}, which "
-                f"root runs on {self._member.desired.config.node}: run chmod g-w on it, or move the script",
+                fact=f"the group or the ACL of {directory} lets other users replace {', '.join(scripts)}, which "
+                f"root runs on {self._member.desired.config.node}",
+                advice="run chmod g-w on it, or move the script",
                 cause=str(directory),
             )
 

@@ -41,6 +41,7 @@ from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry import heartbeat_advice
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, macvlans
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import (
     AWAY,
     AddressProblem,
@@ -156,18 +157,19 @@ class LanComponent(Component):
                 group=core.group_of(address),
                 reason=DegradedReason.ADDRESS_OCCUPIED,
                 effect=FailoverEffect.RISKS_OUTAGE,
-                message=f"{core.me} does not add {address.ip}, because it belongs to {holder}: {hint}",
+                fact=f"{core.me} does not add {address.ip}, because it belongs to {holder}",
+                advice=hint,
                 cause=mac.hex(":"),
             )
 
         failures = self._address_checks.failures
         for address in core.addresses:
             if address.scoped in failures:
-                message = _explain(failures[address.scoped], address, core, self._unheard())
+                fact, hint = _explain(failures[address.scoped], address, core, self._unheard())
                 rival = self._rivals.get(address) if self._member.owns(core.group_of(address)) else None
                 if rival and failures[address.scoped] in (ProbeFailure.WRONG_MAC, ProbeFailure.TWO_MACS):
                     holder, hint = self._holder(address, rival)
-                    message = f"{address.scoped} is in use on both {core.me} and {holder}: {hint}"
+                    fact = f"{address.scoped} is in use on both {core.me} and {holder}"
                 yield Problem(
                     kind=ProblemKind.ANSWER,
                     name=address.scoped,
@@ -175,7 +177,8 @@ class LanComponent(Component):
                     group=core.group_of(address),
                     reason=FailoverReason.NOT_VERIFIED,
                     effect=FailoverEffect.RISKS_OUTAGE,
-                    message=message,
+                    fact=fact,
+                    advice=hint,
                     cause=address.mac or "",
                 )
 
@@ -315,19 +318,23 @@ class LanComponent(Component):
         self._member.turn(LanAnswered(frozenset(asked), frozenset(duplicates)))
 
 
-def _explain(failure: str, address: Address, core: Config, unheard: Collection[str]) -> str:
+def _explain(failure: str, address: Address, core: Config, unheard: Collection[str]) -> Finding:
     """Return the cause and the fix of a wrong or missing ARP or NDP reply. `unheard` are the missing peers."""
     me = core.me
     ip = address.scoped
     conflict = "a duplicate address or a split brain" if unheard else "a duplicate address"
     if failure == ProbeFailure.WRONG_MAC:
-        return f"a host other than the owner replies to {me} for {ip}, which is {conflict}: remove the address from it"
+        fact = f"a host other than the owner replies to {me} for {ip}, which is {conflict}"
+        return Finding(fact, "remove the address from it")
     if failure == ProbeFailure.TWO_MACS:
-        return f"two hosts reply to {me} for {ip}, which is {conflict}: remove it from the one that is not the owner"
+        fact = f"two hosts reply to {me} for {ip}, which is {conflict}"
+        return Finding(fact, "remove it from the one that is not the owner")
     if failure == ProbeFailure.NO_ANSWER:
         also = f", which must permit the virtual MAC {address.mac}" if address.mac else ""
-        return f"{me} gets no reply from {ip}: check the switch ports and VLANs of {me} and of the owner{also}"
+        hint = f"check the switch ports and VLANs of {me} and of the owner{also}"
+        return Finding(f"{me} gets no reply from {ip}", hint)
     hint = "permit a second MAC address on the members' ports"
     if any(other.mac == address.mac and other.interface != address.interface for other in core.addresses):
         hint += ", let the switch keep a MAC table for each VLAN"
-    return f"the owner of {ip} replies to {me}, but not at the virtual MAC {address.mac}: {hint}, or remove virtualMAC"
+    fact = f"the owner of {ip} replies to {me}, but not at the virtual MAC {address.mac}"
+    return Finding(fact, f"{hint}, or remove virtualMAC")

@@ -103,8 +103,8 @@ class RoutingComponent(Component):
                     reason=DegradedReason.ROUTING_FAILED,
                     # Only an owner adds routes, so a standby's kernel may reject them, too.
                     effect=FailoverEffect.RISKS_OUTAGE if self._member.owns(group) else FailoverEffect.RANKS_LOWER,
-                    message=f"{me} cannot add the {obj.text} ({error}): correct the node or the spec, or retry with "
-                    "force active",
+                    fact=f"{me} cannot add the {obj.text} ({error})",
+                    advice="correct the node or the spec, or retry with force active",
                     cause=error,
                 )
 

@@ -62,7 +62,8 @@ class ServiceComponent(Component):
                     group=report.name,
                     reason=DegradedReason.SERVICE_FAILED,
                     effect=FailoverEffect.RISKS_OUTAGE,
-                    message=f"a host service is down on {me}, because {delayed}: restart it, or lower its RestartSec",
+                    fact=f"a host service is down on {me}, because {delayed}",
+                    advice="restart it, or lower its RestartSec",
                     cause=delayed,
                 )
             elif report.name in failures:  # on a standby, nothing tests the unit again
@@ -73,8 +74,9 @@ class ServiceComponent(Component):
                     group=report.name,
                     reason=DegradedReason.SERVICE_FAILED,
                     effect=FailoverEffect.IMPAIRS_SERVICE,
-                    message=f"a host service failed when {me} last ran it ({failures[report.name]}): repair it, then "
-                    "clear this with vyos-cluster force active there, or with vyos-cluster drill",
+                    fact=f"a host service failed when {me} last ran it ({failures[report.name]})",
+                    advice="repair it, then clear this with vyos-cluster force active there, or with "
+                    "vyos-cluster drill",
                     cause=failures[report.name],
                 )
         for group, units in self.units.forbidden.items():
@@ -86,11 +88,12 @@ class ServiceComponent(Component):
                     group=group,
                     reason=DegradedReason.SERVICE_NOT_ALLOWED,
                     effect=FailoverEffect.IMPAIRS_SERVICE,
-                    message=f"{me} neither starts nor stops {unit}, because {why}: {host_units.hint(why)}",
+                    fact=f"{me} neither starts nor stops {unit}, because {why}",
+                    advice=host_units.hint(why),
                     cause=why,
                 )
-        for group, units in self.units.triggered.items():
-            for unit, explanation in units.items():
+        for group, findings in self.units.triggered.items():
+            for unit, finding in findings.items():
                 yield Problem(
                     kind=ProblemKind.SERVICE,
                     name=unit,
@@ -98,7 +101,8 @@ class ServiceComponent(Component):
                     group=group,
                     reason=DegradedReason.SERVICE_TRIGGERED,
                     effect=FailoverEffect.NONE,
-                    message=f"{me} cannot confine {unit} to the owner, because {explanation}",
+                    fact=f"{me} cannot confine {unit} to the owner, because {finding.fact}",
+                    advice=finding.advice,
                 )
 
     async def close(self, *, keep: bool) -> None:

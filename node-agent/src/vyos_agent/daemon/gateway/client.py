@@ -29,6 +29,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
 from vyos_api.agent.node_config import Address, ForwardingProbe, is_link_local
+from vyos_api.finding import Finding
 
 WAITS = (0.25, 0.25, 0.5)
 """The fraction of the timeout to wait after each echo request. A reply to an earlier request still counts."""
@@ -73,7 +74,11 @@ class _Pending(NamedTuple):
 
 
 class Inconclusive(Exception):
-    """The check could not tell whether the owner forwards. The message has the cause and the fix."""
+    """The check could not tell whether the owner forwards."""
+
+    def __init__(self, fact: str, advice: str) -> None:
+        self.finding = Finding(fact, advice)
+        super().__init__(self.finding.message)
 
 
 class OwnerSilent(Inconclusive):
@@ -123,7 +128,7 @@ class Client:
         for path, replied in owner_replies:
             if not replied.is_set():
                 hint = "check the switch ports and VLANs of both, and that the owner accepts echo requests"
-                raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}: {hint}")
+                raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}", hint)
         return forwarded.is_set()
 
     def close(self) -> None:
@@ -137,14 +142,14 @@ class Client:
         gateways = [gateway for gateway in probe.gateways(list(macs), version) if gateway.interface]
         link = self._links.get(gateways[0].interface) if gateways else None
         if link is None or not link.on_ethernet:
-            raise Inconclusive("its LAN is down, missing or no Ethernet: connect it, or set forwarding.interface")
+            raise Inconclusive("its LAN is down, missing or no Ethernet", "connect it, or set forwarding.interface")
         if not macs[gateways[0]]:
-            raise Inconclusive(f"the owner has no interface for {gateways[0].ip}: compare the manifests of both")
+            raise Inconclusive(f"the owner has no interface for {gateways[0].ip}", "compare the manifests of both")
         for gateway in gateways:
             if (source := self._source(link, gateway, gateways)) is not None:
                 return _Path(link, source, ipaddress.ip_address(gateway.ip), macs[gateway])
         hint = "add one, or select the clients' LAN with forwarding.interface"
-        raise Inconclusive(f"{link.name} has no address of its own in the network of {gateways[0].ip}: {hint}")
+        raise Inconclusive(f"{link.name} has no address of its own in the network of {gateways[0].ip}", hint)
 
     def _source(self, link: Link, gateway: Address, gateways: Sequence[Address]) -> IpAddress | None:
         """Return this node's address in the clients' subnet. The owner may drop packets from other sources."""
@@ -169,7 +174,7 @@ class Client:
             sock.sendto(packet, (path.link.name, ethertype, 0, 0, path.mac))
         except OSError as error:
             hint = "check the interface, its MTU and forwarding.size"
-            raise Inconclusive(f"it cannot send {size} bytes on {path.link.name} ({error.strerror}): {hint}") from None
+            raise Inconclusive(f"it cannot send {size} bytes on {path.link.name} ({error.strerror})", hint) from None
 
     def _open(self, version: int) -> socket.socket:
         family = _FAMILIES[version]

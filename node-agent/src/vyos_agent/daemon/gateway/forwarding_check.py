@@ -21,6 +21,7 @@ from vyos_agent.daemon.gateway.client import Client, Inconclusive, OwnerSilent
 from vyos_agent.daemon.gateway.profile import Profile
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import State
 
 DIAL_S = DIAL_MS / 1000
@@ -93,7 +94,7 @@ class RunningCheck:
         self._verdict = Damping(spec.fall, spec.rise, doubles=False)
         self.failed_at_first = False
         """Whether a run has failed before there was a verdict."""
-        self.why_undecided = ""
+        self.why_undecided: Finding | None = None
         """Why the check has no verdict despite enough runs, and how to fix that."""
         self.owner_is_silent = False
         """Whether the owner itself did not reply in the last run without a result."""
@@ -145,7 +146,7 @@ class RunningCheck:
                     if self._lan_works:
                         self._record(passed=False)
                     else:
-                        self._record_inconclusive(str(error))
+                        self._record_inconclusive(error.finding)
                 if self._reported() != before:
                     on_change()
                 await asyncio.sleep(next_s - loop.time())
@@ -166,9 +167,9 @@ class RunningCheck:
             self.failed_at_first = True
         self._runs_since_pass = 0 if passed else self._runs_since_pass + 1
         if self._verdict.record(passed, now()):
-            self.why_undecided = ""
+            self.why_undecided = None
 
-    def _record_inconclusive(self, why_undecided: str) -> None:
+    def _record_inconclusive(self, why_undecided: Finding) -> None:
         """Withdraw a failing verdict at once, and a passing one after `fall` runs without a pass."""
         self._verdict.interrupt()
         self._runs_since_pass += 1

@@ -32,6 +32,7 @@ from vyos_agent.daemon.gateway.profile_reader import GatewayRole, ProfileReader
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, NodeConfig
+from vyos_api.finding import Finding
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, FailoverReason, ProblemKind
 
@@ -220,12 +221,12 @@ class LocalGateway:
         """Yield this standby's checks of the owner that have no verdict, or that fail now and then."""
         me = self._config.node
         for running_check in self._tests.running:
-            if running_check.why_undecided:
-                message = f"{me} cannot test {self._tests.owner}, because {running_check.why_undecided}"
+            if why := running_check.why_undecided:
+                finding = Finding(f"{me} cannot test {self._tests.owner}, because {why.fact}", why.advice)
                 effect = FailoverEffect.RISKS_OUTAGE
                 if running_check.owner_is_silent:  # this standby may be in the wrong VLAN
                     effect = FailoverEffect.IMPAIRS_SERVICE
-                yield profile.problem(FailoverReason.FORWARDING_UNKNOWN, effect, running_check.spec.name, message)
+                yield profile.problem(FailoverReason.FORWARDING_UNKNOWN, effect, running_check.spec.name, finding)
             elif running_check.passes and running_check.is_intermittent:
                 # The user's `fall` decides about a move, and the cause may be the provider or a full uplink.
                 cause = f"forwarding through {self._tests.owner} keeps failing for fewer than `fall` runs"
@@ -235,7 +236,8 @@ class LocalGateway:
                     state="Intermittent",
                     reason=DegradedReason.CHECK_FAILED,
                     effect=FailoverEffect.NONE,
-                    message=f"{cause}: check the provider and that owner, and lower `fall` or use force to move",
+                    fact=cause,
+                    advice="check the provider and that owner, and lower `fall` or use force to move",
                     cause=cause,
                 )
 
@@ -257,7 +259,8 @@ class LocalGateway:
                 name=check.name,
                 state=FailoverReason.FORWARDING_FAILED,
                 effect=FailoverEffect.RISKS_OUTAGE if self._owns else FailoverEffect.RANKS_LOWER,
-                message=f"{cause}: {hint}",
+                fact=cause,
+                advice=hint,
                 cause=cause,
             )
             yield failure
@@ -297,8 +300,8 @@ class LocalGateway:
             except Exception:  # an unforeseen rule of the firewall must not keep this member from being ready
                 log = ClusterLogger(logger, f"{self._config.cluster}/{self._group.name}")
                 log.exception("cannot examine the gateway")
-                message = f"{self._config.node} cannot examine itself: see its agent's log"
-                error = profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", message)
+                finding = Finding(f"{self._config.node} cannot examine itself", "see its agent's log")
+                error = profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", finding)
                 self._mine = LocalProfile(Profile(), link_problems=(error,))
                 self._problems = {error: now()}
             self._on_change()

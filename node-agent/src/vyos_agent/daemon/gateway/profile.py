@@ -32,6 +32,7 @@ from vyos_agent.firewall_summary import Firewall, RuleSummary, digest, ignoring_
 from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Route
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
 
 GROUPS_CACHED = 64
@@ -165,9 +166,11 @@ class LocalProfile:
     """The problems of the uplinks, and of the interfaces that only routes name."""
 
 
-def problem(reason: FailoverReason, effect: FailoverEffect, name: str, message: str, member: str = "") -> Problem:
+def problem(reason: FailoverReason, effect: FailoverEffect, name: str, finding: Finding, member: str = "") -> Problem:
     """Return a problem of a gateway, without its group. `name` is the affected interface, next hop or other member."""
-    return Problem(ProblemKind.GATEWAY, name, reason, effect=effect, message=message, member=member)
+    return Problem(
+        ProblemKind.GATEWAY, name, reason, effect=effect, member=member, fact=finding.fact, advice=finding.advice
+    )
 
 
 class Codec:
@@ -342,16 +345,18 @@ def _differing_chains(firewall: Firewall, their_sketch: bytes) -> list[str]:
 def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profile) -> Iterator[Problem]:
     """Yield what this member lacks, and a peer has. `me` and `peer` are their names. The peer reports the reverse."""
     if theirs.more_interfaces is not None:
-        message = f"{me} and {peer} have the addresses on different interfaces, so these cannot be compared: name them"
-        yield problem(FailoverReason.CONFIGURATION_DIFFERS, FailoverEffect.RISKS_OUTAGE, peer, message)
+        fact = f"{me} and {peer} have the addresses on different interfaces, so these cannot be compared"
+        finding = Finding(fact, "name them")
+        yield problem(FailoverReason.CONFIGURATION_DIFFERS, FailoverEffect.RISKS_OUTAGE, peer, finding)
 
     for number, use in uplinks(group).items():
         other = theirs.uplinks.get(number)
         is_ethernet_on_peer = other is not None and bool(other.mac)
         has_macvlan = use.device != use.interface
         if is_ethernet_on_peer and has_macvlan and number not in mine.profile.uplinks:
-            message = f"{me} lacks the uplink {use.interface}, which {peer} has: give it the same name on both"
-            yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, use.interface, message)
+            fact = f"{me} lacks the uplink {use.interface}, which {peer} has"
+            finding = Finding(fact, "give it the same name on both")
+            yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, use.interface, finding)
 
     my_links = mine.profile.interfaces | mine.profile.uplinks
     their_links = theirs.interfaces | theirs.uplinks
@@ -362,23 +367,24 @@ def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profil
             continue
         if other.forwards and not own.forwards:
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
-            message = f"{me} does not forward on {use.device}, as {peer} does: set {sysctl}.forwarding to 1"
-            yield problem(FailoverReason.NOT_FORWARDING, FailoverEffect.RANKS_LOWER, use.device, message)
+            finding = Finding(f"{me} does not forward on {use.device}, as {peer} does", f"set {sysctl}.forwarding to 1")
+            yield problem(FailoverReason.NOT_FORWARDING, FailoverEffect.RANKS_LOWER, use.device, finding)
         if own.mtu < other.mtu:
-            message = f"the MTU of {use.interface} is {own.mtu} on {me} and {other.mtu} on {peer}: set the same on both"
-            yield problem(FailoverReason.MTU_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, use.interface, message)
+            fact = f"the MTU of {use.interface} is {own.mtu} on {me} and {other.mtu} on {peer}"
+            finding = Finding(fact, "set the same on both")
+            yield problem(FailoverReason.MTU_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, use.interface, finding)
 
     if theirs.nat and mine.profile.nat is False:
-        message = f"{me} has no rule for source NAT: load the same firewall as on {peer}"
-        yield problem(FailoverReason.NO_NAT, FailoverEffect.RANKS_LOWER, "", message)
+        finding = Finding(f"{me} has no rule for source NAT", f"load the same firewall as on {peer}")
+        yield problem(FailoverReason.NO_NAT, FailoverEffect.RANKS_LOWER, "", finding)
 
     for number, state in mine.profile.next_hops.items():
         next_hop = mine.next_hops[number]
         hint = f"check the cable, the switch port and the VLAN of {me}"
         replies_to_peer = theirs.next_hops.get(number) in (NextHop.REPLIES, NextHop.IGNORES_PROBES)
         if state in (NextHop.SILENT, NextHop.UNRESOLVED) and replies_to_peer:
-            message = f"the next hop {next_hop} replies to {peer}, but not to {me}: {hint}"
-            yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RANKS_LOWER, next_hop, message)
+            finding = Finding(f"the next hop {next_hop} replies to {peer}, but not to {me}", hint)
+            yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RANKS_LOWER, next_hop, finding)
 
 
 def compare_rulesets(me: str, mine: LocalProfile, peer: str, theirs: Profile, *, owns: bool) -> Iterator[Problem]:
@@ -391,9 +397,9 @@ def compare_rulesets(me: str, mine: LocalProfile, peer: str, theirs: Profile, *,
     if chains := _differing_chains(mine.firewall, theirs.sketch):
         entries = ", ".join(f'"{ignoring_entry(name)}"' for name in chains[:NAMED_MAX])
         hint = f"load the same, or add {entries} to spec.ignoredChains"
-        message = f"the rulesets of {' and '.join(sorted((me, peer)))} differ in {_listed(chains)}: {hint}"
+        finding = Finding(f"the rulesets of {' and '.join(sorted((me, peer)))} differ in {_listed(chains)}", hint)
         standby = peer if owns else ""
-        yield problem(FailoverReason.RULESET_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, peer, message, standby)
+        yield problem(FailoverReason.RULESET_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, peer, finding, standby)
 
 
 def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int) -> Iterator[Problem]:
@@ -403,8 +409,8 @@ def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int)
         if state == NextHop.UNRESOLVED:
             next_hop = mine.next_hops[number]
             hint = "check the route's via, the interface, its VLAN and the provider"
-            message = f"the owner, {me}, cannot resolve the next hop {next_hop}: {hint}"
-            yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RISKS_OUTAGE, next_hop, message)
+            finding = Finding(f"the owner, {me}, cannot resolve the next hop {next_hop}", hint)
+            yield problem(FailoverReason.NEXT_HOP_UNREACHABLE, FailoverEffect.RISKS_OUTAGE, next_hop, finding)
     yield from _unmatched_macvlans(group, me, mine, heartbeat_port)
 
 
@@ -429,8 +435,8 @@ def _unmatched_macvlans(group: Group, me: str, mine: LocalProfile, heartbeat_por
         if chains:
             names = " and ".join(f'"{name}"' for name in macvlans)
             hint = f"write {names} into one set with {parent} in each rule of {_listed(chains)}"
-            message = f"the firewall rules for {parent} miss a macvlan on {me}: {hint}"
-            yield problem(FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, parent, message)
+            finding = Finding(f"the firewall rules for {parent} miss a macvlan on {me}", hint)
+            yield problem(FailoverReason.VIRTUAL_MAC_UNMATCHED, FailoverEffect.IMPAIRS_SERVICE, parent, finding)
 
 
 def _misses_macvlans(rules: list[RuleSummary], parent: str, macvlans: list[str]) -> bool:

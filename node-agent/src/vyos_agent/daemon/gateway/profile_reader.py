@@ -31,6 +31,7 @@ from vyos_agent.daemon.process import realtime
 from vyos_agent.firewall_summary import DIGEST_METHOD, Firewall
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Group, NodeConfig, Route
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 UNUSED_S = 60.0
@@ -95,8 +96,8 @@ class ProfileReader:
 
         problems = list(self._uplinks.problems(group, config.node, owns=role.owns))
         if reading.has_failed:
-            message = f"{config.node} cannot read its ruleset: see its agent's log"
-            problems.append(profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", message))
+            finding = Finding(f"{config.node} cannot read its ruleset", "see its agent's log")
+            problems.append(profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", finding))
         if not role.owns:  # an owner reports the routes that its kernel rejects
             problems += self._missing_route_interfaces(group, config.node)
         return LocalProfile(mine, ruleset or Firewall(), names, tuple(problems))
@@ -120,8 +121,8 @@ class ProfileReader:
         routed = {route.interface for route in group.objects if isinstance(route, Route)}
         for name in sorted(filter(None, routed - {address.interface for address in group.addresses})):
             if (link := self._links.get(name)) is None or not link.up:
-                message = f"a route needs {name}, which is missing or down on {me}: create it, and set it up"
-                yield profile.problem(FailoverReason.STANDBY_UNHEALTHY, FailoverEffect.IMPAIRS_SERVICE, name, message)
+                finding = Finding(f"a route needs {name}, which is missing or down on {me}", "create it, and set it up")
+                yield profile.problem(FailoverReason.STANDBY_UNHEALTHY, FailoverEffect.IMPAIRS_SERVICE, name, finding)
 
     async def _in_worker(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)

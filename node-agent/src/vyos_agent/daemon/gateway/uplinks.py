@@ -20,6 +20,7 @@ from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, KernelAddress
 from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Uplink, subnets
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 
@@ -64,14 +65,15 @@ class Uplinks:
                 hint = (
                     "the interface does not exist; check its name or altname, or the journal of its DHCP or PPP client"
                 )
-            message = f"the owner, {me}, has no IPv{version} address on {names}: {hint}"
-            yield problem(FailoverReason.NO_UPLINK_ADDRESS, FailoverEffect.RISKS_OUTAGE, "", message)
+            finding = Finding(f"the owner, {me}, has no IPv{version} address on {names}", hint)
+            yield problem(FailoverReason.NO_UPLINK_ADDRESS, FailoverEffect.RISKS_OUTAGE, "", finding)
 
         for uplink, entry in assigned:
             lans = subnets(address for address in group.addresses if address.interface != uplink.interface)
             for lan in filter(entry.network.overlaps, map(ipaddress.ip_network, lans)):
-                message = f"the provider's network {entry.network} on {me} overlaps {lan}: renumber one of them"
-                yield problem(FailoverReason.UPLINK_OVERLAPS, FailoverEffect.RISKS_OUTAGE, uplink.interface, message)
+                fact = f"the provider's network {entry.network} on {me} overlaps {lan}"
+                finding = Finding(fact, "renumber one of them")
+                yield problem(FailoverReason.UPLINK_OVERLAPS, FailoverEffect.RISKS_OUTAGE, uplink.interface, finding)
 
     def _problems_of_interfaces(self, group: Group, me: str, *, owns: bool) -> Iterator[Problem]:
         for uplink in group.uplinks:
@@ -80,20 +82,20 @@ class Uplinks:
             device = self.device(uplink)
             # Without a virtual MAC, a disabled interface is normal, because the DHCP or PPP client may enable it.
             if link and link.type == ARPHRD_ETHER and not link.up and (link.details.enabled or uplink.mac):
-                message = f"the uplink {name} of {me} is down: set it up, and check its cable"
-                yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, name, message)
+                finding = Finding(f"the uplink {name} of {me} is down", "set it up, and check its cable")
+                yield problem(FailoverReason.UPLINK_DOWN, FailoverEffect.RANKS_LOWER, name, finding)
 
             beside_macvlan = self._on(name) if device != name else []
             ipv4_addresses = [entry for entry in self._on(device) if entry.ip.version == 4]
             if beside_macvlan:
                 address = beside_macvlan[0].address
                 hint = f"turn off DHCP and IPv6 on {name}, and run the client on {device}"
-                message = f"{me} has {address} on {name}, so the provider sees its real MAC address: {hint}"
-                yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, message)
+                finding = Finding(f"{me} has {address} on {name}, so the provider sees its real MAC address", hint)
+                yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, finding)
             elif ipv4_addresses and not owns:
                 hint = "only the group's host service may add it, and must remove it when it stops"
-                message = f"the standby {me} has {ipv4_addresses[0].address} on {device}: {hint}"
-                yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, message)
+                finding = Finding(f"the standby {me} has {ipv4_addresses[0].address} on {device}", hint)
+                yield problem(FailoverReason.UPLINK_IN_USE, FailoverEffect.RISKS_OUTAGE, name, finding)
 
     def device(self, uplink: Uplink) -> str:
         """Return the name of the uplink's macvlan if that exists, and otherwise the uplink's interface."""

@@ -24,6 +24,7 @@ from vyos_agent.daemon.host.unit_restorer import UnitRestorer
 from vyos_agent.daemon.host.units import UnitGroup, UnitTimeouts
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import Calls
+from vyos_api.finding import Finding
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import Serving
@@ -146,7 +147,7 @@ class ClusterServices:
         }
 
     @property
-    def triggered(self) -> Mapping[str, Mapping[str, str]]:
+    def triggered(self) -> Mapping[str, Mapping[str, Finding]]:
         """`UnitGroup.triggered` by group."""
         return {name: group.triggered for name, group in self._groups.items() if name in self._units}
 

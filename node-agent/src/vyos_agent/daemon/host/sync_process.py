@@ -28,6 +28,7 @@ from vyos_agent.sync_protocol import (
     SyncConfig,
     SyncReport,
 )
+from vyos_api.finding import Finding
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import SyncError
 
@@ -56,8 +57,8 @@ class SyncProcess:
     def __init__(self, addresses: NodeAddresses) -> None:
         self.states: dict[GroupKey, GroupState] = {}
         """The state of each group in the latest report. Empty while the process does not report."""
-        self.problem = ""
-        """Why the process sends no reports. It is "" while reports arrive, and during the first start."""
+        self.problem: Finding | None = None
+        """Why the process sends no reports. It is None while reports arrive, and during the first start."""
         self.listeners: set[Callable[[], None]] = set()
         """Called after each report, and when the process stops reporting."""
         self._firewalls: dict[tuple[str, ...], FirewallReading] = {}
@@ -134,7 +135,7 @@ class SyncProcess:
             self._task.cancel()
             self._task = None
             self.states = {}
-            self.problem = ""
+            self.problem = None
             self._firewalls = {}
             self._listing = 0
             self._announced = 0
@@ -161,7 +162,7 @@ class SyncProcess:
             self._reported_errors = {}
             self._listing = 0
             self._announced = 0
-            self._update({}, f"its sync process {outcome}: see the log of the agent")
+            self._update({}, Finding(f"its sync process {outcome}", "see the log of the agent"))
             if loop.time() - began_s > RETRY_MAX_MS / 1000:
                 backoff.worked()
             await asyncio.sleep(backoff.failed() / 1000)
@@ -207,10 +208,10 @@ class SyncProcess:
                     return True
                 limit_s = HUNG_S
                 logger.warning("the sync process does not respond")
-                self._update({}, "its sync process does not respond: check the load of the node")
+                self._update({}, Finding("its sync process does not respond", "check the load of the node"))
                 continue
             if not line.endswith(b"\n"):
-                self._update({}, "its sync process has ended: see the log of the agent")
+                self._update({}, Finding("its sync process has ended", "see the log of the agent"))
                 return False
 
             report = msgspec.json.decode(line, type=SyncReport)
@@ -221,7 +222,7 @@ class SyncProcess:
                 self._firewalls = {reading.ignored_chains: reading for reading in report.firewalls}
             for sysctl, wanted_bytes in report.capped_buffers.items():
                 socket_buffers.log_capped(sysctl, wanted_bytes)
-            self._update({state.key: state for state in report.groups}, "")
+            self._update({state.key: state for state in report.groups}, None)
             if report.listing not in (0, self._announced):  # the listeners have announced the dump to the peers
                 self._announced = report.listing
                 self._changed.set()
@@ -229,7 +230,7 @@ class SyncProcess:
                 self._has_copies = report.has_copies
                 asyncio.get_running_loop().call_soon(self._apply)  # `_apply` may cancel this task
 
-    def _update(self, states: dict[GroupKey, GroupState], problem: str) -> None:
+    def _update(self, states: dict[GroupKey, GroupState], problem: Finding | None) -> None:
         self.states = states
         self.problem = problem
         self._notify()

@@ -43,6 +43,7 @@ from vyos_agent.daemon.host.systemd import (
     UnitState,
     result_text,
 )
+from vyos_api.finding import Finding
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import ClusterLogger
@@ -135,7 +136,7 @@ class UnitGroup:
         self._cluster = cluster
         self.forbidden: Mapping[str, str] = {}
         """The units that are not `allowed`, with the reason for each."""
-        self.triggered: Mapping[str, str] = {}
+        self.triggered: Mapping[str, Finding] = {}
         """The units that activation by a socket, path or timer lets run on a standby, with the cause and the fix."""
         self.delayed: dict[str, str] = {}
         """The wanted units that have waited `UnitTimeouts.restart_s`, and have not started since, with a message."""
@@ -442,15 +443,16 @@ class UnitGroup:
         for unit, affected in managed.items():
             for trigger in sorted(affected.triggered_by - listed):
                 if (await self._state(trigger)).active in UP:
-                    triggered[unit] = f"{trigger} starts it on a standby, too: list {trigger} before it, or instead"
+                    hint = f"list {trigger} before it, or instead"
+                    triggered[unit] = Finding(f"{trigger} starts it on a standby, too", hint)
             # A socket with Accept=yes starts instances of a template, and only conflicts with the service.
             for rival in sorted(affected.conflicted_by - listed):
                 if rival.endswith(".socket") and (await self._state(rival)).active in UP:
-                    triggered[unit] = f"{rival} replaces it on a standby: list {rival} instead"
+                    triggered[unit] = Finding(f"{rival} replaces it on a standby", f"list {rival} instead")
             for service in sorted(affected.triggers - listed):
                 state = await self._state(service)
                 if state.active in UP and not state.job and (await self._state(unit)).at_rest:
-                    triggered[unit] = f"{service} keeps running without it: list {service} after it"
+                    triggered[unit] = Finding(f"{service} keeps running without it", f"list {service} after it")
         if triggered != self.triggered:
             self.triggered = triggered
             self._cluster.on_change()

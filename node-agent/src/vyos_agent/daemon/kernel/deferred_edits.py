@@ -154,7 +154,8 @@ class _Edit:
                 state=ProgrammedReason.DEFERRED,
                 group=group.name,
                 effect=FailoverEffect.IMPAIRS_SERVICE,
-                message=f"{self._me} does not apply {name}, because {cause}: {fix}",
+                fact=f"{self._me} does not apply {name}, because {cause}",
+                advice=fix,
                 cause=cause,
             )
         )

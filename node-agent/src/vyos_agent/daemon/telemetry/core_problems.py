@@ -38,32 +38,37 @@ _OBSTACLES = {
     Obstacle.PORT_UNVERIFIED: (
         FailoverReason.PORT_UNVERIFIED,
         "{member} has received nothing on {port} since its start or the return of the carrier, so spanning tree may "
-        "still block the switch port: wait, for at most 60 s",
+        "still block the switch port",
+        "wait, for at most 60 s",
     ),
     Obstacle.AWAITS_HEARTBEAT: (
         FailoverReason.PORT_UNVERIFIED,
         "{member} has heard no member since its heartbeat links failed, and does not claim the group until it hears "
-        "one, or a link has been up for initDeadInterval: check its switch port and its firewall",
+        "one, or a link has been up for initDeadInterval",
+        "check its switch port and its firewall",
     ),
     Obstacle.BACKING_OFF: (
         FailoverReason.BACKING_OFF,
-        "{member} backs off after a failure of a host service or an address, and replaces only an owner that stops: "
+        "{member} backs off after a failure of a host service or an address, and replaces only an owner that stops",
         "wait for 30 s (up to an hour after repeated failures), or repair it and run force active there",
     ),
     Obstacle.CORDONED: (
         FailoverReason.CORDONED,
-        "the Node of {member} is cordoned, so it replaces only an owner that stops: uncordon it",
+        "the Node of {member} is cordoned, so it replaces only an owner that stops",
+        "uncordon it",
     ),
     Obstacle.HANDOVER_FAILED: (
         FailoverReason.HANDOVER_FAILED,
-        "{member} could not add the addresses in its last handover: repair it, and test it with force active there",
+        "{member} could not add the addresses in its last handover",
+        "repair it, and test it with force active there",
     ),
     Obstacle.TRIAL_FAILED: (
         FailoverReason.BACKING_OFF,
-        "{member} backs off after a failed handover, and keeps the group even if it has a fault: wait for 30 s (up to "
-        "an hour after repeated failures), or repair the standby and run force active there",
+        "{member} backs off after a failed handover, and keeps the group even if it has a fault",
+        "wait for 30 s (up to an hour after repeated failures), or repair the standby and run force active there",
     ),
 }
+"""The reason, the fact and the advice of each obstacle."""
 
 
 def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witness: str | None) -> Iterator[Problem]:
@@ -89,7 +94,7 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
 
 def obstacles(group: CoreGroupReport, member: str, *, port: str = "") -> Iterator[Problem]:
     """Yield a member's obstacles to a failover. `port` is one of its unverified ports, if that is known."""
-    for obstacle, (reason, message) in _OBSTACLES.items():
+    for obstacle, (reason, fact, advice) in _OBSTACLES.items():
         if obstacle in group.obstacles.get(member, Obstacle.NONE):
             yield Problem(
                 kind=ProblemKind.FAILOVER,
@@ -97,7 +102,8 @@ def obstacles(group: CoreGroupReport, member: str, *, port: str = "") -> Iterato
                 state=reason,
                 group=group.name,
                 effect=FailoverEffect.RISKS_OUTAGE,  # any other effect would stop rollouts, for up to an hour
-                message=message.format(member=member, port=port or "a port"),
+                fact=fact.format(member=member, port=port or "a port"),
+                advice=advice,
             )
 
 
@@ -119,7 +125,8 @@ def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:
             state=state,
             reason=DegradedReason.HEARTBEATS_LOST,
             effect=FailoverEffect.NONE,
-            message=f"{_LINK_PROBLEMS[state].format(me=me, peers=names)} on {interface}: {hint}",
+            fact=f"{_LINK_PROBLEMS[state].format(me=me, peers=names)} on {interface}",
+            advice=hint,
             cause=names,
         )
         # Either end may lose heartbeats. But a standby that gets no reply from the owner may reach no client either.
@@ -147,7 +154,8 @@ def _of_damaged_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
                 state=FailoverReason.PORT_FAILED,
                 group=group,
                 effect=FailoverEffect.RANKS_LOWER,
-                message=f"{me} {fault} on {interface}: {hint}",
+                fact=f"{me} {fault} on {interface}",
+                advice=hint,
             )
 
 
@@ -163,8 +171,8 @@ def _of_overrides_and_ceded_addresses(me: str, report: NodeReport) -> Iterator[P
                 group=owned.name,
                 reason=DegradedReason.HEARTBEATS_LOST,
                 effect=FailoverEffect.RISKS_OUTAGE,
-                message=f"{me} leaves the addresses on {port} to an unheard member that announces them: repair the "
-                "heartbeats or, if that member is off, find the host that uses its MAC address",
+                fact=f"{me} leaves the addresses on {port} to an unheard member that announces them",
+                advice="repair the heartbeats or, if that member is off, find the host that uses its MAC address",
             )
 
 
@@ -176,8 +184,8 @@ def override(group: CoreGroupReport) -> Problem:
         state=DegradedReason.OVERRIDDEN,
         group=group.name,
         effect=FailoverEffect.RISKS_OUTAGE,
-        message=f"{group.owner} keeps the group by force --override, whatever its ports and its rank: to end that, run "
-        f"force active on {group.owner}",
+        fact=f"{group.owner} keeps the group by force --override, whatever its ports and its rank",
+        advice=f"to end that, run force active on {group.owner}",
     )
 
 
@@ -199,8 +207,8 @@ def _of_multicast(me: str, report: NodeReport) -> Iterator[Problem]:
             state="Lost",
             reason=DegradedReason.MULTICAST_LOST,
             effect=FailoverEffect.NONE,
-            message=f"Multicast heartbeats from {peer} do not reach {me}, only unicast does: check IGMP snooping on "
-            "the switches, which needs a querier",
+            fact=f"Multicast heartbeats from {peer} do not reach {me}, only unicast does",
+            advice="check IGMP snooping on the switches, which needs a querier",
         )
 
 
@@ -218,8 +226,8 @@ def _of_quorum(me: str, report: NodeReport, witness: str | None) -> Iterator[Pro
             state="Missing",
             reason=DegradedReason.NO_QUORUM,
             effect=FailoverEffect.BLOCKS_TAKEOVER,
-            message=f"{me} cannot own a group with only {votes}: restore the network between the members, or start "
-            "those that are down",
+            fact=f"{me} cannot own a group with only {votes}",
+            advice="restore the network between the members, or start those that are down",
             cause=votes,
         )
     elif quorum.spare < 1:
@@ -234,8 +242,8 @@ def _of_quorum(me: str, report: NodeReport, witness: str | None) -> Iterator[Pro
             name="",
             state=FailoverReason.NO_SPARE_VOTE,
             effect=FailoverEffect.RISKS_OUTAGE,
-            message=f"No vote is spare{cause}, so if the owner dies, no member has the {quorum.needed} votes to take "
-            f"over: {hint}",
+            fact=f"No vote is spare{cause}, so if the owner dies, no member has the {quorum.needed} votes to take over",
+            advice=hint,
             cause=missed,
         )
 
@@ -251,7 +259,8 @@ def _of_monitors(core: Config, report: NodeReport) -> Iterator[Problem]:
                     group=group.name,
                     reason=DegradedReason.MONITOR_UNREACHABLE,
                     effect=FailoverEffect.RANKS_LOWER,
-                    message=f"monitor {monitor} is unreachable from {core.me}: check it and its route, or correct it",
+                    fact=f"monitor {monitor} is unreachable from {core.me}",
+                    advice="check it and its route, or correct it",
                 )
 
 
@@ -270,7 +279,8 @@ def _of_host_services(me: str, report: NodeReport) -> Iterator[Problem]:
             group=group.name,
             reason=DegradedReason.SERVICE_FAILED,
             effect=effect,
-            message=f"a host service failed on {me} ({group.message}): check it there with systemctl status",
+            fact=f"a host service failed on {me} ({group.message})",
+            advice="check it there with systemctl status",
             cause=group.message,
         )
 

@@ -32,30 +32,30 @@ def with_message(config: NodeConfig, problem: Problem, has_failed: Callable[[str
         return problem
     cause = ""
     if problem.state == Liveness.LEFT and has_failed(problem.name):
-        message = f"the daemon of {problem.name} has crashed or hangs, as its guardian reports: read its log"
+        fact = f"the daemon of {problem.name} has crashed or hangs, as its guardian reports"
+        advice = "read its log"
     elif problem.state == Liveness.LEFT:
-        message = f"{problem.name} has left the cluster: its daemon has shut down, or no longer serves this cluster"
+        fact = f"{problem.name} has left the cluster"
+        advice = "its daemon has shut down, or no longer serves this cluster"
         cause = STOPPED
     else:
         silence = f"for {config.dead_ms / 1000:g} s" if problem.state == Liveness.DEAD else "since its start"
+        fact = f"{config.node} has received no heartbeat from {problem.name} {silence}"
         advice = f"if {problem.name} is switched on and connected, {checklist(config)}"
-        message = f"{config.node} has received no heartbeat from {problem.name} {silence}: {advice}"
-    return msgspec.structs.replace(problem, message=message, cause=cause, reason=f"Peer{problem.state}")
+    return msgspec.structs.replace(problem, fact=fact, advice=advice, cause=cause, reason=f"Peer{problem.state}")
 
 
 def edit_pending(config: NodeConfig, *, of_secret: bool) -> Problem:
     """Return that the heartbeats still depend on the settings from before an edit. It is in no report."""
     setting = "pre-shared secret" if of_secret else "heartbeat interface, port or address"
-    message = (
-        f"{config.node} still accepts the previous {setting}, because a member has not confirmed the new one: "
-        "make the same edit on all members, or undo it"
-    )
+    fact = f"{config.node} still accepts the previous {setting}, because a member has not confirmed the new one"
+    advice = "make the same edit on all members, or undo it"
     if of_secret and config.uid == FILE_UID:
-        message += (
+        advice += (
             "; if this stays although all run with the new secret, stop all daemons, delete *.endpoints "
             "in their state directories (by default /var/lib/vyos-cluster), and start them"
         )
-    return Problem(ProblemKind.CONFIGURATION, "", EDIT_PENDING, message=message, effect=FailoverEffect.NONE)
+    return Problem(ProblemKind.CONFIGURATION, "", EDIT_PENDING, effect=FailoverEffect.NONE, fact=fact, advice=advice)
 
 
 def peer_replies(config: NodeConfig, peer: str, interface: str) -> Problem:
@@ -66,6 +66,7 @@ def peer_replies(config: NodeConfig, peer: str, interface: str) -> Problem:
         state=LinkProblem.BLOCKED,
         reason=DegradedReason.PEER_UNHEARD,
         effect=FailoverEffect.NONE,  # it only explains why a peer is missing, and there may be other standbys
-        message=f"{peer} replies on {interface}, but its heartbeats do not reach {config.node}: {checklist(config)}",
+        fact=f"{peer} replies on {interface}, but its heartbeats do not reach {config.node}",
+        advice=checklist(config),
         cause=peer,
     )

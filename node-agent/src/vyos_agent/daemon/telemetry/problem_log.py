@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.problems import causes_first, complete, stops_service, without_advice
+from vyos_api.problems import causes_first, complete, stops_service
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import FailoverReason, LinkProblem
 
@@ -190,8 +190,7 @@ class ProblemLog:
     def _log_end(self, present: _Present, outcome: str) -> None:
         problem = present.problem
         lasted_s = (now() - present.since_ms) / 1000
-        cause = without_advice(problem.message)
-        self._log(present, logging.INFO, f"{problem.reason} {outcome} after {lasted_s:.0f} s (was: {cause})")
+        self._log(present, logging.INFO, f"{problem.reason} {outcome} after {lasted_s:.0f} s (was: {problem.fact})")
 
     def _log(self, present: _Present, level: int, text: str) -> None:
         """Write a line if the family's budget allows that, and otherwise count it."""

@@ -183,8 +183,9 @@ def _relevant(me: str, report: NodeReport, of_daemon: Sequence[Problem]) -> Iter
     withheld = {address.text for group in report.groups for address in group.withheld}
     of_links = [problem for problem in of_daemon if problem.kind == ProblemKind.INTERFACE]
     if report.mute:  # no link carries this member's heartbeats
-        message = f"{me} cannot send heartbeats: look at the node's firewall and log"
-        for problem in of_links or [Problem(ProblemKind.INTERFACE, "", "Refused", message=message)]:
+        hint = "look at the node's firewall and log"
+        unexplained = Problem(ProblemKind.INTERFACE, "", "Refused", fact=f"{me} cannot send heartbeats", advice=hint)
+        for problem in of_links or [unexplained]:
             yield msgspec.structs.replace(
                 problem,
                 kind=ProblemKind.HEARTBEAT,

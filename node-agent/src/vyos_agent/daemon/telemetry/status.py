@@ -23,6 +23,7 @@ from vyos_agent.sync_protocol import GroupState
 from vyos_api import standby_rules
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
+from vyos_api.finding import Finding
 from vyos_api.names import FILE_UID
 from vyos_api.problems import complete, is_about_owner, stops_service
 from vyos_api.states_and_reasons import (
@@ -140,8 +141,8 @@ def _time_to_fail_ms(check: Check) -> int:
 
 def _why_no_standby(
     config: NodeConfig, configured: Group, report: NodeReport, problems: Sequence[protocol.Problem]
-) -> str:
-    """Return the message for a group that has no standby, with the advice that fits what is known of the peers."""
+) -> Finding:
+    """Return that a group has no standby, with the advice that fits what is known of the peers."""
     states = {
         peer.name: peer.state
         for peer in report.peers
@@ -150,7 +151,7 @@ def _why_no_standby(
     for problem in problems:
         is_blocked = problem.state == LinkProblem.BLOCKED and problem.cause in states
         if is_blocked or (problem.kind == ProblemKind.AUTHENTICATION and not AWAY.isdisjoint(states.values())):
-            return problem.message
+            return Finding(problem.fact, problem.advice)
 
     hint = "wait until another member has started, or end its maintenance"
     for name, state in states.items():
@@ -159,17 +160,18 @@ def _why_no_standby(
             hint = f"{name} has left the cluster: {start}; if it runs, check the firewalls (UDP port {config.port})"
         elif state in (Liveness.DEAD, Liveness.UNHEARD):
             hint = f"{name} is not heard: if it is switched on and connected, {heartbeat_advice.checklist(config)}"
-    return f"no standby could take over: {hint}"
+    return Finding("no standby could take over", hint)
 
 
 def _of_standbys(
-    me: str, configured: Group, group: CoreGroupReport, sync_problems: Mapping[str, str], if_alone: str
+    me: str, configured: Group, group: CoreGroupReport, sync_problems: Mapping[str, str], if_alone: Finding
 ) -> Iterator[protocol.Problem]:
-    """Yield the problems of the other members, or the message `if_alone` if there is no standby at all."""
+    """Yield the problems of the other members, or `if_alone` if there is no standby at all."""
 
-    def problem(member: str, reason: FailoverReason, effect: FailoverEffect, message: str) -> protocol.Problem:
+    def problem(member: str, reason: FailoverReason, effect: FailoverEffect, finding: Finding) -> protocol.Problem:
+        fact, advice = finding
         return protocol.Problem(
-            ProblemKind.PEER, member, reason, group.name, message=message, effect=effect, member=member
+            ProblemKind.PEER, member, reason, group.name, effect=effect, member=member, fact=fact, advice=advice
         )
 
     if group.overridden and group.owner not in (None, me):
@@ -189,27 +191,27 @@ def _of_standbys(
         standby = living[name]
         hint = "vyos-cluster status there has the details"
         if standby.candidate and name in group.unready:
-            message = (
-                f"{name} is not ready for a move yet: it is starting, awaits results, or is stopping host services"
-            )
-            yield problem(name, FailoverReason.CHECKING, FailoverEffect.RISKS_OUTAGE, message)
+            why = "it is starting, awaits results, or is stopping host services"
+            finding = Finding(f"{name} is not ready for a move yet", why)
+            yield problem(name, FailoverReason.CHECKING, FailoverEffect.RISKS_OUTAGE, finding)
         if name == me:
             continue
         is_not_ready = Obstacle.NOT_READY in group.obstacles.get(name, Obstacle.NONE)
-        problem_text = f"{name} reports a problem: {hint}"  # the fault may be that of a link to this member
+        unspecified = Finding(f"{name} reports a problem", hint)  # the fault may be that of a link to this member
         if not standby.candidate:
-            message = problem_text if is_not_ready else f"{name} is not a candidate: {hint}"
-            yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, message)
+            finding = unspecified if is_not_ready else Finding(f"{name} is not a candidate", hint)
+            yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, finding)
         elif standby.worse_in in _FAULTS:
-            message = f"{name} ranks lower, because {_FAULTS[standby.worse_in]}: {hint}"
-            yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, message)
+            finding = Finding(f"{name} ranks lower, because {_FAULTS[standby.worse_in]}", hint)
+            yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, finding)
         elif is_not_ready:
             # With this kind, it does not stop a drill, which is how a repaired host service is tested.
-            stated = problem(name, unhealthy, FailoverEffect.RISKS_OUTAGE, problem_text)
+            stated = problem(name, unhealthy, FailoverEffect.RISKS_OUTAGE, unspecified)
             yield msgspec.structs.replace(stated, kind=ProblemKind.FAILOVER, state=NOT_READY, reason=unhealthy)
         if danger := standby_rules.not_in_sync(in_sync=standby.in_sync, has_sync_problem=name in sync_problems):
-            message = f"connection sync on {name}: {sync_problems.get(name, 'it is not in sync')}"
-            yield problem(name, danger.reason, danger.effect, message)
+            # A peer sends its problems as one text, with their advice.
+            finding = Finding(f"connection sync on {name}: {sync_problems.get(name, 'it is not in sync')}")
+            yield problem(name, danger.reason, danger.effect, finding)
 
 
 def not_ready(me: str, reported: protocol.ClusterReport) -> frozenset[str]:
@@ -298,13 +300,15 @@ def waits_as_problems(me: str, report: NodeReport, problems: Sequence[protocol.P
         if isinstance(group.wait, NoClaim):
             state = NOT_CLAIMED
             cause = "; ".join(_waits(group, report, problems)) or group.wait.value
-            message = f"{me} hears no owner, but does not claim the group: {cause}"
+            fact = f"{me} hears no owner, but does not claim the group: {cause}"
         elif group.wait is not NoMove.CONFIRMING and (cause := _why_kept(me, group, problems)):
             state = NOT_MOVED
-            message = f"the group stays on {me} despite its fault: {cause}"
+            fact = f"the group stays on {me} despite its fault: {cause}"
         else:
             continue
-        yield protocol.Problem(ProblemKind.FAILOVER, "", state, group.name, message, cause, effect=FailoverEffect.NONE)
+        yield protocol.Problem(
+            ProblemKind.FAILOVER, "", state, group.name, cause=cause, effect=FailoverEffect.NONE, fact=fact
+        )
 
 
 def _link(link: LinkName) -> str:

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.finding import Finding
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
 
 
@@ -23,40 +24,43 @@ def link_problem(
         lacks = f"IPv{version}"
         has = "IPv6" if version == 4 else "IPv4"
         hint = f"give it one, or set spec.mcastGroup to an {has} group"
-        return _problem(name, "NoAddress", f"{name} on {me} has no {lacks} address for mcastGroup {group}: {hint}")
+        fact = f"{name} on {me} has no {lacks} address for mcastGroup {group}"
+        return _problem(name, "NoAddress", Finding(fact, hint))
     if error is not None:
-        message = f"{me} cannot send heartbeats on {name} ({error}): look at the node's firewall and log"
-        return _problem(name, "Refused", message, cause=error)
+        finding = Finding(f"{me} cannot send heartbeats on {name} ({error})", "look at the node's firewall and log")
+        return _problem(name, "Refused", finding, cause=error)
     return None
 
 
 def interface_down(me: str, name: str, *, exists: bool) -> Problem:
     """Return the problem of an interface that is missing or has no carrier, and that no group needs."""
     if exists:
-        return _problem(name, "Down", f"{name} is down on {me}: connect it and set it up, or correct the spec")
+        hint = "connect it and set it up, or correct the spec"
+        return _problem(name, "Down", Finding(f"{name} is down on {me}", hint))
     hint = f"correct the spec, or create the interface; {name_advice.if_named_differently(name)}"
-    return _problem(name, "Missing", f"{name} does not exist on {me}: {hint}")
+    return _problem(name, "Missing", Finding(f"{name} does not exist on {me}", hint))
 
 
 def port_problem(me: str, name: str, master: str) -> Problem:
     """Return a notice that heartbeats do not arrive on a port, although it has an address and can send them."""
-    message = name_advice.instead_of_port(me, name, master)
-    return Problem(ProblemKind.INTERFACE, name, "InterfaceIsPort", message=message, effect=FailoverEffect.NONE)
+    fact, advice = name_advice.instead_of_port(me, name, master)
+    return Problem(ProblemKind.INTERFACE, name, "InterfaceIsPort", effect=FailoverEffect.NONE, fact=fact, advice=advice)
 
 
 def missing_unicast_address(me: str, name: str, address: str) -> Problem:
     """Return the problem of an interface for which `spec.unicastAddresses` names an address that this node lacks."""
-    message = f"{me} does not have {address}: add it to {name}, or correct spec.unicastAddresses"
-    return _problem(name, "NoAddress", message, cause=address)
+    finding = Finding(f"{me} does not have {address}", f"add it to {name}, or correct spec.unicastAddresses")
+    return _problem(name, "NoAddress", finding, cause=address)
 
 
-def _problem(name: str, state: str, message: str, cause: str = "") -> Problem:
+def _problem(name: str, state: str, finding: Finding, cause: str = "") -> Problem:
     return Problem(
         kind=ProblemKind.INTERFACE,
         name=name,
         state=state,
         reason=DegradedReason.INTERFACE_DOWN,
         effect=FailoverEffect.NONE,
-        message=message,
+        fact=finding.fact,
+        advice=finding.advice,
         cause=cause,
     )

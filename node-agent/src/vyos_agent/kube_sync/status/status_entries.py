@@ -136,8 +136,8 @@ def daemon_problems(daemon: Report | Metrics) -> tuple[Problem, ...]:
         name="",
         state=DegradedReason.DAEMON_OUTDATED,
         effect=FailoverEffect.NONE,
-        message=f"the daemon on {daemon.node} has version {daemon.agent_version}, and kube-sync {__version__}: replace "
-        "its static pod's file",
+        fact=f"the daemon on {daemon.node} has version {daemon.agent_version}, and kube-sync {__version__}",
+        advice="replace its static pod's file",
     )
     return (*daemon.daemon_problems, outdated)
 
@@ -295,5 +295,5 @@ def _rejection(node: str, rejection: Refusal) -> Problem:
         name="",
         state=ProgrammedReason.REFUSED,
         effect=FailoverEffect.IMPAIRS_SERVICE,
-        message=f"{node} rejects generation {rejection.generation}: {rejection.message}",
+        fact=f"{node} rejects generation {rejection.generation}: {rejection.message}",
     )
