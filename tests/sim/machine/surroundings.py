@@ -268,7 +268,7 @@ class ProfileReader:
         if not any(replies[1:]):
             if me in world.have_dropped:  # it may have handed over to this owner ([GATEWAY-1])
                 world.have_dropped.add(owner)
-            raise OwnerSilent("the owner does not reply")
+            raise OwnerSilent("the owner does not reply", "check the LAN")
         world.have_dropped.add(owner)
         return False
 
