@@ -36,7 +36,7 @@ class Case:
         try:
             v1alpha1.parse(self.object(objects.cluster("edge", status=objects.status())))
         except InvalidObject as error:
-            return [line.partition(": ")[::2] for line in error.problems]
+            return list(error.problems)
         return []
 
     def __str__(self) -> str:

@@ -19,7 +19,7 @@ from vyos_api.schema.validation_errors import InvalidObject
 def problems(thing: object) -> tuple[str, ...]:
     with pytest.raises(InvalidObject) as error:
         v1alpha1.parse(thing)
-    return error.value.problems
+    return tuple(map(str, error.value.problems))
 
 
 @pytest.mark.parametrize("case", [c for c in REFUSED + TRAPS if c.fields], ids=str)

@@ -433,3 +433,11 @@ def test_examples_for_production_cause_no_advice(name: str) -> None:
 
 def test_published_manifests_are_found() -> None:
     assert {"seed.yaml", "demo.yaml", "NOTES.txt", "README.md"} <= {name for name, _ in shipped()}
+
+
+def test_error_names_the_whole_field_although_it_has_a_colon() -> None:
+    key = "primary: node1"
+    text = CLEAN.replace("      services:", f'      "{key}": true\n      services:')
+    (finding,) = lint(text)
+    assert finding.field == f"spec.groups[0].{key}"
+    assert key in text.splitlines()[finding.at.line - 1]

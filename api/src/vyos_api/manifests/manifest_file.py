@@ -17,6 +17,7 @@ from vyos_api.manifests import yaml_documents
 from vyos_api.models import v1alpha1
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema import validation_errors
+from vyos_api.schema.validation_errors import FieldError
 
 FIRST_GENERATION = 1
 
@@ -24,8 +25,10 @@ FIRST_GENERATION = 1
 class ManifestError(ValueError):
     """The file cannot be used. The message has one line for each invalid field, and quotes no secret."""
 
-    def __init__(self, *lines: str) -> None:
-        super().__init__("\n".join(map(printable, lines)))
+    def __init__(self, *problems: FieldError | str) -> None:
+        """A plain text is a problem that concerns no single field."""
+        self.problems = [FieldError("", problem) if isinstance(problem, str) else problem for problem in problems]
+        super().__init__("\n".join(printable(str(problem)) for problem in problems))
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -79,38 +82,40 @@ def _secret(cluster: VyosCluster, secrets: dict[str, dict[str, Any]], default: b
     if wanted not in secrets:
         if default is not None:
             return default
-        raise ManifestError(f"{path}.name: the file holds no Secret {wanted!r}; add it as a second document")
+        raise ManifestError(
+            FieldError(f"{path}.name", f"the file holds no Secret {wanted!r}; add it as a second document")
+        )
     try:
         secret = content(secrets[wanted], key)
     except ManifestError as error:
         raise ManifestError(f"Secret {wanted}: {error}") from None
     if secret is None:
-        raise ManifestError(f"{path}.key: Secret {wanted!r} has no key {key!r}")
+        raise ManifestError(FieldError(f"{path}.key", f"Secret {wanted!r} has no key {key!r}"))
     if not secret:
-        raise ManifestError(f"{path}.key: key {key!r} of Secret {wanted!r} is empty")
+        raise ManifestError(FieldError(f"{path}.key", f"key {key!r} of Secret {wanted!r} is empty"))
     return secret
 
 
 def content(secret: Mapping[str, Any], key: str) -> bytes | None:
     """Return the value of a Secret's key, or None if there is none. As in the API server, stringData overrides data.
 
-    Raises ManifestError, whose message begins with the field.
+    Raises ManifestError, with one problem.
     """
     for field in ("stringData", "data"):
         values = secret.get(field) or {}
         if not isinstance(values, dict):
-            raise ManifestError(f"{field}: must be an object")
+            raise ManifestError(FieldError(field, "must be an object"))
         if key not in values:
             continue
         if not isinstance(values[key], str):
-            raise ManifestError(f"{field}.{key}: must be a string (quote it)")
+            raise ManifestError(FieldError(f"{field}.{key}", "must be a string (quote it)"))
         try:
             return values[key].encode() if field == "stringData" else base64.b64decode(values[key], validate=True)
         except ValueError:
             problem = (
                 "is not Unicode text" if field == "stringData" else "is not base64; plain text goes into stringData"
             )
-            raise ManifestError(f"{field}.{key}: {problem}") from None
+            raise ManifestError(FieldError(f"{field}.{key}", problem)) from None
     return None
 
 

@@ -588,7 +588,7 @@ class VyosCluster(ApiModel):
 
 
 def parse(raw: object) -> VyosCluster:
-    """Parse a VyosCluster from the API or a file. Raises InvalidObject with one line for each invalid field."""
+    """Parse a VyosCluster from the API or a file. Raises InvalidObject with one error for each invalid field."""
     try:
         return VyosCluster.model_validate(raw)
     except ValidationError as error:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 
@@ -25,31 +25,46 @@ _MUST_BE = {
 }
 _NEVER_SHOWN = "preSharedSecret"
 """The field whose content is never quoted, even if it is in the wrong place."""
+WHOLE_OBJECT = "the object"
+"""The path of an object that is wrong as a whole."""
+REQUIRED = "is required"
+UNKNOWN = "is not a known field"
+"""The texts of the two errors that do not include their fix."""
+
+
+class FieldError(NamedTuple):
+    """What is wrong with one field. `field` is a path such as spec.groups[0].name, or "" if no field is at fault."""
+
+    field: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{self.field}: {self.text}" if self.field else self.text
 
 
 class InvalidObject(ValueError):
-    """An invalid manifest. `problems` has one line for each invalid field."""
+    """An invalid manifest. `problems` has one entry for each invalid field."""
 
-    def __init__(self, problems: Iterable[str]) -> None:
+    def __init__(self, problems: Iterable[FieldError]) -> None:
         self.problems = tuple(problems)
-        super().__init__("; ".join(self.problems))
+        super().__init__("; ".join(map(str, self.problems)))
 
 
-def problems(error: ValidationError, known: Callable[[str], Iterable[str]]) -> tuple[str, ...]:
-    """Return one line for each invalid field. `known(path)` returns an object's field names, for suggestions."""
+def problems(error: ValidationError, known: Callable[[str], Iterable[str]]) -> tuple[FieldError, ...]:
+    """Return one error for each invalid field. `known(path)` returns an object's field names, for suggestions."""
     errors = error.errors(include_url=False)
     parents: set[tuple[int | str, ...]] = set()  # the paths of all lists and objects that contain an invalid field
     for details in errors:
         loc = details["loc"]
         parents.update(loc[:length] for length in range(len(loc)))
 
-    lines = []
+    field_errors = []
     for details in errors:
         # pydantic counts only the valid items of a list, and may therefore also report it as too short.
         is_side_effect = details["type"] == "too_short" and details["loc"] in parents
         if not is_side_effect:
-            lines.append(_line(details, known))
-    return tuple(lines)
+            field_errors.append(_field_error(details, known))
+    return tuple(field_errors)
 
 
 def path(loc: Iterable[int | str]) -> str:
@@ -62,19 +77,20 @@ def path(loc: Iterable[int | str]) -> str:
             text += f".{part}"
         else:
             text = part
-    return text or "the object"
+    return text or WHOLE_OBJECT
 
 
-def _line(error: Any, known: Callable[[str], Iterable[str]]) -> str:
+def _field_error(error: Any, known: Callable[[str], Iterable[str]]) -> FieldError:
     loc = error["loc"]
     parent = loc[:-1]
     if _NEVER_SHOWN in parent and error["type"] in ("extra_forbidden", "invalid_key"):
         # In {value:abc} and {value: a,bc}, YAML takes the secret or a part of it for the name of a field.
-        return (
-            f"{path(parent)}: has a field other than {' and '.join(known(path(parent)))}; "
-            "check the spelling, put a space after the colon, and quote the value"
+        return FieldError(
+            path(parent),
+            f"has a field other than {' and '.join(known(path(parent)))}; "
+            "check the spelling, put a space after the colon, and quote the value",
         )
-    return f"{path(loc)}: {_message(error, loc, known)}"
+    return FieldError(path(loc), _message(error, loc, known))
 
 
 def _message(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iterable[str]]) -> str:
@@ -88,14 +104,14 @@ def _message(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iter
         case _ if kind in _MUST_BE:
             return f"must be {_MUST_BE[kind]}{shown}"
         case "missing":
-            return "is required"
+            return REQUIRED
         case "extra_forbidden":
             *parent, field = loc
             known_fields = known(path(parent) if parent else "")
             similar = difflib.get_close_matches(str(field), known_fields, n=1)
             if similar:
-                return f"is not a known field; did you mean {similar[0]}?"
-            return "is not a known field"
+                return f"{UNKNOWN}; did you mean {similar[0]}?"
+            return UNKNOWN
         case "literal_error":
             expected = context["expected"].replace("'", "")
             return f"must be {expected}{shown}"

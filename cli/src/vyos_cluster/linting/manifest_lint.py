@@ -22,7 +22,7 @@ from vyos_api.keys import secret_strength
 from vyos_api.manifests import manifest_file
 from vyos_api.models import services, v1alpha1
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
-from vyos_api.schema.validation_errors import InvalidObject
+from vyos_api.schema.validation_errors import REQUIRED, UNKNOWN, WHOLE_OBJECT, FieldError, InvalidObject
 from vyos_cluster.connect import options
 from vyos_cluster.linting import advice
 from vyos_cluster.linting.advice import AdviceRule
@@ -137,12 +137,11 @@ def _daemon_errors(item: ManifestObject, text: str) -> Iterator[LintFinding]:
     try:
         manifest_file.read(text)
     except manifest_file.ManifestError as error:
-        for problem in str(error).splitlines():
-            field, _, message = problem.partition(": ")
-            if field.startswith("spec."):
-                yield _finding(item, field, message)
+        for problem in error.problems:
+            if problem.field.startswith("spec."):
+                yield _finding(item, problem.field, problem.text)
             else:
-                yield LintFinding(Place(file=item.file), "", "", problem)
+                yield LintFinding(Place(file=item.file), "", "", str(problem))
 
 
 def _is_cluster(raw: Mapping[str, Any]) -> bool:
@@ -155,19 +154,18 @@ def _parsed(item: ManifestObject, findings: list[LintFinding]) -> VyosCluster | 
     try:  # like the operator, ignore the status, which users do not write
         return v1alpha1.parse({key: value for key, value in item.raw.items() if key != "status"})
     except InvalidObject as error:
-        for problem in error.problems:
-            field, _, text = problem.partition(": ")
-            field = "" if field == "the object" else field
+        for path, text in error.problems:
+            field = "" if path == WHOLE_OBJECT else path
             findings.append(_finding(item, field, text + _fix(field, text)))
         return None
 
 
 def _fix(field: str, text: str) -> str:
     """Return a hint on how to fix an error, if its message does not include a fix."""
-    if text == "is required":
+    if text == REQUIRED:
         what = v1alpha1.description(field).rstrip(".")
         return f"; add it: {what[:1].lower()}{what[1:]}" if what else ""
-    if text == "is not a known field":
+    if text == UNKNOWN:
         parent, _, _ = field.rpartition(".")
         known = ", ".join(v1alpha1.field_names(parent))
         return f"; remove it ({parent} has {known})" if known and parent else "; remove it"
@@ -184,7 +182,7 @@ def _secret(item: ManifestObject) -> Iterator[LintFinding]:
     elif not re.fullmatch(names.DNS_SUBDOMAIN, metadata["name"]) or len(metadata["name"]) > limits.NODE_NAME:
         yield _finding(item, "metadata.name", "must be lower-case letters, digits, '-' and '.'")
 
-    problems = set()
+    problems: set[FieldError] = set()
     for field in ("stringData", "data"):
         values = item.raw.get(field) or {}
         keys = values if isinstance(values, dict) else [""]  # if it is no mapping, any key raises that error
@@ -192,10 +190,9 @@ def _secret(item: ManifestObject) -> Iterator[LintFinding]:
             try:
                 manifest_file.content(item.raw, key)
             except manifest_file.ManifestError as error:
-                problems.add(str(error))
+                problems.update(error.problems)
     for problem in sorted(problems):
-        at, _, text = problem.partition(": ")
-        yield _finding(item, at, text)
+        yield _finding(item, problem.field, problem.text)
 
 
 def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[ManifestObject]]) -> Iterator[LintFinding]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from vyos_api.manifests import yaml_documents
 from vyos_api.models.v1alpha1 import VyosCluster, parse
-from vyos_api.schema.validation_errors import InvalidObject
+from vyos_api.schema.validation_errors import FieldError, InvalidObject
 from vyos_cluster.output.diagnostics import InvalidInput, Place
 
 MIB_MOST = 4
@@ -39,10 +39,9 @@ class ManifestObject:
         line, column = self.document.place(path)
         return Place(line, column, file=self.file)
 
-    def locate(self, problem: str) -> tuple[Place, str]:
-        """Return a message that begins with the path of a field, together with the position of that field."""
-        field, _, _ = problem.partition(": ")
-        return self.place(field), problem
+    def locate(self, problem: FieldError) -> tuple[Place, str]:
+        """Return the position of an invalid field, and the message."""
+        return self.place(problem.field), str(problem)
 
     def cluster(self) -> VyosCluster:
         """Parse the object as a VyosCluster. Raises InvalidInput."""

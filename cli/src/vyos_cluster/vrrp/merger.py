@@ -76,7 +76,7 @@ def _validate(cluster: dict[str, Any], report: ConversionReport) -> Spec:
     try:
         spec = parse(cluster).spec
     except InvalidObject as error:
-        report.errors += [(place_of(line, report.where, start), line) for line in error.problems]
+        report.errors += [(place_of(problem.field, report.where, start), str(problem)) for problem in error.problems]
     _raise_errors(report)
     return spec
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from vyos_api import names
 from vyos_api.models.v1alpha1 import Group, Spec, VyosCluster
+from vyos_api.schema.validation_errors import FieldError
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 from vyos_cluster.vyos_config import conntrack_sync, manifest_objects
@@ -151,27 +152,27 @@ def _quote(word: str) -> str:
     return '"' + word.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-def _unsupported_fields(raw: Mapping[str, Any], cluster: VyosCluster) -> list[str]:
-    errors = [f"metadata.{key}: {NO_OPTION}" for key in raw["metadata"] if key not in METADATA]
+def _unsupported_fields(raw: Mapping[str, Any], cluster: VyosCluster) -> list[FieldError]:
+    errors = [FieldError(f"metadata.{key}", NO_OPTION) for key in raw["metadata"] if key not in METADATA]
     parts: list[tuple[str, Spec | Group]] = [("spec", cluster.spec)]
     parts += [(f"spec.groups[{i}]", g) for i, g in enumerate(cluster.spec.groups)]
     for at, part in parts:
         for name, field in type(part).model_fields.items():
             if name not in _CONVERTED[type(part)] and getattr(part, name) != field.default:
-                errors.append(f"{at}.{field.alias or name}: {NO_OPTION}")
+                errors.append(FieldError(f"{at}.{field.alias or name}", NO_OPTION))
 
     spec = cluster.spec
     syncs = [
         (f"spec.groups[{i}].connectionSync", g.connection_sync) for i, g in enumerate(spec.groups) if g.connection_sync
     ]
     if _controlling(spec) is None:
-        errors += [f"{at}.networks: {NO_OPTION}" for at, sync in syncs if sync.networks]
-        errors += [f"{at}: conntrack-sync of VyOS follows one group only; remove it" for at, _ in syncs[1:]]
+        errors += [FieldError(f"{at}.networks", NO_OPTION) for at, sync in syncs if sync.networks]
+        errors += [FieldError(at, "conntrack-sync of VyOS follows one group only; remove it") for at, _ in syncs[1:]]
 
     if spec.keepalive_interval.ms < KEEPALIVE_LEAST_MS:
-        errors.append(f"spec.keepaliveInterval: VyOS requires at least {KEEPALIVE_LEAST_MS} ms")
+        errors.append(FieldError("spec.keepaliveInterval", f"VyOS requires at least {KEEPALIVE_LEAST_MS} ms"))
     if spec.dead_interval.ms < DEAD_LEAST_MS:
-        errors.append(f"spec.deadInterval: VyOS requires at least {DEAD_LEAST_MS} ms")
+        errors.append(FieldError("spec.deadInterval", f"VyOS requires at least {DEAD_LEAST_MS} ms"))
     if ":" in spec.mcast_group:
-        errors.append("spec.mcastGroup: VyOS accepts only an IPv4 group in 239.0.0.0/8")
+        errors.append(FieldError("spec.mcastGroup", "VyOS accepts only an IPv4 group in 239.0.0.0/8"))
     return errors

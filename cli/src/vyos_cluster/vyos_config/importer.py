@@ -84,7 +84,7 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
     try:
         reader.notes += host_access.notes(parse(cluster).spec, start)
     except InvalidObject as error:
-        reader.errors += [(place_of(line, where, start), line) for line in error.problems]
+        reader.errors += [(place_of(problem.field, where, start), str(problem)) for problem in error.problems]
     if reader.errors or reader.secret is None:
         raise InvalidInput(*reader.errors)
 
@@ -93,9 +93,8 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
     return [secret, cluster], reader.notes
 
 
-def place_of(problem: str, where: dict[str, Place], start: Place) -> Place:
-    """Return the position of the field with which a message begins, or else of its nearest known parent."""
-    field, _, _ = problem.partition(": ")
+def place_of(field: str, where: dict[str, Place], start: Place) -> Place:
+    """Return the position of a field, or else of its nearest known parent."""
     while field and field not in where:  # such as spec.groups[0].name, then spec.groups[0], then spec.groups
         parent_end = max(field.rfind("."), field.rfind("["), 0)
         field = field[:parent_end]

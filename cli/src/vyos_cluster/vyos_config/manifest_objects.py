@@ -57,7 +57,7 @@ class Secret:
         try:
             content = manifest_file.content(self.given.raw, self.key)
         except manifest_file.ManifestError as error:
-            at, problem = self.given.locate(str(error))
+            at, problem = self.given.locate(error.problems[0])
             raise InvalidInput((at, f"{self.given.title}: {problem}")) from None
         try:
             value = (content or b"").decode()
