@@ -16,7 +16,7 @@ from click.testing import Result
 from typer.testing import CliRunner
 
 from api.client import Client
-from cli.clusters import condition, entry, manifest, record, spec, two
+from cli.clusters import condition, entry, manifest, problem, record, spec, two
 from testbed.apiserver import ApiServer
 from testbed.programs.bins import bins
 from vyos_cluster.__main__ import app
@@ -30,6 +30,8 @@ STATUS = {
     "nodes": [entry("r1", "Owner", "r1"), entry("r2", "Standby", "r1")],
     "conditions": [condition("Degraded", "True", "MemberDown", "r9 is dead")],
 }
+DEAD_STANDBY = [entry("r1", "Owner", "r1", problem("Peer", "r2", "Dead", effect="None")), entry("r2", "Standby", "r1")]
+NO_NAT = problem("Gateway", "", "NoNAT", effect="RanksLower")
 
 
 @pytest.fixture(autouse=True)
@@ -128,6 +130,27 @@ def test_ready_is_what_the_condition_says(client: Client) -> None:
         conditions = [condition("FailoverReady", status, "Reason", "message")]
         for _ in _stored(client, [spec("r1", "r2")], **STATUS | {"conditions": conditions}):
             assert run("status", "--require-ready").exit_code == code
+
+
+@pytest.mark.parametrize(
+    ("nodes", "options"),
+    [
+        pytest.param(DEAD_STANDBY, (), id="dead standby"),
+        pytest.param(DEAD_STANDBY, ("--node", "r2"), id="last report of the dead standby"),
+        pytest.param([entry("r1", "Owner", "r1"), entry("r2", "Listening", None)], ("edge/cluster",), id="starting"),
+        pytest.param([entry("r1", "Owner", "r1"), entry("r2", "Standby", "r1", NO_NAT)], (), id="problem"),
+        pytest.param([entry("r1", "Owner", "r1"), entry("r2", "Owner", "r2")], ("--node", "r2"), id="two owners"),
+    ],
+)
+def test_outdated_condition_is_not_enough(client: Client, nodes: list[Any], options: tuple[str, ...]) -> None:
+    """No operator runs, so FailoverReady stays True whatever the agents report."""
+    conditions = [condition("FailoverReady", "True", "Ready", "message")]
+    for _ in _stored(client, [spec("r1", "r2")], **STATUS | {"nodes": nodes, "conditions": conditions}):
+        required = run("status", *options, "--require-ready", "-o", "json")
+        plain = run("status", *options)
+    assert (plain.exit_code, required.exit_code) == (0, 4)
+    assert json.loads(required.stdout)["failoverReady"] is False
+    assert "r2 could take over" not in plain.stdout
 
 
 def test_secret_in_the_spec_is_not_printed(edge: str) -> None:

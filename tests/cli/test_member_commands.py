@@ -76,6 +76,26 @@ def test_only_the_effect_decides_whether_a_failover_is_ready(fake_daemon: Daemon
     assert (run(fake_daemon, "status").exit_code, run(fake_daemon, "status", "--require-ready").exit_code) == (0, code)
 
 
+@pytest.mark.parametrize(
+    "standby",
+    [
+        pytest.param(row("R2", "Owner"), id="split brain"),
+        pytest.param(row("R2", "Listening"), id="starting"),
+        pytest.param(row("R2", None), id="does not run the group"),
+        pytest.param(row("R2", "Standby", candidate=False), id="no candidate"),
+        pytest.param(row("R2", "Standby", inSync=False), id="not in sync"),
+    ],
+)
+def test_each_selected_group_needs_a_standby_even_without_a_problem(
+    fake_daemon: Daemon, standby: dict[str, Any]
+) -> None:
+    other = group("R1", row("R1", "Owner"), standby, name="other")
+    fake_daemon.answers["status"] = status("R1", GROUP, other, R2="Alive")
+    for target, code in (("edge", 4), ("edge/other", 4), ("edge/cluster", 0)):
+        result = run(fake_daemon, "status", target, "--require-ready", "-o", "json")
+        assert (result.exit_code, json.loads(result.stdout)["failoverReady"]) == (code, code == 0)
+
+
 def test_router_without_clusters(fake_daemon: Daemon) -> None:
     fake_daemon.answers["status"] = {"ok": True, "node": "R1", "revision": 1, "clusters": [], "refused": []}
     result = run(fake_daemon, "show", "status")

@@ -61,6 +61,11 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     )
 
 
+def could_take_over(group: GroupSummary) -> bool:
+    """Return whether a group's verdict says that a standby could take over."""
+    return not _why_no_single_owner(group, _identity) and not why_no_failover(group, _identity)
+
+
 def sentence(group: GroupSummary, failover: str, remark: str) -> str:
     """Return a group's verdict. `failover` and `remark` are clauses that follow the one about its owner."""
     return _join(group, _clauses(group, failover, remark, _cause))
@@ -84,14 +89,21 @@ def _join(group: GroupSummary, clauses: Iterable[str]) -> str:
 
 
 def _clauses(group: GroupSummary, failover: str, remark: str, describe: _Describe) -> list[str]:
-    owners = [member.name for member in group.members if member.state in OWNING and member.state != State.GIVING]
-    if len(owners) > 1:
-        clauses = [f"split brain: {' and '.join(owners)} each own the group", remark]
-    elif group.owner is None or _is_suspended_and_cut_off(group):
-        clauses = [_without_owner(group, describe), remark]
+    if ownership := _why_no_single_owner(group, describe):
+        clauses = [ownership, remark]
     else:
         clauses = [_service(group, describe), failover, remark]
     return list(filter(None, clauses))
+
+
+def _why_no_single_owner(group: GroupSummary, describe: _Describe) -> str:
+    """Return a clause that says that the group has several owners, or none that is known; "" if it has one."""
+    owners = [member.name for member in group.members if member.state in OWNING and member.state != State.GIVING]
+    if len(owners) > 1:
+        return f"split brain: {' and '.join(owners)} each own the group"
+    if group.owner is None or _is_suspended_and_cut_off(group):
+        return _without_owner(group, describe)
+    return ""
 
 
 def _without_owner(group: GroupSummary, describe: _Describe) -> str:

@@ -16,8 +16,8 @@ import typer
 from vyos_api.agent.control_protocol import ClusterStatus, Problem, StatusAnswer, StatusRequest
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import complete, of_entry
-from vyos_api.states_and_reasons import ConditionType, ProblemKind
-from vyos_api.views import from_daemon
+from vyos_api.states_and_reasons import ProblemKind
+from vyos_api.views import from_daemon, group_verdict
 from vyos_api.views.group_summary import GroupSummary
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.kubectl import Kubectl
@@ -37,7 +37,7 @@ Node = Annotated[
         "--node", metavar="NODE", help="Over Kubernetes or in a lab: show the state that this member reports."
     ),
 ]
-RequireReady = Annotated[bool, typer.Option("--require-ready", help="Exit with 4 if a failover is in danger.")]
+RequireReady = Annotated[bool, typer.Option("--require-ready", help="Exit with 4 unless a standby could take over.")]
 NOT_READY = 4
 """The exit code with --require-ready."""
 
@@ -75,7 +75,7 @@ def status(
 
     Exit codes: 0 if every group has an owner, or clustering is not configured; 3 if a group has no owner; 1 if the
     daemon or Kubernetes cannot be queried, the cluster does not exist, or NODE is not a member of it; 2 for wrong
-    usage; with --require-ready, 4 if a problem endangers a failover.
+    usage; with --require-ready, 4 unless a standby could take over each group.
     """
     _show(target, where, node, output, require_ready=require_ready, with_verdict=True)
 
@@ -135,7 +135,8 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
                 problems.append((cluster.cluster, complete(problem, reply.node)))
     rejections = [rejection for rejection in reply.refused if selection.has(rejection.cluster)]
 
-    is_ready = bool(groups) and not rejections and not _failover_is_at_risk(reply, selection)
+    has_standbys = bool(groups) and all(map(group_verdict.could_take_over, groups))
+    is_ready = has_standbys and not rejections and not _failover_is_at_risk(reply, selection)
     data = {
         "node": reply.node,
         "failoverReady": is_ready,
@@ -178,13 +179,15 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
         raise CommandError(f"{node} is not a member of group {selection.group}")
     rows = status_report.rows(groups)  # first, because it raises CommandError if NODE is not a member
 
-    concerned = {group.cluster for group in groups}
+    is_ready = bool(groups)
     problems = []
     conditions = []
     for cluster in clusters:
         name = cluster.metadata.name
-        if name not in concerned:
+        selected = [group for group in groups if group.cluster == name]
+        if not selected:
             continue
+        is_ready = is_ready and verdict.is_failover_ready(selected, cluster)
         for entry in cluster.status.nodes:
             if node in (None, entry.name):
                 problems += [{"cluster": name, "node": entry.name, **_fields(problem)} for problem in of_entry(entry)]
@@ -199,14 +202,9 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
             for condition in from_resource.abnormal_conditions(cluster)
         ]
 
-    ready = {
-        cluster.metadata.name
-        for cluster in clusters
-        if any((c.type, c.status) == (ConditionType.FAILOVER_READY, "True") for c in cluster.status.conditions)
-    }
     data = {
         "node": node,
-        "failoverReady": bool(groups) and concerned <= ready,
+        "failoverReady": is_ready,
         "groups": rows,
         "deviations": problems,
         "conditions": conditions,

@@ -232,6 +232,13 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
     return [view for view in groups if node in (None, *view.spec.members)] or groups
 
 
+def according_to_all(cluster: VyosCluster, group: GroupSummary) -> GroupSummary:
+    """Return a group as all members together report it. One member's report may be the last before its death."""
+    if group.node is None:
+        return group
+    return next(view.group() for view in views([cluster], None) if view.spec.name == group.name)
+
+
 def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:
     """Return the conditions that differ from those of a healthy cluster."""
     return [
