@@ -5,12 +5,14 @@ import shlex
 from collections.abc import Iterator
 
 import pytest
+import yaml
 
 from chart.helm import (
     AGENT_NAMESPACE,
     CHART,
     NAME,
     RELEASE_NAMESPACE,
+    ROOT,
     VALUES,
     Manifest,
     helm,
@@ -59,19 +61,31 @@ def admit(api: ApiServer, kind: str, namespace: str) -> None:
     api.kubectl("create", "--dry-run=server", "-f", "-", stdin=json.dumps(pod))
 
 
-def test_commands_in_the_release_notes_work(api: ApiServer, notes: str) -> None:
-    """Run the commands in the notes unchanged."""
-    commands = [line.strip().split() for line in notes.splitlines() if line.strip().startswith("kubectl ")]
-    manifest = notes[notes.index("<<END") + len("<<END") :].split("   END\n")[0]
-    indented = "\n".join(line[3:] for line in manifest.splitlines())
-    api.kubectl("create", "--dry-run=server", "-f", "-", stdin=indented)
-    api.kubectl(*next(c for c in commands if c[1:] == ["get", "vyosclusters"])[1:])
-
-
 def simulate(api: ApiServer, *arguments: str) -> Manifest:
     """Return the release that `helm install` would create. It takes over the objects of the installed one."""
     options = ("--dry-run=server", "--take-ownership", "--output=json", f"--kubeconfig={api.kubeconfig}")
     return dict(json.loads(helm("install", "simulated", str(CHART), *options, *arguments)))
+
+
+def kubectl_commands(text: str) -> list[list[str]]:
+    lines = (line.strip().removeprefix("$ ") for line in text.splitlines())
+    return [shlex.split(line) for line in lines if line.startswith("kubectl ")]
+
+
+@pytest.mark.usefixtures("notes")
+def test_notes_have_the_commands_and_the_file_of_the_readme(api: ApiServer) -> None:
+    """tests/documents runs these commands."""
+    notes = simulate(api, f"--namespace={RELEASE_NAMESPACE}", f"--values={ROOT}/examples/values.yaml")["info"]["notes"]
+    commands = [command for command in kubectl_commands(notes) if "rollout" not in command]
+    assert commands == kubectl_commands((ROOT / "README.md").read_text())
+    manifest = notes[notes.index("   apiVersion:") : notes.index("\n4. ")]
+    assert yaml.safe_load(manifest) == yaml.safe_load((ROOT / "examples/cluster.yaml").read_text())
+
+
+def test_notes_ask_for_no_label_that_the_agents_do_not_need(notes: str) -> None:
+    commands = kubectl_commands(notes)
+    assert commands
+    assert not [command for command in commands if "label" in command]
 
 
 def namespace_labels(api: ApiServer) -> dict[str, dict[str, str]]:
@@ -82,9 +96,8 @@ def namespace_labels(api: ApiServer) -> dict[str, dict[str, str]]:
 def test_notes_change_no_shared_namespace(api: ApiServer) -> None:
     """With "restricted" in kube-system, for example, the next pod of kube-proxy would be rejected."""
     shared = ("--namespace=kube-system", "--set=agents.namespace=default,agents.createNamespace=false")
-    lines = simulate(api, *shared)["info"]["notes"].splitlines()
-    commands = [shlex.split(line) for line in lines if line.strip().startswith("kubectl ")]
-    about_the_example = {"rollout", "apply", "wait", "describe", "show"}  # these need pods, or the VyosCluster
+    commands = kubectl_commands(simulate(api, *shared)["info"]["notes"])
+    about_the_example = {"rollout", "apply"}  # these need pods, or the file
     before = namespace_labels(api)
     for command in commands:
         if about_the_example.isdisjoint(command):

@@ -402,8 +402,6 @@ def test_no_secret_is_printed() -> None:
 def shipped() -> list[tuple[str, str]]:
     """Return every VyosCluster that a reader of the repository may copy."""
     texts = [(p.name, p.read_text()) for p in sorted((ROOT / "examples").glob("*.yaml")) if p.name != "values.yaml"]
-    notes = (ROOT / "charts/vyos-cluster/templates/NOTES.txt").read_text()
-    texts.append(("NOTES.txt", notes.partition("<<END\n")[2].partition("   END\n")[0]))
     for page in (ROOT / name for name in reading.pages()):
         blocks = re.findall(r"^```yaml\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
         texts += [(page.name, block) for block in blocks if "kind: VyosCluster" in block]
@@ -432,7 +430,7 @@ def test_examples_for_production_cause_no_advice(name: str) -> None:
 
 
 def test_published_manifests_are_found() -> None:
-    assert {"seed.yaml", "demo.yaml", "NOTES.txt", "README.md"} <= {name for name, _ in shipped()}
+    assert {"seed.yaml", "demo.yaml", "cluster.yaml", "README.md"} <= {name for name, _ in shipped()}
 
 
 def test_error_names_the_whole_field_although_it_has_a_colon() -> None:
