@@ -18,6 +18,7 @@ HEALTHY = [OWNER, STANDBY]
 DEAD = [node_entry("node1", dead={"node2": 0}, cluster=("Owner", "node1")), STANDBY]
 LEFT = [node_entry("node1", problems=(missed_peer("node2", "Left"),), cluster=("Owner", "node1")), STANDBY]
 FAULTY = [OWNER, node_entry("node2", problems=(NO_CARRIER,), cluster=("Standby", "node1"))]
+FAULTY_SURVIVOR = node_entry("node1", dead={"node2": 0}, problems=(NO_CARRIER,), cluster=("Owner", "node1"))
 LISTENING = [OWNER, node_entry("node2", cluster=("Listening", None))]
 MOVING = [node_entry("node1", cluster=("Standby", "node2")), STANDBY]
 NEW_LEADER = None
@@ -100,3 +101,11 @@ def test_slow_flapping_is_bounded_and_its_last_state_is_reported(entries: list[J
     sent = events_of(*[(FAULTY, 15), (HEALTHY, 15)] * 20, (entries, 600))
     assert len(sent) == 2 * 6
     assert sent[-1]["reason"] == last
+
+
+@pytest.mark.parametrize("entries", [DEAD, [FAULTY_SURVIVOR, STANDBY]], ids=["NoStandby", "OwnerUnhealthy"])
+def test_warning_says_why_a_member_is_down_whatever_its_reason(entries: list[Json]) -> None:
+    (event,) = events_of((entries, 15))
+    health = plan.assess(reported(carried_out(world()), *entries, groups=(owned("node1"),))).health
+    assert health is not None
+    assert health.why_down("node2") in event["note"]
