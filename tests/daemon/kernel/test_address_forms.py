@@ -15,7 +15,7 @@ from daemon.support.address_worker import Desk, at_work
 from daemon.support.fakes import FakeKernel
 from testbed.instruments.sockets import be_prompt
 from testbed.lan.watcher import AddressEvent, AddressListener
-from testbed.netns import ip
+from testbed.netns import ip, run
 from vyos_agent.core.events import Held
 from vyos_agent.daemon.kernel.rtnetlink import Egress, Kernel, KernelAddress
 from vyos_agent.daemon.process.clock import now
@@ -84,6 +84,11 @@ def shown(address: str) -> list[str]:
     return [line.split(" scope")[0].split(maxsplit=1)[1] for line in ip("-o", "addr").splitlines() if address in line]
 
 
+def removals(caplog: pytest.LogCaptureFixture) -> list[str]:
+    """Return the addresses whose removal was logged."""
+    return [line.split()[2] for line in caplog.messages if " removed " in line]
+
+
 @pytest.mark.netns
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
@@ -104,8 +109,9 @@ def shown(address: str) -> list[str]:
     ],
 )  # fmt: skip
 async def test_new_form_replaces_the_former_one(
-    desk: Desk, old: Address, new: dict[str, object], expected: str
+    desk: Desk, old: Address, new: dict[str, object], expected: str, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level("INFO")
     ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
     for name in ("eth1", "peer1"):
         ip("link", "set", name, "up")
@@ -119,7 +125,9 @@ async def test_new_form_replaces_the_former_one(
         )
         assert await desk.held({edited: LIFE_MS}) == Held(frozenset({edited}), {})
         assert [line.strip() for line in shown(old.ip)] == [expected]
+        assert removals(caplog) == []
         assert await desk.held({}) == Held(frozenset(), {})
+    assert removals(caplog) == [old.ip]
     assert shown(old.ip) == []
     if old is V6 and "prefix" in new:
         (gap_ms,) = watch.gaps_ms
@@ -135,6 +143,35 @@ async def test_subnet_added_to_the_node_later_changes_no_address(desk: Desk) -> 
     desk.worker.check(None)
     await desk.held({V4: LIFE_MS})
     assert shown("10.77.0.1/") == ["eth0    inet 10.77.0.1/24 brd 10.77.0.255"]
+
+
+@pytest.mark.netns
+async def test_log_follows_the_prefix_while_the_own_address_is_away(
+    desk: Desk, caplog: pytest.LogCaptureFixture
+) -> None:
+    """`netplan apply` removes the node's own address, and adds it again."""
+    caplog.set_level("INFO")
+    ip("addr", "add", "10.77.0.9/24", "dev", "eth0")
+    await desk.held({V4: LIFE_MS})
+    for command, prefix in (("del", "/24"), ("add", "/32")):
+        ip("addr", command, "10.77.0.9/24", "dev", "eth0")
+        desk.worker.check(None)
+        await desk.held({V4: LIFE_MS})
+        (form,) = shown(f"{V4.ip}/")
+        assert prefix in form
+        assert removals(caplog) == []
+        assert prefix in caplog.messages[-1]
+
+
+@pytest.mark.netns
+async def test_removal_is_logged_if_the_new_form_is_rejected(desk: Desk, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
+    run("sysctl", "-w", "net.ipv6.conf.eth1.disable_ipv6=1")
+    await desk.held({V6: LIFE_MS})
+    await desk.held({dataclasses.replace(V6, interface="eth1"): LIFE_MS})
+    assert shown(V6.ip) == []
+    assert removals(caplog) == [V6.ip]
 
 
 class TestInMemory:

@@ -377,7 +377,8 @@ class AddressWorker(threading.Thread):
         if not late or scope.gate(after_ms):
             return False
         scope.log.warning("netlink took %d ms, and this node may no longer hold the addresses", after_ms - at_ms)
-        kernel.remove([put.entry for put in puts])
+        removed = self._remove(kernel, scope, [put.entry for put in puts])
+        scope.log.changes([f"removed {entry.address}" for entry in removed])
         return True
 
     def _serve(self, kernel: Kernel) -> None:
@@ -564,9 +565,9 @@ class AddressWorker(threading.Thread):
                 replaced[address] = previous
             else:
                 unwanted += previous
-        self._remove(kernel, scope, unwanted)
-
         scope.placed = dict(diff.present)
+        _log_removals(scope, self._remove(kernel, scope, unwanted))
+
         scope.leftovers = {old for previous in replaced.values() for old in previous}
         down = {address for address, entry in diff.present.items() if scope.macvlans.is_down(entry.index)}
         return diff.failed | self._write(kernel, scope, wanted, diff.absent, replaced, diff.outdated | down)
@@ -629,14 +630,15 @@ class AddressWorker(threading.Thread):
                 if entry.index == index:
                     diff.absent[address] = address_diff.as_host(entry)
 
-    def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[KernelAddress]) -> None:
+    def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[KernelAddress]) -> list[KernelAddress]:
+        """Remove entries, and return those that the kernel had."""
         removed = []
         for entry, error in zip(entries, kernel.remove(entries), strict=True):
             if error is None:
-                removed.append(f"removed {entry.address}")
+                removed.append(entry)
             elif error.errno not in GONE:
                 scope.log.error("cannot remove %s/%d: %s", entry.address, entry.prefix, error.strerror)
-        scope.log.changes(removed)
+        return removed
 
     def _write(
         self,
@@ -672,12 +674,14 @@ class AddressWorker(threading.Thread):
         successors = {old: put.entry for address, put in puts.items() for old in replaced.get(address, ())}
         previous = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
-        stand_ins = self._make_room(kernel, scope, puts, blocking) if blocking else []
-        failed |= self._put(kernel, scope, puts)
+        stand_ins = self._add_stand_ins(kernel, scope, puts, blocking) if blocking else []
+        removed = self._remove(kernel, scope, list(blocking)) if blocking else []
+        failed |= self._put(kernel, scope, puts, replaced)
         if link_locals := scope.macvlans.link_locals(puts, wanted):
             kernel.put(link_locals)
         if previous:
-            self._remove(kernel, scope, [*(previous - blocking), *stand_ins])
+            removed += self._remove(kernel, scope, [*(previous - blocking), *stand_ins])
+            _log_removals(scope, removed)
             scope.leftovers -= previous
 
         if self._undo_if_late(kernel, scope, puts.values(), at_ms, releases):
@@ -687,8 +691,13 @@ class AddressWorker(threading.Thread):
         self._written(scope, wanted, puts.keys() - scope.ipv6_grace.waiting.keys())  # a retry needs its grant
         return failed
 
-    def _put(self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put]) -> dict[Address, str]:
-        """Send additions and renewals in one batch, and record what the kernel accepts. Returns its errors."""
+    def _put(
+        self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put], replaced: Collection[Address]
+    ) -> dict[Address, str]:
+        """Send additions and renewals in one batch, and record what the kernel accepts. Returns its errors.
+
+        `replaced` are the addresses that only get another form.
+        """
         failed = {}
         added = []
         for (address, put), error in zip(puts.items(), kernel.put(list(puts.values())), strict=True):
@@ -703,7 +712,10 @@ class AddressWorker(threading.Thread):
                 scope.placed[address] = put.entry
                 scope.added.add(address)
                 device = address.interface if address.macvlan in scope.macvlans.errors else address.device
-                added.append(f"added {address.ip}/{address.prefix} to {device}")
+                if address in replaced:
+                    added.append(f"changed {address.ip}, which is now a /{put.entry.prefix} on {device}")
+                else:
+                    added.append(f"added {address.ip}/{address.prefix} to {device}")
         scope.log.changes(added)
         return failed
 
@@ -721,10 +733,10 @@ class AddressWorker(threading.Thread):
                 scope.added.add(address)  # announce the address, even if only its link was down
         return failed
 
-    def _make_room(
+    def _add_stand_ins(
         self, kernel: Kernel, scope: AddressScope, puts: Mapping[Address, Put], blocking: Collection[KernelAddress]
     ) -> list[KernelAddress]:
-        """Remove previous forms that block the new ones. Returns the temporary addresses that replace them.
+        """Add and return temporary addresses, so that the previous forms that block the new ones can be removed.
 
         The kernel does not accept an IPv4 address twice with the same prefix, so a change of its broadcast address
         needs a temporary address with another prefix. An IPv6 address can have only one prefix: there, the address is
@@ -736,7 +748,6 @@ class AddressWorker(threading.Thread):
         if stand_ins:
             scope.release.cover({put.entry for put in stand_ins}, more=True)
             kernel.put(stand_ins)
-        self._remove(kernel, scope, list(blocking))
         return [put.entry for put in stand_ins]
 
     def _verify_next(self, scope: AddressScope) -> None:
@@ -787,3 +798,12 @@ class AddressWorker(threading.Thread):
                 scope.log.warning("cannot hold %s: %s", address.text, text)
         scope.reported = dataclasses.replace(held, left_ms={}, added=frozenset())
         scope.on_result(held)
+
+
+def _log_removals(scope: AddressScope, removed: Collection[KernelAddress]) -> None:
+    """Log each address of these entries once, unless the node still has it in another form."""
+    if not removed:
+        return
+    kept = {entry.place for entry in scope.placed.values()}
+    gone = {entry.place: entry.address for entry in removed if entry.place not in kept}
+    scope.log.changes([f"removed {address}" for address in gone.values()])
