@@ -29,7 +29,7 @@ from testbed.apiserver import ApiServer
 RETRY_AFTER_S = 1
 """Retry-After of an API server with status 429 (retryAfter in apiserver/pkg/server/filters/maxinflight.go)."""
 END = b"\r\n\r\n"
-REASONS = {429: "TooManyRequests", 500: "InternalError"}
+REASONS = {401: "Unauthorized", 403: "Forbidden", 429: "TooManyRequests", 500: "InternalError"}
 NO_ANSWER = 0
 """A value for `status`: close the connection without an answer."""
 

@@ -83,3 +83,34 @@ def test_refused_lease_request_is_logged_without_traceback(root_logger: logging.
     except ApiException:
         leaselock.logger.exception("Failed to update lock")
     assert out.getvalue().endswith("Failed to update lock: 409 Conflict\n")
+
+
+def test_retries_of_a_library_are_logged_once_for_each_error(root_logger: logging.Logger) -> None:
+    out = io.StringIO()
+    logs.configure("json", out)
+    errors = (ConnectionRefusedError(), ApiException(status=403), ApiException(status=500))
+    for attempt, error in enumerate(errors * 10):
+        try:
+            raise error
+        except (OSError, ApiException):
+            logging.getLogger("kopf.watching").error("attempt %d", attempt)
+    assert [json.loads(line)["message"] for line in out.getvalue().splitlines()] == [f"attempt {n}" for n in range(3)]
+
+
+def test_line_of_a_library_is_logged_again_after_a_pause(root_logger: logging.Logger) -> None:
+    out = io.StringIO()
+    logs.configure("json", out)
+    for at_s in (0, 50, 100, 200):
+        fields = {"name": "kubernetes.aio", "levelno": logging.ERROR, "msg": "Forbidden", "created": at_s}
+        root_logger.handle(logging.makeLogRecord(fields))
+    times = [json.loads(line)["time"] for line in out.getvalue().splitlines()]
+    assert times == ["1970-01-01T00:00:00.000Z", "1970-01-01T00:03:20.000Z"]
+
+
+def test_own_lines_and_tracebacks_may_repeat(root_logger: logging.Logger) -> None:
+    out = io.StringIO()
+    logs.configure("json", out)
+    for _ in range(2):
+        logging.getLogger("vyos_operator.kube.election").info("this operator is the leader")
+        logging.getLogger("kopf.watching").error("failed", exc_info=ValueError())
+    assert len(out.getvalue().splitlines()) == 4

@@ -17,6 +17,7 @@ import pytest
 
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
+from testbed.instruments.refusing import NO_ANSWER, refusing
 from testbed.lan.proxy import Proxy, proxy
 from testbed.ports import reserve_port
 from vyos_operator.__main__ import POLL_S
@@ -201,6 +202,25 @@ def test_operator_waits_for_an_unavailable_api_server(
         until(lambda: api.config("edge", "node1")["generation"] == 2, "the edit to be carried out")
         until(lambda: api.config_map("second", "node1"), "the new cluster to be carried out")
         assert operator.health()[0] == 200
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize(("status", "cause"), [(NO_ANSWER, "NetworkPolicy"), (401, "401"), (403, "403"), (500, "500")])
+def test_retries_do_not_bury_the_cause_of_an_outage(
+    api: Api, account: Path, tmp_path: Path, status: int, cause: str
+) -> None:
+    with (
+        refusing(api.server) as way,
+        harness.operator(way.kubeconfig(account), tmp_path, AUDIT_SECONDS="1") as operator,
+    ):
+        until(lambda: operator.logged("this operator is the leader"), "the operator to lead")
+        healthy_lines = len(operator.log.read_text().splitlines())
+        way.refuse(status)
+        until(lambda: len(way.refused) > 150, "many retries", 60)
+        lines = operator.log.read_text().splitlines()[healthy_lines:]
+        assert operator.process.poll() is None
+        assert len(lines) <= 30
+        assert any(cause in line and "vyos_operator" in line for line in lines[-20:])
 
 
 def test_cluster_deleted_during_an_outage_frees_its_addresses(

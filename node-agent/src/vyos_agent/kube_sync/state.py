@@ -19,6 +19,8 @@ from vyos_api.states_and_reasons import State
 RETRY_MS = 200
 RETRY_MAX_MS = 1500
 """The longest retry delay. It leaves time to reconnect and update the status within 5 s after an outage ends."""
+WARNINGS_MAX = 4
+"""How many different errors of one outage a loop logs as warnings. An error's text may change with each attempt."""
 
 
 def retry_delays(max_ms: int = RETRY_MAX_MS) -> Backoff:
@@ -27,27 +29,38 @@ def retry_delays(max_ms: int = RETRY_MAX_MS) -> Backoff:
 
 
 class Attempts:
-    """Tracks the failures of one loop. It provides the retry delays, and logs only one warning for each outage."""
+    """Tracks the failures of one loop. It provides the retry delays, and logs each error of an outage once.
+
+    The first error is not enough: it may say only that a connection has broken, and the next one why.
+    """
 
     def __init__(self, logger: logging.Logger, problem: str) -> None:
         """`problem` is the text of the warning, to which the error is appended."""
         self._logger = logger
         self._problem = problem
         self._delays = retry_delays()
-        self.failing = False
+        self._warned: set[str] = set()
+        """The errors that were logged as warnings since the last success."""
+
+    @property
+    def failing(self) -> bool:
+        """Whether an error has occurred since the last success."""
+        return bool(self._warned)
 
     def failed(self, error: Exception | None = None) -> int:
         """Record a failure and return the delay in milliseconds. Without `error`, nothing is logged."""
         if error is not None:
-            self._logger.log(logging.DEBUG if self.failing else logging.WARNING, "%s: %s", self._problem, error)
-            self.failing = True
+            warns = str(error) not in self._warned and len(self._warned) < WARNINGS_MAX
+            self._logger.log(logging.WARNING if warns else logging.DEBUG, "%s: %s", self._problem, error)
+            if warns:
+                self._warned.add(str(error))
         return self._delays.failed()
 
     def worked(self) -> bool:
         """Record a success. Returns whether it ended an outage."""
         self._delays.worked()
         ended = self.failing
-        self.failing = False
+        self._warned.clear()
         return ended
 
 

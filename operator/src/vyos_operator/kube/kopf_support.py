@@ -66,6 +66,9 @@ def _rate_limit() -> aiohttp.TraceConfig:
         if "watch" in request.url.query:
             await asyncio.sleep(next_s.get(request.url.path, 0.0) - time.monotonic())
             next_s[request.url.path] = time.monotonic() + WATCH_S
+            # After a 401, kopf closes the session. It retries after this error, but exits at aiohttp's AssertionError.
+            if session.closed:
+                raise RuntimeError("Session is closed")
 
     hooks = aiohttp.TraceConfig()
     hooks.on_request_start.append(wait)
