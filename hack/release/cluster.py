@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 import yaml
 
+from hack.release import obstacles
 from hack.release.oci import Json
 from hack.release.registry import Registry
 from testbed.product import CHART, NAME, NAMESPACE
@@ -40,18 +41,24 @@ def architectures(registry: Registry, values: list[str]) -> set[str]:
 def install(registry: Registry, values: list[str], tags: Mapping[str, str]) -> None:
     """Install or upgrade the release with these tags of "operator" and "agent", and wait until its pods run."""
     release = _helm(registry, values, tags)
-    for workload in _workloads(release):
-        name = f"{workload['kind'].lower()}/{workload['metadata']['name']}"
-        namespace = f"--namespace={workload['metadata']['namespace']}"
-        try:
-            with step(f"rollout of {name}"):
-                run("kubectl", namespace, "rollout", "status", name, "--timeout=5m")
-        except TestbedError:
-            raise TestbedError(
-                f"the chart is installed, but {name} is not rolled out yet; see `kubectl {namespace} describe "
-                f"pods`, and docs/install.md#registries if a pull fails\n{run('kubectl', namespace, 'get', 'pods')}"
-            ) from None
+    workloads = _workloads(release)
+    with obstacles.reporting(workloads):
+        for workload in workloads:
+            _await_rollout(workload)
     print(release["info"]["notes"])
+
+
+def _await_rollout(workload: Json) -> None:
+    name = f"{workload['kind'].lower()}/{workload['metadata']['name']}"
+    namespace = f"--namespace={workload['metadata']['namespace']}"
+    try:
+        with step(f"rollout of {name}"):
+            run("kubectl", namespace, "rollout", "status", name, "--timeout=5m")
+    except TestbedError:
+        causes = "; ".join(obstacle.text for obstacle in obstacles.find([workload]))
+        hint = causes or f"see `kubectl {namespace} describe pods`"
+        pods = run("kubectl", namespace, "get", "pods")
+        raise TestbedError(f"the chart is installed, but {name} is not rolled out yet; {hint}\n{pods}") from None
 
 
 def _helm(registry: Registry, values: list[str], tags: Mapping[str, str], *more: str) -> Json:
