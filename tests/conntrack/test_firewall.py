@@ -19,6 +19,7 @@ from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import LocalProfile, Profile, RulesetDigest
 from vyos_agent.firewall_summary import DIGEST_METHOD
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_api import limits
 from vyos_api.agent.node_config import Address, Group
 
 pytestmark = pytest.mark.netns
@@ -91,6 +92,14 @@ def test_difference_names_only_its_chain(script: str, name: str) -> None:
     received = msgspec.msgpack.decode(msgspec.msgpack.encode(inspect(script, second=True).profile), type=Profile)
     (problem,) = profile.compare_rulesets("r1", inspect(script), "r2", received, owns=False)
     assert re.findall(r"(?:chain|map) \w+ \w+ [\w-]+", problem.message) == [name]
+
+
+def test_difference_names_the_versions_of_the_tools_as_a_cause() -> None:
+    """Debian 12 and 13 compile one file to different expressions. The members cannot tell that from different files."""
+    script = rule("tcp dport <22|23> accept")
+    (problem,) = profile.compare_rulesets("r1", inspect(script), "r2", inspect(script, second=True).profile, owns=False)
+    assert {"nft", "iptables", "versions"} <= set(problem.advice.split())
+    assert len(problem.message) <= limits.PROBLEM_TEXT
 
 
 def blocklist(size: int) -> str:

@@ -396,7 +396,8 @@ def compare_rulesets(me: str, mine: LocalProfile, peer: str, theirs: Profile, *,
         return
     if chains := _differing_chains(mine.firewall, theirs.sketch):
         entries = ", ".join(f'"{ignoring_entry(name)}"' for name in chains[:NAMED_MAX])
-        hint = f"load the same, or add {entries} to spec.ignoredChains"
+        other_cause = "different versions of nft or iptables can also cause this"
+        hint = f"load the same, or add {entries} to spec.ignoredChains; {other_cause}"
         finding = Finding(f"the rulesets of {' and '.join(sorted((me, peer)))} differ in {_listed(chains)}", hint)
         standby = peer if owns else ""
         yield problem(FailoverReason.RULESET_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, peer, finding, standby)
