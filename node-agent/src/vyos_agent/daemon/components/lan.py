@@ -35,7 +35,7 @@ from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.neighborhood import WAITS_S, Members, Neighborhood
-from vyos_agent.daemon.lan.prober import ProbeFailure, Prober
+from vyos_agent.daemon.lan.prober import ProbeFailure, Prober, Repliers
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry import heartbeat_advice
@@ -61,6 +61,7 @@ ECHO_MS = 50
 the shortest time between two equal reports to the core, because the frames may be forged."""
 PEER_REPLY_S = 1.5 * WAITS_S[0]
 """How long a repeat waits for a peer's reply. It must be short, because the port may begin to forward meanwhile."""
+_END_FLUX = "set net.ipv4.conf.all.arp_ignore=1 on all members"
 
 
 class LanComponent(Component):
@@ -106,6 +107,7 @@ class LanComponent(Component):
             on_conflict_ended=lambda address: member.turn(ConflictEnded(address)),
             on_used=self._on_used,
             excuses_silence=lambda interface: member.node.excuses_silence(interface, replying_next_hops()),
+            stated_macs=lambda name: self._record.macs.get(name, ()),
         )
 
     def configure(self) -> tuple[()]:
@@ -165,7 +167,8 @@ class LanComponent(Component):
         failures = self._address_checks.failures
         for address in core.addresses:
             if address.scoped in failures:
-                fact, hint = _explain(failures[address.scoped], address, core, self._unheard())
+                repliers = self._address_checks.repliers(address)
+                fact, hint = _explain(failures[address.scoped], repliers, address, core, self._unheard())
                 rival = self._rivals.get(address) if self._member.owns(core.group_of(address)) else None
                 if rival and failures[address.scoped] in (ProbeFailure.WRONG_MAC, ProbeFailure.TWO_MACS):
                     holder, hint = self._holder(address, rival)
@@ -318,11 +321,21 @@ class LanComponent(Component):
         self._member.turn(LanAnswered(frozenset(asked), frozenset(duplicates)))
 
 
-def _explain(failure: str, address: Address, core: Config, unheard: Collection[str]) -> Finding:
+def _explain(failure: str, repliers: Repliers, address: Address, core: Config, unheard: Collection[str]) -> Finding:
     """Return the cause and the fix of a wrong or missing ARP or NDP reply. `unheard` are the missing peers."""
     me = core.me
     ip = address.scoped
     conflict = "a duplicate address or a split brain" if unheard else "a duplicate address"
+    may_be_flux = failure == ProbeFailure.TWO_MACS and address.version == 4  # NDP replies only on one interface
+    if may_be_flux and repliers is Repliers.OWNER:
+        fact = f"two MAC addresses reply to {me} for {ip}, and both seem to be the owner's, which is ARP flux"
+        return Finding(fact, f"{_END_FLUX}; if the owner has only one interface on this LAN, look for proxy ARP")
+    if may_be_flux and repliers is Repliers.UNKNOWN:
+        fact = f"two MAC addresses reply to {me} for {ip}, which is {conflict}, or ARP flux"
+        return Finding(fact, f"remove it from the other host; if the owner has two interfaces on this LAN, {_END_FLUX}")
+    if failure == ProbeFailure.WRONG_MAC and repliers is Repliers.OWNER:
+        fact = f"the owner replies to {me} for {ip} and for its own address on different interfaces, which is ARP flux"
+        return Finding(fact, f"{_END_FLUX}, with arp_filter=0 and no strict rp_filter")
     if failure == ProbeFailure.WRONG_MAC:
         fact = f"a host other than the owner replies to {me} for {ip}, which is {conflict}"
         return Finding(fact, "remove the address from it")

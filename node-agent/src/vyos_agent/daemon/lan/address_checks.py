@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Coroutine, Mapping
 from vyos_agent.core.events import AddressUsed
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
-from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, ReplyFilter, Role, any_reply
+from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, Repliers, ReplyFilter, Role, any_reply
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import AWAY, OWNING, State
@@ -46,6 +46,7 @@ class AddressChecks:
         on_conflict_ended: Callable[[Address], None] = lambda address: None,
         on_used: Callable[[AddressUsed], None] = lambda event: None,
         excuses_silence: Callable[[str], bool] = lambda interface: False,
+        stated_macs: Callable[[str], Collection[bytes]] = lambda member: (),
         clock: Callable[[], int] = now,
     ) -> None:
         """`on_conflict(address, mac)` is called when another node claims one of the addresses, at most once per GAP_MS.
@@ -74,6 +75,7 @@ class AddressChecks:
             on_conflict_ended=on_conflict_ended,
             on_used=self._report_use,
             excuses_silence=excuses_silence,
+            stated_macs=stated_macs,
         )
 
     def update(self, core: Config, node: Node) -> None:
@@ -114,6 +116,11 @@ class AddressChecks:
     def failures(self) -> dict[str, str]:
         """The `ProbeFailure` of each address that has one, by `Address.scoped`."""
         return self._probes.failures
+
+    def repliers(self, address: Address) -> Repliers:
+        """Return whose replies have caused the failure of an address."""
+        probe = self._probes.probes.get(address)
+        return Repliers.UNKNOWN if probe is None else probe.repliers
 
     def close(self) -> None:
         """Stop checking. The `on_result` of a pending `ask` is not called."""

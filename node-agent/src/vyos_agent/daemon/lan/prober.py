@@ -118,6 +118,20 @@ class ProbeFailure(enum.StrEnum):
     """The owner replies, but not at the virtual MAC."""
 
 
+class Repliers(enum.Enum):
+    """Whose MACs have replied to a standby. This only chooses the advice for a `ProbeFailure`.
+
+    By default, Linux replies to ARP on each interface for the addresses of all interfaces (*ARP flux*). So an owner
+    with a cable and Wi-Fi on one LAN looks like two hosts, but both of them also reply for the owner's own address.
+    """
+
+    OWNER = enum.auto()
+    """The owner has stated each MAC in its heartbeats, or the MAC has also replied for the owner's own address."""
+    OTHER_HOST = enum.auto()
+    UNKNOWN = enum.auto()
+    """Nobody has replied for the owner's own address, for example because the heartbeats use another link."""
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Role:
     """This member's role for an address, which determines the replies that it expects."""
@@ -160,6 +174,10 @@ class AddressProbe:
         # The results of the checks in this role.
         self.verdict: ProbeFailure | None = None
         """The failure that is reported, if any."""
+        self.repliers = Repliers.OTHER_HOST
+        """Who has replied in the last check that got a reply."""
+        self.all_owner_macs: set[bytes] = set()
+        """The `owner_macs` of all checks, because Wi-Fi often loses a broadcast."""
         self.misses = 0
         """The checks in a row without a reply: from the owner or, on the owner, from the other host in a conflict."""
         self.passes = 0
@@ -183,6 +201,18 @@ class AddressProbe:
         if self.virtual_mac is None:
             return self.heard <= self.owner_macs
         return self.reached and self.virtual_mac in self.heard
+
+    def identify_repliers(self) -> bool:
+        """Update `repliers` after a standby's check. Returns whether that changes the advice for a failure."""
+        if self.role.mine or self.role.owner is None or not self.heard:
+            return False
+        before = self.repliers
+        unexplained = self.heard - self.all_owner_macs - {self.virtual_mac, *self.cluster.stated_macs(self.role.owner)}
+        if not self.all_owner_macs:
+            self.repliers = Repliers.UNKNOWN
+        else:
+            self.repliers = Repliers.OTHER_HOST if unexplained else Repliers.OWNER
+        return self.verdict is not None and self.repliers is not before
 
     def judge(self) -> ProbeFailure | None:
         """Count the check that has just ended, and return the new verdict."""
@@ -246,6 +276,8 @@ class ClusterProbes:
     """Called for each request and announcement that another host sends from one of the addresses."""
     excuses_silence: Callable[[str], bool] = lambda interface: False
     """Returns whether the switch on an interface is known to keep the members from reaching each other."""
+    stated_macs: Callable[[str], Collection[bytes]] = lambda member: ()
+    """Returns the MACs of a member's interfaces for shared addresses, according to its heartbeats."""
     holders: dict[Address, bytes] = dataclasses.field(default_factory=dict)
     """The MAC address of the other host that had each address when it was last probed before its first use."""
     probes: dict[Address, AddressProbe] = dataclasses.field(default_factory=dict)
@@ -339,6 +371,8 @@ class Prober:
                 probe.since_ms = at_ms
                 probe.begun_ms = None
                 probe.verdict = None
+                probe.repliers = Repliers.OTHER_HOST
+                probe.all_owner_macs = set()
                 probe.misses = 0
                 probe.passes = 0
                 probe.next_ms = at_ms + FIRST_MS + int(next(self._first_jitter) * FIRST_MS)
@@ -520,7 +554,7 @@ class Prober:
             cluster.on_change()
 
     def _advance(self, probe: AddressProbe, at_ms: int, jitter: float) -> bool:
-        """Take the next step of a check. Returns whether the verdict changed. `jitter` is between 0 and 1."""
+        """Take the next step of a check. Returns whether its report changed. `jitter` is between 0 and 1."""
         link = self._link_named(probe.interface)
         if link is None or not link.up or probe.role.owner is None:  # there is nothing to check
             probe.begun_ms = None
@@ -533,7 +567,8 @@ class Prober:
 
         verdict = self._finish(probe, link)
         probe.next_ms = _next_check_ms(probe, verdict, at_ms, jitter)
-        return self._set_verdict(probe, verdict)
+        has_other_repliers = probe.identify_repliers()
+        return self._set_verdict(probe, verdict) or has_other_repliers
 
     def _send_request(self, probe: AddressProbe, link: Link, at_ms: int) -> None:
         probe.asked += 1
@@ -725,6 +760,7 @@ class Prober:
     def _process_reply(self, probe: AddressProbe, reply: NeighborReply, link: Link) -> None:
         if reply.ip == probe.peer_ip:
             _add_limited(probe.owner_macs, reply.mac)
+            _add_limited(probe.all_owner_macs, reply.mac)
         if reply.ip != probe.ip:
             return
 
