@@ -173,3 +173,10 @@ def test_notice_is_listed_below_a_healthy_verdict() -> None:
     first, *others = text_of(msgspec.structs.replace(healthy, clusters=(cluster,))).splitlines()
     assert first == text_of(healthy).splitlines()[0]
     assert any(notice.message in line for line in others)
+
+
+def test_resource_that_no_operator_has_seen_points_to_the_operator() -> None:
+    untouched = clusters.cluster([clusters.spec("r1", "r2")])
+    text = verdict.of_resources([view.group() for view in from_resource.views([untouched], None)], [untouched])
+    assert "app.kubernetes.io/component=operator" in text
+    assert "operator" not in in_kubernetes()

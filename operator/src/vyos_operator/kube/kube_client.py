@@ -102,7 +102,7 @@ def why_unreachable(error: Exception, api: client.ApiClient) -> str:
     else:
         advice = (
             "check that it runs, that no NetworkPolicy or firewall blocks this pod's egress to its endpoints, "
-            "and that kube-proxy works on this node"
+            "and kube-proxy on this node or the chart value operator.apiServer"
         )
     return f"{type(error).__name__}: cannot reach the API server at {api.configuration.host}: {advice}"
 
