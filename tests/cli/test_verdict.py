@@ -180,3 +180,14 @@ def test_resource_that_no_operator_has_seen_points_to_the_operator() -> None:
     text = verdict.of_resources([view.group() for view in from_resource.views([untouched], None)], [untouched])
     assert "app.kubernetes.io/component=operator" in text
     assert "operator" not in in_kubernetes()
+
+
+@pytest.mark.parametrize("owner", ["192.168.0.11", "r2"])
+def test_unknown_sender_is_the_first_cause_and_does_not_hide_a_missing_reply(owner: str) -> None:
+    unanswered = problem("Answer", "NoAnswer", "RisksOutage", "NotVerified")
+    unknown = problem("Configuration", "UnknownSender", "RisksOutage")
+    text = on_r1(owner, "Standby", "Owner" if owner == "r2" else "Standby", unanswered, unknown)
+    sentence, _, first_problem, *_ = text.splitlines()
+    assert f"{owner} serves" not in sentence
+    assert "UnknownSender" in sentence
+    assert unknown["fact"] in first_problem

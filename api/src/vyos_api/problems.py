@@ -15,6 +15,7 @@ import msgspec
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.states_and_reasons import (
     NOT_READY,
+    UNKNOWN_SENDER,
     DegradedReason,
     FailoverEffect,
     FailoverReason,
@@ -29,6 +30,7 @@ _CAUSES: tuple[str, ...] = (
     DegradedReason.NO_HEARTBEAT_LINK,
     DegradedReason.INTERFACE_DOWN,
     FailoverReason.UPLINK_DOWN,
+    UNKNOWN_SENDER,
     FailoverReason.PORT_FAILED,
     FailoverReason.NO_STANDBY,
     DegradedReason.ADDRESS_OCCUPIED,

@@ -177,6 +177,8 @@ CONNECTIONS_LOST = "ConnectionsLost"
 """The Event reason and problem state for connections lost when a split brain ends. FailoverReady ignores it."""
 NOT_READY = "NotReady"
 """The problem state of a standby whose heartbeats say that it has a problem, but not which one."""
+UNKNOWN_SENDER = "UnknownSender"
+"""The state of a problem or a notice about a machine that sends valid heartbeats, but is not in the configuration."""
 EDIT_OVERDUE = "EditOverdue"
 """The reason of a notice about an edit that the other members should long have confirmed."""
 
@@ -504,7 +506,7 @@ class ProblemKind(enum.StrEnum):
     AGENT = "Agent"
     """The daemon itself has a problem. The state is a DegradedReason."""
     CONFIGURATION = "Configuration"
-    """The agent rejects a configuration, or defers a part of it. The state is a ProgrammedReason."""
+    """The agent rejects a configuration, or defers a part of it. The state is a ProgrammedReason, or UNKNOWN_SENDER."""
     KUBERNETES = "Kubernetes"
     """The operator has observed the problem. No agent reports this kind."""
 

@@ -233,6 +233,24 @@ def test_links_that_carry_no_heartbeats(
 
 
 @pytest.mark.parametrize(
+    ("changes", "is_silenced", "expected"),
+    [
+        pytest.param({}, True, ("Heartbeat", "RisksOutage"), id="it hears a peer"),
+        pytest.param({"mute": True}, True, ("Heartbeat", "BlocksTakeover"), id="it hears no peer"),
+        pytest.param({}, False, ("Interface", "None"), id="another link works, or the fault is new"),
+        pytest.param({"peers": ()}, True, ("Interface", "None"), id="it is the only member"),
+    ],
+)
+def test_effect_of_rejected_heartbeats(
+    reporter: ClusterReporter, changes: dict[str, Any], is_silenced: bool, expected: tuple[str, str]
+) -> None:
+    rejected = Problem("Interface", "eth0", "Refused", effect="None")
+    report = dataclasses.replace(REPORT, **changes)
+    built = reporter.build(values.config(), CORE, report, [rejected], is_silenced=is_silenced)
+    assert [(problem.kind, problem.effect) for problem in built.problems] == [expected]
+
+
+@pytest.mark.parametrize(
     ("group", "families", "error", "state", "text"),
     [
         ("239.1.1.1", {4, 6}, None, None, ""),

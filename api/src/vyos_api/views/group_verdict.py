@@ -16,6 +16,7 @@ from vyos_api.problems import causes_first, is_about_owner, stops_service
 from vyos_api.states_and_reasons import (
     EDIT_OVERDUE,
     OWNING,
+    UNKNOWN_SENDER,
     FailoverEffect,
     FailoverReason,
     LinkProblem,
@@ -137,7 +138,11 @@ def _service(group: GroupSummary, describe: _Describe) -> str:
         return f"{group.owner} owns the group, but has a fault {describe(faults[0])}"
     if group.fails_through_owner:
         return f"{group.owner} owns the group, but the check {group.fails_through_owner[0]} fails through it"
-    cause = next(iter(problems(group.members)), None)
+    reported = problems(group.members)
+    is_member = any(member.name == group.owner for member in group.members)
+    if not is_member and any(problem.state == UNKNOWN_SENDER for problem in reported):
+        return f"{group.owner} owns the group, but is not a member"
+    cause = next((problem for problem in reported if problem.state != UNKNOWN_SENDER), None)
     if cause is not None and cause.state == VerifiedReason.NO_ANSWER:
         return f"{group.owner} owns the group, but {cause.member} gets no reply for {cause.name}"
     return _serves(group)

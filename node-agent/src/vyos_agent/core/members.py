@@ -10,7 +10,7 @@ from vyos_agent.core.groups import Groups
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import Config, MemberId, placeholder_name, wire_id
+from vyos_agent.core.model import Config, MemberId, interface_of, placeholder_name, wire_id
 from vyos_api.states_and_reasons import State
 
 
@@ -23,11 +23,13 @@ class MemberDirectory:
         self._peers = peers
         self._groups = groups
         self._own_digest: dict[str, int] = {}
+        self._interfaces: list[str | None] = []
 
     def configure(self, config: Config) -> None:
         """Apply a configuration. Only `Node` calls this."""
         self.names = {MemberId(wire_id(name)): name for name in config.members}
         self._own_digest = {config.me: config.digest}
+        self._interfaces = [interface_of(link) for link in config.interfaces]
 
     @property
     def alone(self) -> bool:
@@ -77,6 +79,19 @@ class MemberDirectory:
         return {
             self.names.get(member) or placeholder_name(member): self._peers.table[member].sources for member in members
         }
+
+    def unknown_senders(self) -> dict[str, str]:
+        """Return the address of each verified, living sender that the configuration does not name ([LIFE-6]).
+
+        The keys are their placeholder names. A sender that is leaving is omitted.
+        """
+        senders = {}
+        for peer in self._peers.living():
+            if peer.id not in self.names and not peer.leaving:
+                name = placeholder_name(peer.id)
+                by_link = (peer.sources[interface] for interface in self._interfaces if interface in peer.sources)
+                senders[name] = next(by_link, peer.verified_source) or name
+        return senders
 
     def gaps(self) -> dict[str, GapHistogram]:
         """Return the gaps between the heartbeats of each other member, by name. The values change with each frame."""

@@ -61,6 +61,7 @@ from vyos_agent.daemon.components.restart import RestartComponent
 from vyos_agent.daemon.components.routing import RoutingComponent
 from vyos_agent.daemon.components.services import ServiceComponent
 from vyos_agent.daemon.components.stale_sockets import StaleSocketComponent
+from vyos_agent.daemon.components.unknown_senders import UnknownSenderComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.gateway.uplinks import Uplinks
@@ -91,6 +92,7 @@ from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.daemon.transport.heartbeats import Heartbeats
 from vyos_agent.daemon.transport.link_state import LinkStates
 from vyos_agent.daemon.transport.memberships import Memberships
+from vyos_agent.daemon.transport.send_results import SendResults
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.daemon.witness import WitnessQueue
@@ -166,11 +168,13 @@ class Cluster:
         self._heartbeats = StagedHeartbeats(desired, self._new_heartbeats)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)
-        self._services = ServiceComponent(self, shared.services)
+        self._send_results = SendResults(self.problems_changed)
+        self._services = ServiceComponent(self, shared.services, self._send_results)
         uplinks = Uplinks(shared.links, shared.addresses)
         self._connections = ConnectionComponent(self, shared.sync, shared.links, uplinks)
         self._gateways = GatewayComponent(self, shared.profile_reader)
         self._hooks = HookComponent(self, shared.hooks)
+        self._unknown_senders = UnknownSenderComponent(self)
         self._journal = Journal(self)
         self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
@@ -195,6 +199,7 @@ class Cluster:
             self._gateways,
             ConfigurationComponent(self),
             AuthenticationComponent(self),
+            self._unknown_senders,
             RestartComponent(self, shared.links, shared.state, shared.system.boot_id()),
             StaleSocketComponent(self, shared.system.close_sockets),
             self._hooks,
@@ -272,6 +277,7 @@ class Cluster:
         self._problem_log.close()
         self._shared.witness.forget(self.desired.uid)
         self._link_states.close()
+        self._send_results.close()
         components = self._components
         self._components = []
         with contextlib.closing(self._lock):
@@ -336,6 +342,7 @@ class Cluster:
         me = self.desired.core.me
         waits = [*status.waits_as_problems(me, report, problems), *self._pending_edit()]
         waits += self._link_states.port_problems()
+        waits += self._unknown_senders.notices()
         owned = [group.name for group in report.groups if self.owns(group.name)]
         has_failed = self.node.members.has_failed
         explained = (heartbeat_advice.with_message(self.desired.config, problem, has_failed) for problem in problems)
@@ -349,6 +356,7 @@ class Cluster:
         is_overdue = self._heartbeats.changing_s >= EDIT_OVERDUE_S
         for edit in self._pending_edit():
             yield msgspec.structs.replace(edit, reason=EDIT_OVERDUE) if is_overdue else edit
+        yield from self._unknown_senders.notices()
         yield from self._hooks.notices()
         if any(peer.state in AWAY for peer in self.node.peers()):  # otherwise, the heartbeats evidently arrive
             yield from self._link_states.port_problems()
@@ -358,7 +366,13 @@ class Cluster:
         for component in self._components:
             problems += component.problems()
         problems += self.desired.deferred
-        report = self._reporter.build(self.desired.config, self.desired.core, self.node.report(), problems)
+        report = self._reporter.build(
+            self.desired.config,
+            self.desired.core,
+            self.node.report(),
+            problems,
+            is_silenced=self._send_results.is_silenced,
+        )
 
         # Add what only the components know.
         units = self._services.units
@@ -384,6 +398,7 @@ class Cluster:
         if reported is None:
             return None
         built = status.cluster(self.desired.config, reported, self.node.report(), self._connections.states())
+        built = status.with_owner_addresses(built, self.node.members.unknown_senders())
         notices = tuple(self._notices())
         return msgspec.structs.replace(built, drops=self.drops, large_sets=self._gateways.large_sets(), notices=notices)
 
@@ -500,7 +515,7 @@ class Cluster:
             self._prepare_guardian(frame)
         accepted = self._heartbeats.send(frame.datagrams)
         self._link_states.sent()
-        self._services.is_sending = accepted
+        self._send_results.record(accepted=accepted, dead_ms=self.desired.core.dead_ms)
         if accepted or self.node.members.alone:
             self._services.units.renew()
         return accepted

@@ -128,6 +128,9 @@ class Peer:
     """The MAC addresses in that frame. After a restart of this node, a deaf peer has stated no others."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
     """The source address of the peer's newest valid frame, by interface. The key None stands for unicast."""
+    verified_source: str = ""
+    """The source address of the frame that verified the peer. Only reports read this. `sources` stays empty if the
+    peer has its interfaces in another order."""
     options: wire.NodeOptions = dataclasses.field(default_factory=wire.NodeOptions)
     """What the peer has last stated about its node."""
     heard_on: frozenset[int] = frozenset()

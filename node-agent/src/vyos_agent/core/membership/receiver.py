@@ -49,6 +49,8 @@ class HeartbeatReceiver:
 
         source_changed = False
         if drop is None:
+            if liveness_changed:
+                self._peers.table[frame.sender].verified_source = datagram.source
             if frame.link == link:
                 source_changed = self._record_source(frame.sender, datagram)
             if frame.reply_requested or liveness_changed:

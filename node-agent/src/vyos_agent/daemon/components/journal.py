@@ -131,12 +131,12 @@ class Journal(Component):
         peer = decision.peer
         reason = decision.reason
         log = ClusterLogger(logger, f"{desired.config.cluster}/{group}", epoch=epoch, peer=peer, reason=reason)
+        members = self._member.node.members
         details = [reason.value, f"epoch {epoch}"]
         if peer:
-            details.append(peer)
+            details.append(members.unknown_senders().get(peer, peer))
         line = f"{decision.before} -> {decision.after} ({', '.join(details)})"
         explanation = self._explainer.explain(decision)
-        members = self._member.node.members
         follows_crash = reason is Reason.PEER_LEFT and peer is not None and members.has_failed(peer)
         if (reason in _FAILURES or follows_crash) and not OWNING.isdisjoint((decision.before, decision.after)):
             log.warning("%s: %s", line, explanation or reason.text)

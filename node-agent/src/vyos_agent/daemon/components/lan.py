@@ -165,6 +165,7 @@ class LanComponent(Component):
             )
 
         failures = self._address_checks.failures
+        unknown_owners = self._unknown_owners() if failures else {}
         for address in core.addresses:
             if address.scoped in failures:
                 repliers = self._address_checks.repliers(address)
@@ -173,6 +174,10 @@ class LanComponent(Component):
                 if rival and failures[address.scoped] in (ProbeFailure.WRONG_MAC, ProbeFailure.TWO_MACS):
                     holder, hint = self._holder(address, rival)
                     fact = f"{address.scoped} is in use on both {core.me} and {holder}"
+                owner = unknown_owners.get(core.group_of(address))
+                if owner and failures[address.scoped] == ProbeFailure.NO_ANSWER:  # it may not know the address
+                    fact += f", and the owner {owner} is not a member"
+                    hint = heartbeat_advice.for_unknown_sender(self._member.desired.config)
                 yield Problem(
                     kind=ProblemKind.ANSWER,
                     name=address.scoped,
@@ -199,6 +204,12 @@ class LanComponent(Component):
 
     def _unheard(self) -> list[str]:
         return [peer.name for peer in self._member.node.peers() if peer.state in AWAY]
+
+    def _unknown_owners(self) -> dict[str, str]:
+        """Return the address of each owner that the configuration does not name, by group."""
+        node = self._member.node
+        senders = node.members.unknown_senders()
+        return {group.name: senders[group.owner] for group in node.report().groups if group.owner in senders}
 
     def _holder(self, address: Address, mac: bytes) -> tuple[str, str]:
         """Return who else replies for a shared address, with the name of that fault, and the advice."""

@@ -10,6 +10,7 @@ from vyos_agent.core.ownership.waits import NoMove
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.host.services import HostServices
+from vyos_agent.daemon.transport.send_results import SendResults
 from vyos_api import host_units
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind, Serving, State
@@ -18,13 +19,12 @@ from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemK
 class ServiceComponent(Component):
     """The host services of one cluster."""
 
-    def __init__(self, member: LocalMember, services: HostServices) -> None:
+    def __init__(self, member: LocalMember, services: HostServices, send_results: SendResults) -> None:
         self._member = member
+        self._send_results = send_results
         name = member.desired.config.cluster
         self.units = services.open(name, member.turn, member.crashed, member.problems_changed)
         """The host services. The cluster renews their leases after each heartbeat that it sends."""
-        self.is_sending = False
-        """Whether a link has accepted the latest heartbeat. The cluster sets it."""
 
     def configure(self) -> list[Served]:
         return self.units.configure(self._member.desired.core)
@@ -46,7 +46,8 @@ class ServiceComponent(Component):
         services. This member then cannot send, or leaves the addresses to that standby.
         """
         has_no_candidate = report.wait in (NoMove.NO_STANDBY, NoMove.NO_CANDIDATE)
-        return report.state is State.OWNER and has_no_candidate and self.is_sending and not report.withheld
+        is_sending = self._send_results.is_sending
+        return report.state is State.OWNER and has_no_candidate and is_sending and not report.withheld
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.core.me

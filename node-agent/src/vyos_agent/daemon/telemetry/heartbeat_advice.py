@@ -23,6 +23,15 @@ def checklist(config: NodeConfig) -> str:
     return f"check {', '.join(suspects)} and the secret"
 
 
+def for_unknown_sender(config: NodeConfig) -> str:
+    """Return the advice about a sender that the configuration does not name. No frame shows which cause applies."""
+    finish = "finish the files, or stop its daemon" if config.uid == FILE_UID else "check its agent pod, or stop it"
+    return (
+        f"if a member is being added or removed, {finish}; "
+        "if another pair has this metadata.name and secret, change them on that pair"
+    )
+
+
 def with_message(config: NodeConfig, problem: Problem, has_failed: Callable[[str], bool]) -> Problem:
     """Add the message to the problem of a missing peer. Reports omit it, because 63 would not fit into the status.
 

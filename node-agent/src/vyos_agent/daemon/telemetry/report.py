@@ -8,7 +8,7 @@ core's form of it (`core`), and the core's own report (`report`).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -57,12 +57,19 @@ class ClusterReporter:
         """The WitnessState that was last reported."""
 
     def build(
-        self, config: NodeConfig, core: Config, report: NodeReport, problems: Sequence[Problem]
+        self,
+        config: NodeConfig,
+        core: Config,
+        report: NodeReport,
+        problems: Sequence[Problem],
+        *,
+        is_silenced: bool = False,
     ) -> protocol.ClusterReport:
         """Return the report. It contains the numbers of the heartbeat keys, never the keys.
 
         `problems` are the problems that the core does not know of, in any order and without times. Those of the kind
-        Interface say why a link cannot carry heartbeats.
+        Interface say why a link cannot carry heartbeats. `is_silenced` is whether no link has accepted a heartbeat for
+        a dead interval.
         """
         self._used = set()
         forbidden = {(problem.group, problem.name) for problem in problems if problem.state == host_units.NOT_ALLOWED}
@@ -87,7 +94,7 @@ class ClusterReporter:
             checks=_checks(report),
             votes=votes,
             fast_takeover=self._fast_takeover(report.fast_takeover) if report.fast_takeover else None,
-            problems=self._problems(core, report, problems),
+            problems=self._problems(core, report, _relevant(core.me, report, problems, is_silenced=is_silenced)),
         )
         self._calendar.keep(self._used)
         return built
@@ -131,13 +138,10 @@ class ClusterReporter:
             undecided=undecided,
         )
 
-    def _problems(self, core: Config, report: NodeReport, of_daemon: Sequence[Problem]) -> tuple[Problem, ...]:
+    def _problems(self, core: Config, report: NodeReport, of_daemon: Iterable[Problem]) -> tuple[Problem, ...]:
         listening = any(g.state is State.LISTENING for g in report.groups)
         problems = [self._peer(p) for p in report.peers if _is_missed(p, listening=listening)]
-        for problem in (
-            *core_problems.find(core, report, self._exists, self._witness),
-            *_relevant(core.me, report, of_daemon),
-        ):
+        for problem in (*core_problems.find(core, report, self._exists, self._witness), *of_daemon):
             identity = (problem.kind, problem.group, problem.name, problem.state, problem.message)
             problems.append(msgspec.structs.replace(problem, since_ms=self._wall_ms(identity, None)))
         return tuple(sorted(problems, key=lambda p: (_position(p.kind), p.group, p.name, p.state)))
@@ -178,19 +182,18 @@ def _count(results: Collection[bool | None]) -> protocol.Count:
     return protocol.Count(list(results).count(True), len(results))
 
 
-def _relevant(me: str, report: NodeReport, of_daemon: Sequence[Problem]) -> Iterator[Problem]:
+def _relevant(me: str, report: NodeReport, of_daemon: Sequence[Problem], *, is_silenced: bool) -> Iterator[Problem]:
     """Yield the problems that were observed outside the core, if they matter in its current state."""
     withheld = {address.text for group in report.groups for address in group.withheld}
     of_links = [problem for problem in of_daemon if problem.kind == ProblemKind.INTERFACE]
-    if report.mute:  # no link carries this member's heartbeats
+    if report.mute or (is_silenced and report.peers):  # no link carries this member's heartbeats
+        # While it hears a peer, the core still counts this member as a candidate, although no peer does.
+        effect = FailoverEffect.BLOCKS_TAKEOVER if report.mute else FailoverEffect.RISKS_OUTAGE
         hint = "look at the node's firewall and log"
         unexplained = Problem(ProblemKind.INTERFACE, "", "Refused", fact=f"{me} cannot send heartbeats", advice=hint)
         for problem in of_links or [unexplained]:
             yield msgspec.structs.replace(
-                problem,
-                kind=ProblemKind.HEARTBEAT,
-                reason=DegradedReason.NO_HEARTBEAT_LINK,
-                effect=FailoverEffect.BLOCKS_TAKEOVER,
+                problem, kind=ProblemKind.HEARTBEAT, reason=DegradedReason.NO_HEARTBEAT_LINK, effect=effect
             )
     else:  # the core reports these two states, for all interfaces
         yield from (problem for problem in of_links if problem.state not in ("Missing", "Down"))

@@ -88,6 +88,14 @@ def cluster(
     )
 
 
+def with_owner_addresses(status: protocol.ClusterStatus, addresses: Mapping[str, str]) -> protocol.ClusterStatus:
+    """Show each owner that the configuration does not name by its address. `addresses` has it by placeholder name."""
+    groups = tuple(
+        msgspec.structs.replace(group, owner=addresses.get(group.owner or "", group.owner)) for group in status.groups
+    )
+    return msgspec.structs.replace(status, groups=groups)
+
+
 def _group(
     reported: protocol.GroupReport,
     *,
