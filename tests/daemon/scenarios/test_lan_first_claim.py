@@ -79,7 +79,7 @@ def test_no_first_claim_without_the_heartbeat_interface(tmp_path: Path) -> None:
 
 
 def test_port_in_the_spec_is_reported_with_its_bridge(tmp_path: Path) -> None:
-    advice = name_advice.instead_of_port("r1", "eth0", "lan7")
+    advice = name_advice.instead_of_port("r1", "eth0", "lan7").advice
     with lan(tmp_path, "r1") as network:
         router = network["r1"]
 
