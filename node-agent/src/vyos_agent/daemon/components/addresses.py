@@ -6,6 +6,8 @@ the core as `Held`. The worker serves all clusters, and knows this one by its `A
 
 from __future__ import annotations
 
+import ipaddress
+import logging
 from collections.abc import Iterator, Mapping
 
 from vyos_agent.core.effects import Effect, Hold
@@ -20,7 +22,10 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import MemberPath
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, is_link_local
+from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import AddressProblem, DegradedReason, FailoverEffect, ProblemKind, State
+
+logger = logging.getLogger(__name__)
 
 
 class AddressComponent(Component):
@@ -43,6 +48,8 @@ class AddressComponent(Component):
         """The address lifetimes in the core's latest Hold effect."""
         self._occupied: dict[Address, str] = {}
         """Shared addresses that the administrator has set permanently on this node, and the interface of each."""
+        self._examined: frozenset[Address] = frozenset()
+        """The shared addresses that `_log_other_subnets` has seen."""
         self._scope = AddressScope(member.desired.config.cluster, self._named(), member.may_hold, self._held, release)
         worker.open(self._scope)
 
@@ -50,6 +57,7 @@ class AddressComponent(Component):
         self._failed = frozenset()
         core = self._member.desired.core
         self._worker.rescope(self._scope, self._named(), core.macvlans, core.objects)
+        self._log_other_subnets()
         return [self._find_occupied()]
 
     def perform(self, effect: Effect, at_ms: int) -> None:
@@ -151,6 +159,28 @@ class AddressComponent(Component):
     def _named(self) -> frozenset[Address]:
         """Return all shared addresses that the configuration names."""
         return frozenset(address for group in self._member.desired.core.groups for address in group.addresses)
+
+    def _log_other_subnets(self) -> None:
+        """Log one new shared address of each interface that is in none of that interface's subnets.
+
+        This is how a typo looks, such as 192.168.10.123/24 beside 192.168.0.11/24, and every check passes with it. But
+        a second subnet on one LAN looks the same, so it is not a problem.
+        """
+        lines = {}
+        for address in sorted(self._named() - self._examined):
+            link = self._links.get(address.interface)
+            ip = ipaddress.ip_address(address.ip)
+            if link is None or ip.is_link_local or address.prefix == ip.max_prefixlen:
+                continue
+            own = (entry for entry in self._node_addresses.on(link.index) if entry.ip.version == ip.version)
+            subnets = [entry.network for entry in own if not entry.ip.is_link_local]
+            if subnets and not any(ip in subnet for subnet in subnets):
+                lines[link.index] = f"{ip} is outside of the subnet {subnets[0]} of {address.interface}"
+        self._examined = self._named()
+
+        log = ClusterLogger(logger, self._member.desired.config.cluster)
+        for line in lines.values():
+            log.info("%s: if that is not intended, correct the address or its interface in the spec", line)
 
     def _find_occupied(self) -> Occupied:
         permanent_on = self._node_addresses.permanent_on
