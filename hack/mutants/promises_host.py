@@ -139,8 +139,8 @@ HOST_PROMISES = (
         "hook-output-in-the-status",
         "security.md: the output of a script goes only to the journal",
         _HOST + "child_process.py",
-        'f"exit code {process.returncode}"',
-        'f"exit code {process.returncode}: {tail}"',
+        "await self._fault(argv[0], process.returncode)",
+        "str(tail)",
         _HOOKS + "test_output_of_a_check_is_logged_only",
     ),
     BrokenPromise(

@@ -213,7 +213,7 @@ async def test_hook_output_and_exit_code_are_logged(desk: Desk, hooks: Hooks, ca
     assert len(caplog.text) < 20_000
     desk.write(HookEvent.RELEASE, "#!/no/such/interpreter")
     await hooks.call(call(HookEvent.RELEASE))
-    assert os.strerror(errno.ENOENT) in caplog.text
+    assert "/no/such/interpreter" in caplog.text
 
 
 async def test_output_of_a_check_is_logged_only_when_it_starts_to_fail(

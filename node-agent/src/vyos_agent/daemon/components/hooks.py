@@ -42,7 +42,6 @@ from vyos_api.states_and_reasons import (
 
 _NEEDED_BY_CLIENTS = (HookEvent.BEFORE_ACQUIRE, HookEvent.ACQUIRE)
 """The hooks without which clients may not reach a new owner, as when one moves the address in a provider's network."""
-_REPAIR = "correct that owner or mode, or move the script"
 
 
 class _ExecCheck(NamedTuple):
@@ -213,7 +212,7 @@ class HookComponent(Component):
                 effect=FailoverEffect.RISKS_OUTAGE if risks_outage else FailoverEffect.NONE,
                 fact=f"{self._member.desired.config.node} does not run the {noun} {', '.join(refused)}, because "
                 f"{refusal}",
-                advice=_REPAIR,
+                advice=self._programs.permissions[refused[0]].repair,
                 cause=refusal,
             )
 
@@ -230,7 +229,7 @@ class HookComponent(Component):
                     group=check.group,
                     effect=FailoverEffect.RISKS_OUTAGE,
                     fact=f"{me} would fail the check {check.name} as the owner, because {refusal}",
-                    advice=_REPAIR,
+                    advice=self._programs.permissions[check.command].repair,
                     cause=refusal,
                 )
 

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import IO
 
 from vyos_agent import syscalls
+from vyos_agent.daemon.host import script_faults
 from vyos_agent.daemon.process import realtime
 
 logger = logging.getLogger(__name__)
@@ -79,7 +80,9 @@ class ChildProcesses:
         try:
             process = await asyncio.wrap_future(starting)
         except OSError as error:
-            return f"cannot be run: {error.strerror}"
+            is_about_file = error.errno in (errno.ENOENT, errno.EACCES, errno.ENOTDIR)  # unlike a lack of memory
+            fault = await self._fault(argv[0], script_faults.NOT_STARTED) if is_about_file else ""
+            return f"cannot be run: {fault or error.strerror}"
         except asyncio.CancelledError:
             starting.add_done_callback(self._abandon_started)
             raise
@@ -104,7 +107,12 @@ class ChildProcesses:
             process.stdout.close()
         if not in_time:
             return f"killed: it did not end in {limit_s:g} s"
-        return f"exit code {process.returncode}" if process.returncode else ""
+        if not process.returncode:
+            return ""
+        return script_faults.exit_text(process.returncode, await self._fault(argv[0], process.returncode))
+
+    async def _fault(self, path: str, code: int) -> str:
+        return await asyncio.wrap_future(self._starter.submit(script_faults.explain, path, code, sees_host=True))
 
     def _abandon(self, process: subprocess.Popen[bytes]) -> None:
         """Kill the process, and let the thread reap it."""

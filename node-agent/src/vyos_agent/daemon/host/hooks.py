@@ -365,13 +365,13 @@ class Hooks:
         return None
 
     def _why_not_run(self, name: str) -> str:
-        """Return why root does not run a script; "" if it does, or if the script does not exist."""
+        """Return why root does not run a script, and the repair; "" if it does, or if the script does not exist."""
         permissions = self.permissions.get(name)
         if permissions is None:
             return ""
         if not permissions.is_executable:
-            return f"{self._directory}/{name} is not executable"
-        return permissions.refusal
+            return f"{self._directory}/{name} is not executable; run chmod +x on it"
+        return f"{permissions.refusal}; {permissions.repair}" if permissions.refusal else ""
 
 
 async def _repeat(scan: Callable[[], Awaitable[None]]) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 
 from dbus_fast import Variant
 
+from vyos_agent.daemon.host import script_faults
 from vyos_agent.daemon.host.systemd import Properties, Systemd, SystemdError, SystemdUnreachable
 
 POLL_S = 0.02
@@ -37,6 +38,9 @@ KEEP_JOBS: Properties = {
 """Properties of a unit that stays active after any exit code. systemd kills the processes of one that ends or fails."""
 PREFIX = "vyos-cluster"
 
+_Outcome = int | str
+"""The exit code of an executable, or why it has none."""
+
 
 class HookUnits:
     """Runs hooks in units that stay active for their background jobs, and removes the units that have no process left.
@@ -57,7 +61,8 @@ class HookUnits:
         unit = _name("hook", argv)
         self._running.add(unit)
         try:
-            return await _run(systemd, unit, _properties(argv, environment, limit_s) | KEEP_JOBS, limit_s, _hook_end)
+            properties = _properties(argv, environment, limit_s) | KEEP_JOBS
+            return await _script_failure(argv[0], await _run(systemd, unit, properties, limit_s, _hook_end))
         except SystemdUnreachable as error:
             return f"systemd cannot be reached: {error}"
         finally:
@@ -98,9 +103,13 @@ async def _has_exited(systemd: Systemd, unit: str) -> bool:
 async def run(systemd: Systemd, argv: list[str], environment: dict[str, str], limit_s: float) -> str:
     """Run an executable with its output in the host's journal. Returns what went wrong, or "" for success."""
     try:
-        return await _run(systemd, _name("hook", argv), _properties(argv, environment, limit_s), limit_s, _end)
+        outcome = await _run(systemd, _name("hook", argv), _properties(argv, environment, limit_s), limit_s, _end)
     except SystemdUnreachable as error:
         return f"systemd cannot be reached: {error}"
+    if isinstance(outcome, str):
+        return outcome
+    fault = f"{argv[0]} is probably missing on the node" if outcome == script_faults.NOT_STARTED else ""
+    return script_faults.exit_text(outcome, fault) if outcome else ""
 
 
 async def run_quietly(
@@ -113,11 +122,20 @@ async def run_quietly(
     """
     output = {} if failures == 1 else QUIET
     try:
-        return await _run(
-            systemd, _name("check", argv), _properties(argv, environment, limit_s) | output, limit_s, _end
-        )
+        properties = _properties(argv, environment, limit_s) | output
+        return await _script_failure(argv[0], await _run(systemd, _name("check", argv), properties, limit_s, _end))
     except SystemdUnreachable:
         return None
+
+
+async def _script_failure(path: str, outcome: _Outcome) -> str:
+    """Return what went wrong with a script in the directory of the hooks, which the container shares with the host."""
+    if isinstance(outcome, str):
+        return outcome
+    if not outcome:
+        return ""
+    fault = await asyncio.to_thread(script_faults.explain, path, outcome, sees_host=False)
+    return script_faults.exit_text(outcome, fault)
 
 
 def _name(purpose: str, argv: list[str]) -> str:
@@ -129,8 +147,8 @@ async def _run(
     unit: str,
     properties: Properties,
     limit_s: float,
-    end: Callable[[Systemd, str, float], Awaitable[str]],
-) -> str:
+    end: Callable[[Systemd, str, float], Awaitable[_Outcome]],
+) -> _Outcome:
     """Start a unit, and return the result for which `end` waits."""
     try:
         async with asyncio.timeout(limit_s + KILL_S + SLACK_S):
@@ -167,7 +185,7 @@ async def _stop(systemd: Systemd, unit: str, limit_s: float) -> None:
             await _end(systemd, unit, limit_s)
 
 
-async def _hook_end(systemd: Systemd, unit: str, limit_s: float) -> str:
+async def _hook_end(systemd: Systemd, unit: str, limit_s: float) -> _Outcome:
     """Like `_end`, but outlast a restart of the bus: the hook keeps running, and the next one must not overlap it."""
     while True:
         with contextlib.suppress(SystemdUnreachable):
@@ -175,24 +193,24 @@ async def _hook_end(systemd: Systemd, unit: str, limit_s: float) -> str:
         await asyncio.sleep(POLL_MAX_S)
 
 
-async def _end(systemd: Systemd, unit: str, limit_s: float) -> str:
-    """Wait until the executable has ended. Returns what went wrong, or "" for success."""
+async def _end(systemd: Systemd, unit: str, limit_s: float) -> _Outcome:
+    """Wait until the executable has ended."""
     wait_s = POLL_S
     while not (state := await systemd.state(unit, watch=False)).at_rest:
         if state.active == "active":  # see KEEP_JOBS
             _, status = await systemd.result(unit)
-            return f"exit code {status}" if status else ""
+            return status
         await asyncio.sleep(wait_s)
         wait_s = min(POLL_MAX_S, 1.5 * wait_s)
     if state.active != "failed":
-        return ""
+        return 0
     try:
         result, status = await systemd.result(unit)
     finally:
         await systemd.reset_failed(unit)  # otherwise systemd would keep the failed unit
     if result == "timeout":
         return f"killed: it did not end in {limit_s:g} s"
-    return f"exit code {status}" if result == "exit-code" else f"{result}, status {status}"
+    return status if result == "exit-code" else f"{result}, status {status}"
 
 
 def _properties(argv: list[str], environment: dict[str, str], limit_s: float) -> dict[str, Variant]:

@@ -31,9 +31,11 @@ class Permissions:
 
     is_executable: bool = True
     refusal: str = ""
-    """Why another user could change it, with the path at fault; "" if none can."""
+    """Why another user could change it, or that it is a broken link, with the path at fault; "" if it may run."""
     group_writable: tuple[Path, ...] = ()
     """The directories on the way to it that a group can write to."""
+    repair: str = "correct that owner or mode, or move the script"
+    """The advice for `refusal`."""
 
 
 def inspect(directory: Path, name: str) -> Permissions | None:
@@ -59,8 +61,18 @@ def inspect(directory: Path, name: str) -> Permissions | None:
             if status.st_mode & stat.S_IWGRP and parent not in group_writable:
                 group_writable.append(parent)
     except OSError:
-        return None
+        return _of_broken_link(path)
     return Permissions(is_executable, group_writable=tuple(group_writable))
+
+
+def _of_broken_link(path: Path) -> Permissions | None:
+    """Return the refusal of a script that cannot be found, or None if there is not even a link."""
+    try:
+        target = path.readlink()
+    except OSError:
+        return None
+    repair = "correct it, or replace it with a copy; an agent's pod sees no other directory of the node"
+    return Permissions(refusal=f"{path} is a broken link to {target}", repair=repair)
 
 
 def _not_only_roots(path: Path) -> str:
