@@ -153,7 +153,7 @@ def test_restart_hands_over_and_keeps_the_process(up: Callable[[], Up]) -> None:
         timeout=90,
         check=False,
     )
-    assert (done.returncode, done.stdout, done.stderr) == (0, "Restarting cluster node...Success!\n", "")
+    assert (done.returncode, done.stdout) == (0, "Restarting cluster node...Success!\n"), done.stderr
     lab.says("node2 owns 192.168.0.123 (PeerLeft)")
     assert there.pids("node1")[0] == pids[0], "the supervisor sees the guardian, which must stay"
     wait_for_peers(lab.name)

@@ -92,7 +92,7 @@ def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
         product.wait_owner("remote", "g", "node1")
         before = product.testbed.kubectl(*RESTARTS)
         done = run(product, "restart", "--node", "node1")
-        assert (done.returncode, done.stderr) == (0, "")
+        assert done.returncode == 0, done.stderr
         product.wait_owner("remote", "g", "node2")
         assert product.testbed.wait_holder(SHARED) == "node2"
         product.testbed.wait(lambda: product.status("remote")["members"] == "2/2", 30, "node1 to be a member again")

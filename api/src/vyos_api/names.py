@@ -15,6 +15,8 @@ API_VERSION = f"{GROUP}/{VERSION}"
 KIND = "VyosCluster"
 PLURAL = "vyosclusters"
 
+KILL_DAEMON = "systemctl kill -s KILL vyos-cluster"
+"""The command that ends a hung daemon, which systemd then starts again. `systemctl restart` would wait for 90 s."""
 PACKAGE_DOCUMENTS = "/usr/share/doc/vyos-cluster"
 """Where the Debian package installs the folders docs and examples."""
 

@@ -21,7 +21,7 @@ from vyos_agent import control_client
 from vyos_api import __version__, names
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.kubectl import RESOURCE, Kubectl, KubectlError
-from vyos_cluster.connect.options import selects_target
+from vyos_cluster.connect.options import notice_if_slow, selects_target
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 
@@ -80,7 +80,8 @@ def command(
 
 
 def _of_socket(socket: Path, op: str) -> str:
-    return json.dumps(control_client.request(socket, op), indent=1)
+    with notice_if_slow(socket):
+        return json.dumps(control_client.request(socket, op), indent=1)
 
 
 def _of_kubernetes(kubectl: Kubectl) -> Iterator[Part]:

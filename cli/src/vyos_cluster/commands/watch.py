@@ -21,7 +21,7 @@ from rich.text import Text
 from vyos_agent import control_client
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
-from vyos_cluster.connect.options import advice_if_stopped, selects_target
+from vyos_cluster.connect.options import advice_if_stopped, notice_if_slow, selects_target
 from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.views import daemon_table, resource_table
@@ -60,7 +60,7 @@ def command(
         if isinstance(where, Path):
             stack.enter_context(advice_if_stopped(where))
             session = stack.enter_context(contextlib.closing(control_client.Session(where, REPLY_TIMEOUT_S)))
-            query = _Router(session, target).query
+            query = _Router(where, session, target).query
         else:
             query = functools.partial(_of_kubernetes, where, target)
         if once:
@@ -105,7 +105,8 @@ def _query_or_wait(query: Callable[[], RenderableType]) -> RenderableType:
 class _Router:
     """Queries this router's daemon over one connection. While nothing changes, it sends one query per POLL_MS."""
 
-    def __init__(self, session: control_client.Session, target: str | None) -> None:
+    def __init__(self, socket: Path, session: control_client.Session, target: str | None) -> None:
+        self._socket = socket
         self._target = target
         self._session = session
         self._revision: int | None = None
@@ -114,7 +115,8 @@ class _Router:
         """Return the current state. Except for the first call, wait until the report changes or POLL_MS have passed."""
         after = self._revision
         self._revision = None  # if this query fails, the next one does not wait for a change
-        status = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
+        with notice_if_slow(self._socket):
+            status = self._session.ask(StatusRequest(after, POLL_MS), StatusAnswer)
         self._revision = status.revision
         if not status.clusters:  # the daemon may have just started
             return daemon_table.render(status)

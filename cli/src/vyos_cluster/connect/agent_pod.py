@@ -17,10 +17,11 @@ import msgspec
 
 from vyos_agent import control_client
 from vyos_api import names
-from vyos_api.agent.control_protocol import Answer, ReportAnswer, ReportRequest, Request
+from vyos_api.agent.control_protocol import Answer, ForceRequest, ReportAnswer, ReportRequest, Request, RestartRequest
 from vyos_cluster.connect import options
 from vyos_cluster.connect.kubectl import Kubectl, KubectlError
 from vyos_cluster.connect.target import Selection, select_in_resources, select_on_daemon
+from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import from_resource
 
@@ -33,6 +34,11 @@ UNREACHABLE = ("error dialing backend", "error sending request")
 SETTLE_S = 5.0
 """How long to wait for the new owner's report after a handover; it usually takes less than a second."""
 POLL_S = 0.2
+_SLOW_REQUESTS: dict[type[Request], str] = {
+    ForceRequest: "a member to become ready for the move",
+    RestartRequest: "the daemon to restart",
+}
+"""What a request waits for if even a healthy daemon may delay its reply."""
 
 A = TypeVar("A", bound=Answer)
 
@@ -52,17 +58,19 @@ class AgentPod:
     def ask(self, request: Request, kind: type[A]) -> A:
         """Send a request, and return the reply. Raises KubectlError, or ControlError if the daemon rejects it."""
         fields = msgspec.to_builtins(request)
-        text = self.run(*PROGRAM, self.socket, fields.pop("op"), "-", stdin=json.dumps(fields))
+        awaited = _SLOW_REQUESTS.get(type(request), "")
+        text = self.run(*PROGRAM, self.socket, fields.pop("op"), "-", stdin=json.dumps(fields), awaited=awaited)
         return control_client.decode(self, text, kind)
 
     def run_module(self, module: str, *arguments: str) -> str:
         """Run a Python module of the agent, and return its JSON. Raises KubectlError."""
         return self.run("python3", "-I", "-m", module, *arguments)
 
-    def run(self, *command: str, stdin: str = "") -> str:
+    def run(self, *command: str, stdin: str = "", awaited: str = "") -> str:
         """Run a program in the daemon's container, and return the JSON object that it prints. Raises KubectlError."""
         where = ("exec", "--stdin", f"--namespace={self.kubectl.namespace}", self.pod, f"--container={CONTAINER}", "--")
-        result = self.kubectl.run_unchecked(*where, *command, stdin=stdin)
+        awaited = awaited or f"{self}: its node is slow or unreachable, or its daemon hangs; check the pod {self.pod}"
+        result = self.kubectl.run_unchecked(*where, *command, stdin=stdin, awaited=awaited)
         if result.stdout.startswith("{"):
             return result.stdout
         if any(text in result.stderr for text in UNREACHABLE):
@@ -104,7 +112,9 @@ def ask(where: Path | AgentPod, request: Request, kind: type[A]) -> A:
     """
     if isinstance(where, AgentPod):
         return where.ask(request, kind)
-    with options.advice_if_stopped(where), contextlib.closing(control_client.Session(where)) as session:
+    awaited = _SLOW_REQUESTS.get(type(request))
+    notice = waiting.for_request(awaited) if awaited else options.notice_if_slow(where)
+    with options.advice_if_stopped(where), notice, contextlib.closing(control_client.Session(where)) as session:
         return session.ask(request, kind)
 
 

@@ -23,6 +23,7 @@ from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_api.states_and_reasons import AvailableReason
 from vyos_cluster.connect import running_spec
+from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError
 
 PROGRAM = "kubectl"
@@ -34,6 +35,8 @@ LIMIT_S = 60.0
 longest request to a daemon takes 30 s (`force --wait`)."""
 EXPIRED_S = limits.AGENT_LEASE_S + 15
 """The age at which an agent's Lease has expired, even if this machine's clock is a little ahead."""
+API_SERVER = "kubectl: the API server is slow or unreachable; on a router, --socket queries its daemon directly"
+"""What a slow kubectl waits for."""
 KLOG_LEVELS = ("E", "W", "I")
 """First letters of the log lines that kubectl's libraries write to stderr (klog: E1128 19:20:00 …)."""
 
@@ -61,8 +64,11 @@ class Kubectl:
     """The namespace of the agents."""
     limit_s: float = LIMIT_S
 
-    def run_unchecked(self, *arguments: str, stdin: str | None = None) -> KubectlResult:
-        """Run kubectl, and return its result even if it fails. Raises KubectlError if it cannot run or times out."""
+    def run_unchecked(self, *arguments: str, stdin: str | None = None, awaited: str = API_SERVER) -> KubectlResult:
+        """Run kubectl, and return its result even if it fails. Raises KubectlError if it cannot run or times out.
+
+        If it is slow, stderr says that the command waits for `awaited`.
+        """
         command = [PROGRAM]
         if self.context is not None:
             command.append(f"--context={self.context}")
@@ -71,15 +77,16 @@ class Kubectl:
         command += arguments
 
         try:
-            result = subprocess.run(
-                command,
-                input=stdin or "",
-                capture_output=True,
-                text=True,
-                check=False,
-                errors="replace",
-                timeout=self.limit_s,
-            )
+            with waiting.for_request(awaited):
+                result = subprocess.run(
+                    command,
+                    input=stdin or "",
+                    capture_output=True,
+                    text=True,
+                    check=False,
+                    errors="replace",
+                    timeout=self.limit_s,
+                )
         except subprocess.TimeoutExpired:
             message = f"{PROGRAM} timed out after {self.limit_s:g} s; --socket queries a router directly"
             raise KubectlError(message) from None

@@ -17,9 +17,11 @@ from typing import Annotated, Any
 import typer
 
 from vyos_agent.control_client import NoDaemon
+from vyos_api import names
 from vyos_api.states_and_reasons import State
 from vyos_cluster.connect.kubectl import AGENTS, Kubectl
 from vyos_cluster.lab import discovery
+from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 
@@ -35,6 +37,15 @@ _READ_ONLY = ("status", "explain", "watch", "history", "support-bundle")
 """The commands that may guess the Kubernetes cluster. A wrong guess must not move a group."""
 _ON_STANDBY = ("active", "watch")
 """The commands that prefer a lab's standby: one takes a group over, and the other must outlive the owner."""
+_AWAITED = {
+    "active": "the result of the move",
+    "standby": "the result of the move",
+    "drill": "the drill's moves and checks",
+    "restart": "the daemon to restart",
+    "watch": None,
+    "support-bundle": None,
+}
+"""What a command waits for if it is slow although its requests are prompt. With None, it shows its own progress."""
 
 
 def selects_target(command: Callable[..., None]) -> Callable[..., None]:
@@ -47,6 +58,10 @@ def selects_target(command: Callable[..., None]) -> Callable[..., None]:
 
     @functools.wraps(command)
     def run(**given: Any) -> None:
+        with waiting.for_command(_AWAITED.get(given["ctx"].info_name, "replies")):
+            run_on_target(**given)
+
+    def run_on_target(**given: Any) -> None:
         ctx = given["ctx"]
         where = _where(**{name: given.pop(name) for name in options})
         if where is None:
@@ -156,6 +171,14 @@ def advice_if_stopped(socket: Path) -> Iterator[None]:
         if socket != DEFAULT_SOCKET:
             raise
         raise NoDaemon(f"{error}: {_why_no_daemon()}") from None
+
+
+def notice_if_slow(socket: Path) -> contextlib.AbstractContextManager[None]:
+    """Name the daemon on stderr if it does not reply promptly to the request in the block."""
+    awaited = f"the daemon at {socket}: it is busy, or hangs"
+    if socket == DEFAULT_SOCKET and _has_unit():
+        awaited += f"; if this lasts, {names.KILL_DAEMON} restarts it"
+    return waiting.for_request(awaited)
 
 
 def _why_no_daemon() -> str:
