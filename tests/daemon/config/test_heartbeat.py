@@ -158,6 +158,18 @@ def test_node_that_is_not_a_member(file: Path, capsys: pytest.CaptureFixture[str
     assert "r1, r2" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize("host_name", ["debian", "R2.example.org"], ids=["before the rename", "after it"])
+def test_advice_to_rename_the_host_includes_the_reload_of_systemd(
+    file: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, host_name: str
+) -> None:
+    """systemd replaces %l with the host name when it loads the unit, and not at each start."""
+    monkeypatch.setattr("socket.gethostname", lambda: host_name)
+    assert program.main(["--node", "debian", "--config", str(file)]) == 2
+    error = capsys.readouterr().err
+    assert "systemctl daemon-reload" in error
+    assert ("hostnamectl" in error) is (host_name == "debian")
+
+
 @pytest.mark.parametrize(
     ("args", "words"),
     [

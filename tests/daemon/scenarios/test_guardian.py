@@ -14,6 +14,7 @@ import pytest
 from daemon.support.lan_pair import SHARED, SHARED6, reason, took_over_at_once, two
 from testbed.lan.routers import START_S, Lan
 from testbed.lan.waiting import wait
+from vyos_agent import control_client
 
 pytestmark = pytest.mark.netns
 __all__ = ["two"]
@@ -50,6 +51,9 @@ def test_guardian_releases_the_addresses_of_a_frozen_daemon(two: Lan) -> None:
     assert two.watcher.most(SHARED, at) == 1
     assert reason(two["r2"]) == "PeerLeft"
     assert took_over_at_once(two["r2"], frozen_ms)
+    (cluster,) = control_client.request(two["r2"].socket, "status")["clusters"]
+    (problem,) = cluster["groups"][0]["standbyProblems"]
+    assert "guardian" in problem["message"], "the advice must not be to ask or to start the hung daemon"
     os.kill(frozen, signal.SIGCONT)
     wait(lambda: two["r1"].state() == "Standby", "r1 to see that it is no longer the owner")
     two.all_hear_all()

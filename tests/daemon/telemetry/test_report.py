@@ -18,8 +18,9 @@ from vyos_agent.daemon.process import clock as clocks
 from vyos_agent.daemon.telemetry import status
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport import link_check
-from vyos_api.agent.control_protocol import Count, Problem
+from vyos_api.agent.control_protocol import CandidateReport, Count, Problem
 from vyos_api.agent.node_config import Address
+from vyos_api.names import FILE_UID, KILL_DAEMON
 from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, WitnessState
 
 SHARED = Address("192.168.0.123", 24, "eth0")
@@ -306,3 +307,23 @@ def test_member_is_not_ready_only_for_its_own_dangers(
 ) -> None:
     built = reporter.build(values.config(), CORE, REPORT, [problem])
     assert status.not_ready("r1", built) == ({"cluster"} if is_stated else set())
+
+
+@pytest.mark.parametrize("counts_as_living", [True, False], ids=["within the dead interval", "after it"])
+@pytest.mark.parametrize("has_failed", [True, False], ids=["hangs", "was stopped"])
+def test_only_a_failed_daemon_needs_to_be_killed(
+    reporter: ClusterReporter, has_failed: bool, counts_as_living: bool
+) -> None:
+    """The unit of a hung daemon is still active, so `systemctl start` would do nothing."""
+    config = msgspec.structs.replace(values.config(), uid=FILE_UID)
+    living = CandidateReport("r2", State.STANDBY, rank=1, candidate=False, ready=False, monitors=0)
+    candidates = (living,) if counts_as_living else ()
+    report = dataclasses.replace(
+        REPORT,
+        groups=(dataclasses.replace(REPORT.groups[0], candidates=candidates),),
+        peers=(PeerReport("r2", Liveness.LEFT, 998_000, has_failed=has_failed),),
+    )
+    (group,) = status.cluster(config, reporter.build(config, CORE, report, []), report, {}).groups
+    (problem,) = group.standby_problems
+    assert (KILL_DAEMON in problem.advice) is has_failed
+    assert ("systemctl start" in problem.advice) is not (has_failed or counts_as_living)

@@ -13,7 +13,9 @@ from sim.cluster import UNITS, cluster, moves, reconfigure
 from sim.readiness import MONITOR, dangers
 from sim.world import World
 from vyos_agent.core.events import Forced
+from vyos_api.agent.control_protocol import Problem
 from vyos_api.states_and_reasons import Force
+from vyos_api.views import from_daemon
 
 FAULTS = ["check", "monitor", "second LAN"]
 
@@ -173,6 +175,43 @@ def test_failed_trial_of_a_handover_is_reported_and_waits_for_a_sign_of_repair()
     world.hosts["b"].kernel.refuses.clear()
     world.hosts["b"].start()
     assert claims(world, 10_000) == "b"
+
+
+def stated(world: World, name: str, reason: str, member: str) -> Problem:
+    """Return the obstacle of `member` as the status of `name` shows it."""
+    agent = world.hosts[name].agent
+    assert agent is not None
+    (status,) = agent.status().clusters
+    problems = from_daemon.problems(name, status, status.groups[0])
+    (problem,) = (problem for problem in problems if (problem.reason, problem.member) == (reason, member))
+    return problem
+
+
+def test_failed_handover_names_the_address_and_the_standby() -> None:
+    world = site()
+    fail_handovers(world)
+    fail(world, "a", "monitor")
+    assert claims(world, 80_000) == "b"
+    own = stated(world, "b", "HandoverFailed", "b")
+    assert (SHARED.text in own.fact, "refused" in own.fact) == (True, True)
+    assert "vyos-cluster status" not in own.advice
+    assert "vyos-cluster status" in stated(world, "a", "HandoverFailed", "b").advice
+    assert stated(world, "a", "BackingOff", "a").cause == "b"
+
+
+def test_member_that_backs_off_names_its_latest_failure() -> None:
+    world = site(units=UNITS)
+    world.hosts["a"].systemd.crash(UNITS[0])
+    assert claims(world, 5_000) == "b"
+    assert UNITS[0] in stated(world, "a", "BackingOff", "a").fact
+
+    world.hosts["a"].kernel.refuses.add(SHARED)
+    world.hosts["b"].power_off()
+    assert claims(world, 6_000) == "a"
+    world.hosts["b"].start()
+    world.run(12_000)
+    fact = stated(world, "a", "BackingOff", "a").fact
+    assert (SHARED.text in fact, UNITS[0] in fact) == (True, False)
 
 
 @pytest.mark.rule("MOVE-16")

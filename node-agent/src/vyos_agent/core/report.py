@@ -76,6 +76,8 @@ class CoreGroupReport:
     """Why this member leaves the group without an owner, or keeps it despite a fault."""
     obstacles: Mapping[str, Obstacle] = dataclasses.field(default_factory=dict)
     """What would prevent or delay a failover, for this member and each living peer."""
+    obstacle_causes: Mapping[Obstacle, str] = dataclasses.field(default_factory=dict)
+    """What has failed, for this member's obstacles that follow a failure. Frames do not carry this."""
     unverified: frozenset[str] = frozenset()
     """This member's interfaces that have not passed traffic yet."""
     with_other_checks: frozenset[str] = frozenset()
@@ -220,11 +222,21 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         wait=machine.wait,
         obstacles={name: entry.obstacles for name, entry in of_peers.items()}
         | {machine.me: obstacles.find(machine, snap)},
+        obstacle_causes=_obstacle_causes(machine, snap),
         unverified=snap.unverified,
         with_other_checks=frozenset(_name(member, snap.node.names) for member in snap.with_other_checks),
         unready=frozenset(name for name, is_ready in readiness.items() if not is_ready),
         profiles={name: entry.profile for name, entry in of_peers.items() if entry.profile},
     )
+
+
+def _obstacle_causes(machine: GroupMachine, snap: GroupSnapshot) -> dict[Obstacle, str]:
+    targets = sorted(_name(member, snap.node.names) for member in obstacles.failed_targets(machine, snap))
+    return {
+        Obstacle.BACKING_OFF: machine.backoff_cause,
+        Obstacle.HANDOVER_FAILED: machine.handover_failure,
+        Obstacle.TRIAL_FAILED: ", ".join(targets),
+    }
 
 
 def _occupied(machine: GroupMachine, snap: GroupSnapshot) -> tuple[str, ...]:

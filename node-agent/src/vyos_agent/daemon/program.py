@@ -21,6 +21,7 @@ import enum
 import logging
 import os
 import signal
+import socket
 import sys
 from collections.abc import Iterator, Sequence
 
@@ -277,12 +278,25 @@ def _load_as_member(options: argparse.Namespace) -> DesiredCluster | None:
     if desired is not None and not _is_member(desired):
         config = desired.config
         text = f"{config.node} is not a member of {config.cluster} (members: {', '.join(config.members)})"
-        raise ValueError(
-            printable(
-                f"{options.config}: {text}; name it in primary or secondaries, or correct the host name or --node"
-            )
-        )
+        raise ValueError(printable(f"{options.config}: {text}; {_how_to_join(config.members)}"))
     return desired
+
+
+def _how_to_join(members: Sequence[str]) -> str:
+    """Return the advice for a node that is no member.
+
+    The unit has --node=%l. systemd replaces that with the host name when it loads the unit, and not at each start.
+    """
+    host_name = socket.gethostname().partition(".")[0].lower()
+    if host_name in members:
+        return (
+            f"the host name is {host_name}, but --node differs: after a rename, run systemctl daemon-reload; "
+            "otherwise, correct --node"
+        )
+    return (
+        "name it in primary or secondaries, or correct the host name (hostnamectl set-hostname) or --node, "
+        "and then run systemctl daemon-reload"
+    )
 
 
 def _last_valid(options: argparse.Namespace) -> DesiredCluster | None:

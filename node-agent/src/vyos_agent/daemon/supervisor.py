@@ -23,6 +23,7 @@ from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredClu
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.cluster_lock import ClusterLocked
+from vyos_api.names import FILE_UID
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import ClusterLogger
 
@@ -247,9 +248,12 @@ class Supervisor:
             elif ending is Ending.TWIN:
                 # Both nodes get the same configurations, so a new configuration cannot resolve the name conflict.
                 self._may_start = False
+                config = self.desired.config
+                restart = "restart this agent"
+                if config.uid == FILE_UID:  # the unit keeps the previous host name until systemd is reloaded
+                    restart = "run systemctl daemon-reload and systemctl restart vyos-cluster on both"
                 self._problem = (
-                    f"another node calls itself {self.desired.config.node}; "
-                    "give one of the two another name, then restart this agent"
+                    f"another node calls itself {config.node}; give one of the two another name, then {restart}"
                 )
                 self._log.critical("%s", self._problem)
             else:

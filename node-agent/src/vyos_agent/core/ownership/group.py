@@ -94,8 +94,10 @@ class GroupMachine:
         self.forwarding = Forwarding()
         self.backoff = FailureBackoff()
         """The backoff after a failure on this node. While it runs, this member takes over only from a dead owner."""
-        self.has_failed_handover = False
-        """Whether this member could not add the addresses in a handover, and has not held them since."""
+        self.backoff_cause = ""
+        """The failure that has begun the latest backoff. It is only reported."""
+        self.handover_failure = ""
+        """Why this member could not add the addresses in a handover; "" if it has held them since."""
         self.declined: MemberId | None = None
         """The owner whose handover to this member has failed. Its offer is rejected until the offer is withdrawn."""
         self.force_active_until_ms: int | None = None
@@ -544,8 +546,8 @@ class GroupMachine:
     def forget_failed_handovers(self, snap: GroupSnapshot) -> None:
         """Forget the failed handovers, to this member or from it, whose target has proved that it works."""
         self.move_policy.failed_handovers.forget_repaired(snap, stands_by=self.state is State.STANDBY)
-        if self.has_failed_handover and self.accepted is None and self.holds_all(snap):
-            self.has_failed_handover = False
+        if self.handover_failure and self.accepted is None and self.holds_all(snap):
+            self.handover_failure = ""
             if self.backoff.awaits_trial(snap.now):
                 self.backoff.reset()
 
@@ -656,18 +658,24 @@ class GroupMachine:
         if leftovers and isinstance(self.current, states.Listening):
             self.current.adoption = lease.Adoption(leftovers, now)
 
-    def record_rejected(self, rejected: Collection[Address], down: Collection[str | None], now: int) -> None:
-        """Go on without the addresses of dead interfaces. If the kernel has rejected any other, release the group."""
+    def record_rejected(self, rejected: Mapping[Address, str], down: Collection[str | None], now: int) -> None:
+        """Go on without the addresses of dead interfaces. If the kernel has rejected any other, release the group.
+
+        `rejected` has the error of each address.
+        """
         if self.has_a_link(down) and all(address.interface in down for address in rejected):
             self.on_down_link = self.on_down_link.union(rejected)
         else:
-            self.release_after_add_failure(now)
+            address = min(rejected, key=lambda address: (address.interface in down, address.text))
+            self.release_after_add_failure(f"{address.text}: {rejected[address]}", now)
 
-    def release_after_add_failure(self, now: int) -> None:
+    def release_after_add_failure(self, cause: str, now: int) -> None:
         """Release the group because the kernel rejected an address, and back off for a growing time."""
         if self.renewed:
             is_handover = self.accepted is not None
-            self.has_failed_handover |= is_handover
+            self.backoff_cause = cause
+            if is_handover:
+                self.handover_failure = cause
             self.backoff.fail(now, addresses=True, allows_trial=is_handover and self.reason not in handover.FAULTS)
             self.release(Reason.ADD_FAILED, now)
 
@@ -675,6 +683,7 @@ class GroupMachine:
         """Record the state of the host services. A failure starts a backoff, even if the services recover."""
         self.services.report(reported, message)
         if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=self.services.have_failed()):
+            self.backoff_cause = message
             self.backoff.fail(now)
 
     # -- commands and configuration
@@ -721,7 +730,7 @@ class GroupMachine:
 
         was_removed = self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
         if group != self.group:
-            self.has_failed_handover = False  # the edit may be the repair
+            self.handover_failure = ""  # the edit may be the repair
         self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:

@@ -215,7 +215,8 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
     # The previous owner's wait is limited. Release now, so that it can resume while it still has the addresses.
     if machine.accepted is not None and snap.now >= machine.accepted.add_by_ms and not machine.holds_all(snap):
         if machine.authority.open:
-            machine.release_after_add_failure(snap.now)
+            missing = min((address.text for address in machine.wanted if address not in snap.node.held), default=None)
+            machine.release_after_add_failure(f"{missing or 'an address'} was not added in time", snap.now)
         else:
             machine.release(Reason.NO_QUORUM, snap.now)
         return

@@ -12,7 +12,7 @@ details, so one obstacle, NOT_READY, stands for all problems that the daemon of 
 from __future__ import annotations
 
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.model import Obstacle
+from vyos_agent.core.model import MemberId, Obstacle
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_api.states_and_reasons import OWNING
 
@@ -20,9 +20,7 @@ from vyos_api.states_and_reasons import OWNING
 def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
     """Return this member's obstacles in a group."""
     if machine.state in OWNING:
-        failed_handovers = machine.move_policy.failed_handovers
-        is_blocked = any(failed_handovers.is_blocking(standby.member, snap.now) for standby in snap.view.candidates)
-        return Obstacle.TRIAL_FAILED if is_blocked else Obstacle.NONE
+        return Obstacle.TRIAL_FAILED if failed_targets(machine, snap) else Obstacle.NONE
 
     if machine.rank < 0 or machine.me in machine.group.maintenance:
         return Obstacle.NONE  # this member is not expected to take over
@@ -36,8 +34,15 @@ def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
         obstacles |= Obstacle.BACKING_OFF
     if snap.node.config.standby and not snap.view.candidates:
         obstacles |= Obstacle.CORDONED
-    if machine.has_failed_handover:
+    if machine.handover_failure:
         obstacles |= Obstacle.HANDOVER_FAILED
     if snap.reports_not_ready:
         obstacles |= Obstacle.NOT_READY
     return obstacles
+
+
+def failed_targets(machine: GroupMachine, snap: GroupSnapshot) -> list[MemberId]:
+    """Return the candidates to which an owner does not hand the group, because they have failed a trial."""
+    failed_handovers = machine.move_policy.failed_handovers
+    standbys = (standby.member for standby in snap.view.candidates)
+    return [standby for standby in standbys if failed_handovers.is_blocking(standby, snap.now)]

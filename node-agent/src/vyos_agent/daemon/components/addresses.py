@@ -43,7 +43,8 @@ class AddressComponent(Component):
         self._member = member
         self._worker = worker
         self._node_addresses = node_addresses
-        self._failed: frozenset[Address] = frozenset()
+        self._failed: dict[Address, str] = {}
+        """The error of each address that could not be added."""
         self._lifetimes_ms: Mapping[Address, int] = {}
         """The address lifetimes in the core's latest Hold effect."""
         self._occupied: dict[Address, str] = {}
@@ -54,7 +55,7 @@ class AddressComponent(Component):
         worker.open(self._scope)
 
     def configure(self) -> list[Occupied]:
-        self._failed = frozenset()
+        self._failed = {}
         core = self._member.desired.core
         self._worker.rescope(self._scope, self._named(), core.macvlans, core.objects)
         self._log_other_subnets()
@@ -86,15 +87,11 @@ class AddressComponent(Component):
             for address in group.addresses:
                 if address in self._failed:
                     # Only an owner adds addresses, so a standby cannot notice a repair.
-                    fact = f"{me} cannot add {address.text}"
-                    hint = (
-                        "the log of its heartbeat daemon gives the reason; repair it, then clear this with "
-                        f"vyos-cluster force active {cluster}/{group.name} there"
-                    )
+                    mistake = self._failed[address]
+                    hint = f"repair it, then clear this with vyos-cluster force active {cluster}/{group.name} there"
                     link = self._links.get(address.interface)
                     if address.interface and link is not None and link.port_of:
                         mistake, hint = name_advice.instead_of_port(me, address.interface, link.port_of)
-                        fact += f": {mistake}"
                     yield Problem(
                         kind=ProblemKind.ADDRESS,
                         name=address.text,
@@ -102,7 +99,7 @@ class AddressComponent(Component):
                         group=group.name,
                         reason=DegradedReason.ADDRESS_FAILED,
                         effect=FailoverEffect.RANKS_LOWER,
-                        fact=fact,
+                        fact=f"{me} cannot add {address.text}: {mistake}",
                         advice=hint,
                     )
                 if address.interface is None:
@@ -189,6 +186,7 @@ class AddressComponent(Component):
 
     def _held(self, held: Held) -> None:
         # A rejected address is no longer requested, so it counts as failed until it is held or the spec changes.
-        self._failed = self._failed.union(held.failed) - held.addresses
+        failed = {**self._failed, **held.failed}
+        self._failed = {address: error for address, error in failed.items() if address not in held.addresses}
         self._member.notify(held)
         self._member.turn(held)

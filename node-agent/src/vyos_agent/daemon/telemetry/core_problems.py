@@ -49,8 +49,8 @@ _OBSTACLES = {
     ),
     Obstacle.BACKING_OFF: (
         FailoverReason.BACKING_OFF,
-        "{member} backs off after a failure of a host service or an address, and replaces only an owner that stops",
-        "wait for 30 s (up to an hour after repeated failures), or repair it and run force active there",
+        "{member} backs off after a failure ({cause}), and replaces only an owner that stops",
+        "wait for 30 s (up to 1 h if it recurs), or repair it and run force active there",
     ),
     Obstacle.CORDONED: (
         FailoverReason.CORDONED,
@@ -59,16 +59,22 @@ _OBSTACLES = {
     ),
     Obstacle.HANDOVER_FAILED: (
         FailoverReason.HANDOVER_FAILED,
-        "{member} could not add the addresses in its last handover",
+        "{member} could not add the addresses in its last handover ({cause})",
         "repair it, and test it with force active there",
     ),
     Obstacle.TRIAL_FAILED: (
         FailoverReason.BACKING_OFF,
-        "{member} backs off after a failed handover, and keeps the group even if it has a fault",
-        "wait for 30 s (up to an hour after repeated failures), or repair the standby and run force active there",
+        "{member} backs off after a failed handover to {cause}, and keeps the group even if it has a fault",
+        "wait for 30 s (up to 1 h if it recurs), or repair the standby and run force active there",
     ),
 }
 """The reason, the fact and the advice of each obstacle."""
+_UNKNOWN_CAUSES = {
+    Obstacle.BACKING_OFF: "of a host service or an address",
+    Obstacle.HANDOVER_FAILED: "an error or a timeout",
+    Obstacle.TRIAL_FAILED: "a standby",
+}
+"""What stands for the cause of a peer's obstacle, because frames carry only a flag."""
 
 
 def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witness: str | None) -> Iterator[Problem]:
@@ -89,21 +95,26 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
     yield from _of_host_services(core.me, report)
     for group in report.groups:
         # One port stands for all, so that the status does not change with each VLAN of a trunk.
-        yield from obstacles(group, core.me, port=max(group.unverified, default=""))
+        yield from obstacles(group, core.me, port=max(group.unverified, default=""), is_local=True)
 
 
-def obstacles(group: CoreGroupReport, member: str, *, port: str = "") -> Iterator[Problem]:
+def obstacles(group: CoreGroupReport, member: str, *, port: str = "", is_local: bool = False) -> Iterator[Problem]:
     """Yield a member's obstacles to a failover. `port` is one of its unverified ports, if that is known."""
     for obstacle, (reason, fact, advice) in _OBSTACLES.items():
         if obstacle in group.obstacles.get(member, Obstacle.NONE):
+            cause = group.obstacle_causes.get(obstacle, "") if is_local else ""
+            # Even an owner's own cause is only the name of the standby, which alone knows its error.
+            is_known_elsewhere = obstacle is Obstacle.TRIAL_FAILED or (obstacle in _UNKNOWN_CAUSES and not is_local)
+            where = "the standby" if obstacle is Obstacle.TRIAL_FAILED else member
             yield Problem(
                 kind=ProblemKind.FAILOVER,
                 name=port if obstacle is Obstacle.PORT_UNVERIFIED else "",
                 state=reason,
                 group=group.name,
                 effect=FailoverEffect.RISKS_OUTAGE,  # any other effect would stop rollouts, for up to an hour
-                fact=fact.format(member=member, port=port or "a port"),
-                advice=advice,
+                fact=fact.format(member=member, port=port or "a port", cause=cause or _UNKNOWN_CAUSES.get(obstacle)),
+                advice=f"vyos-cluster status on {where} has the cause; {advice}" if is_known_elsewhere else advice,
+                cause=cause,
             )
 
 

@@ -10,7 +10,8 @@ import msgspec
 from vyos_agent.daemon.telemetry.problem_log import EDIT_PENDING, STOPPED
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
-from vyos_api.names import FILE_UID
+from vyos_api.finding import Finding
+from vyos_api.names import FILE_UID, KILL_DAEMON
 from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, LinkProblem, Liveness, ProblemKind
 
 
@@ -32,6 +33,14 @@ def for_unknown_sender(config: NodeConfig) -> str:
     )
 
 
+def failed_daemon(config: NodeConfig, peer: str) -> Finding:
+    """Return what to do about a peer whose guardian has announced its departure."""
+    advice = "read the log of its agent pod, which Kubernetes restarts"
+    if config.uid == FILE_UID:  # systemd restarts a crashed daemon, but does not notice a hung one
+        advice = f"read its log; if it does not return, run {KILL_DAEMON} there, which restarts it"
+    return Finding(f"the daemon of {peer} has crashed or hangs, as its guardian reports", advice)
+
+
 def with_message(config: NodeConfig, problem: Problem, has_failed: Callable[[str], bool]) -> Problem:
     """Add the message to the problem of a missing peer. Reports omit it, because 63 would not fit into the status.
 
@@ -41,8 +50,7 @@ def with_message(config: NodeConfig, problem: Problem, has_failed: Callable[[str
         return problem
     cause = ""
     if problem.state == Liveness.LEFT and has_failed(problem.name):
-        fact = f"the daemon of {problem.name} has crashed or hangs, as its guardian reports"
-        advice = "read its log"
+        fact, advice = failed_daemon(config, problem.name)
     elif problem.state == Liveness.LEFT:
         fact = f"{problem.name} has left the cluster"
         advice = "its daemon has shut down, or no longer serves this cluster"

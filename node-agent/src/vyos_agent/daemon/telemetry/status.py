@@ -115,6 +115,7 @@ def _group(
     forwarding_checks = (check for check in configured.forwarding_checks if check.runs_on(group.owner or ""))
     peer_problems = {name: text for name, text in connections.peer_problems.items() if text} if connections else {}
     if_alone = _why_no_standby(config, configured, report, problems)
+    failed = {peer.name: heartbeat_advice.failed_daemon(config, peer.name) for peer in report.peers if peer.has_failed}
     return protocol.GroupStatus(
         **msgspec.structs.asdict(reported),
         members=configured.members,
@@ -138,7 +139,7 @@ def _group(
         forwarding_ms=max(map(_time_to_fail_ms, forwarding_checks), default=0),
         peer_problems=peer_problems,
         overridden=group.overridden,
-        standby_problems=tuple(_of_standbys(config.node, configured, group, peer_problems, if_alone)),
+        standby_problems=tuple(_of_standbys(config.node, configured, group, peer_problems, if_alone, failed=failed)),
     )
 
 
@@ -161,9 +162,12 @@ def _why_no_standby(
         if is_blocked or (problem.kind == ProblemKind.AUTHENTICATION and not AWAY.isdisjoint(states.values())):
             return Finding(problem.fact, problem.advice)
 
+    failed = {peer.name for peer in report.peers if peer.has_failed}
     hint = "wait until another member has started, or end its maintenance"
     for name, state in states.items():
-        if state is Liveness.LEFT:
+        if state is Liveness.LEFT and name in failed:
+            hint = ": ".join(heartbeat_advice.failed_daemon(config, name))
+        elif state is Liveness.LEFT:
             start = "run systemctl start vyos-cluster there" if config.uid == FILE_UID else "check its agent pod"
             hint = f"{name} has left the cluster: {start}; if it runs, check the firewalls (UDP port {config.port})"
         elif state in (Liveness.DEAD, Liveness.UNHEARD):
@@ -172,9 +176,18 @@ def _why_no_standby(
 
 
 def _of_standbys(
-    me: str, configured: Group, group: CoreGroupReport, sync_problems: Mapping[str, str], if_alone: Finding
+    me: str,
+    configured: Group,
+    group: CoreGroupReport,
+    sync_problems: Mapping[str, str],
+    if_alone: Finding,
+    *,
+    failed: Mapping[str, Finding],
 ) -> Iterator[protocol.Problem]:
-    """Yield the problems of the other members, or `if_alone` if there is no standby at all."""
+    """Yield the problems of the other members, or `if_alone` if there is no standby at all.
+
+    `failed` has the peers whose daemon has crashed or hangs. They count as living until the dead interval is over.
+    """
 
     def problem(member: str, reason: FailoverReason, effect: FailoverEffect, finding: Finding) -> protocol.Problem:
         fact, advice = finding
@@ -208,7 +221,7 @@ def _of_standbys(
         unspecified = Finding(f"{name} reports a problem", hint)  # the fault may be that of a link to this member
         if not standby.candidate:
             finding = unspecified if is_not_ready else Finding(f"{name} is not a candidate", hint)
-            yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, finding)
+            yield problem(name, unhealthy, FailoverEffect.BLOCKS_TAKEOVER, failed.get(name, finding))
         elif standby.worse_in in _FAULTS:
             finding = Finding(f"{name} ranks lower, because {_FAULTS[standby.worse_in]}", hint)
             yield problem(name, unhealthy, FailoverEffect.RANKS_LOWER, finding)
