@@ -63,8 +63,8 @@ class ConfigurationComponent(Component):
                     group=group.name,
                     member=peer if self._member.owns(group.name) else "",
                     effect=FailoverEffect.RISKS_OUTAGE,  # the owner's configuration may be the wrong one
-                    fact=f"{' and '.join(sorted((core.me, peer)))} run different members, services, routes, "
-                    "uplinks, monitors or checks",
+                    fact=f"{' and '.join(sorted((core.me, peer)))} run different members, shared addresses, host "
+                    "services, routes, uplinks, monitors or checks",
                     advice="apply the same manifest, and see whether one of them defers an edit",
                 )
 

@@ -250,7 +250,7 @@ class LocalGateway:
             assert isinstance(check.probe, ForwardingProbe)
             fails = self._results.get(check.name) is False
             cause = f"no reply from {' or '.join(check.probe.addresses[:2])} through {me}"
-            hint = "check the provider, and the firewall, NAT and routes of this owner"
+            hint = "check the provider, this owner's firewall and routes, and that its SNAT address is the group's"
             if not (self._owns and fails):
                 cause += " when it was last tested"
                 hint = "repair it unless the provider was down, and run vyos-cluster drill"

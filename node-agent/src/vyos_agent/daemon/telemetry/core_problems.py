@@ -130,6 +130,8 @@ def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:
     for (interface, state), peers in senders.items():
         names = ", ".join(peers)
         hint = f"check the cables, switch ports, VLANs and firewalls of {me} and of {names}"
+        if state is LinkProblem.SILENT:  # the kernel drops packets from one of its own addresses
+            hint += ", and that each has its own IP address there"
         lossy_link = Problem(
             kind=ProblemKind.LINK,
             name=interface,
@@ -279,7 +281,9 @@ def _of_host_services(me: str, report: NodeReport) -> Iterator[Problem]:
     for group in report.groups:
         if group.services is Serving.ABSENT:
             effect = FailoverEffect.BLOCKS_TAKEOVER
+            hint = "install or unmask it there, or correct its name in the spec"
         elif group.services is Serving.FAILED:  # only an owner starts them, so they may fail on a standby, too
+            hint = "check it there with systemctl status"
             effect = FailoverEffect.RISKS_OUTAGE if group.state in OWNING else FailoverEffect.RANKS_LOWER
         else:
             continue
@@ -291,7 +295,7 @@ def _of_host_services(me: str, report: NodeReport) -> Iterator[Problem]:
             reason=DegradedReason.SERVICE_FAILED,
             effect=effect,
             fact=f"a host service failed on {me} ({group.message})",
-            advice="check it there with systemctl status",
+            advice=hint,
             cause=group.message,
         )
 

@@ -24,6 +24,14 @@ def checklist(config: NodeConfig) -> str:
     return f"check {', '.join(suspects)} and the secret"
 
 
+def for_silent_peer(config: NodeConfig, peer: str, state: str) -> str:
+    """Return the advice about a peer that is Dead or Unheard. Only the log and the daemon's own status have it."""
+    advice = f"if {peer} is switched on and connected, {checklist(config)}"
+    if state == Liveness.UNHEARD:  # the kernel drops packets from one of its own addresses without a trace
+        advice += "; if it is a clone, give it its own IP addresses and host name"
+    return advice
+
+
 def for_unknown_sender(config: NodeConfig) -> str:
     """Return the advice about a sender that the configuration does not name. No frame shows which cause applies."""
     finish = "finish the files, or stop its daemon" if config.uid == FILE_UID else "check its agent pod, or stop it"
@@ -58,7 +66,7 @@ def with_message(config: NodeConfig, problem: Problem, has_failed: Callable[[str
     else:
         silence = f"for {config.dead_ms / 1000:g} s" if problem.state == Liveness.DEAD else "since its start"
         fact = f"{config.node} has received no heartbeat from {problem.name} {silence}"
-        advice = f"if {problem.name} is switched on and connected, {checklist(config)}"
+        advice = for_silent_peer(config, problem.name, problem.state)
     return msgspec.structs.replace(problem, fact=fact, advice=advice, cause=cause, reason=f"Peer{problem.state}")
 
 

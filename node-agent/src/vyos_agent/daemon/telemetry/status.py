@@ -171,7 +171,7 @@ def _why_no_standby(
             start = "run systemctl start vyos-cluster there" if config.uid == FILE_UID else "check its agent pod"
             hint = f"{name} has left the cluster: {start}; if it runs, check the firewalls (UDP port {config.port})"
         elif state in (Liveness.DEAD, Liveness.UNHEARD):
-            hint = f"{name} is not heard: if it is switched on and connected, {heartbeat_advice.checklist(config)}"
+            hint = f"{name} is not heard: {heartbeat_advice.for_silent_peer(config, name, state)}"
     return Finding("no standby could take over", hint)
 
 
