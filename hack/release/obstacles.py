@@ -73,7 +73,7 @@ def reporting(workloads: list[Json]) -> Iterator[None]:
 
 def find(workloads: list[Json]) -> list[Obstacle]:
     """Return one obstacle for each workload and reason. Many nodes usually have the same."""
-    obstacles = {}
+    obstacles: dict[tuple[str, str], Obstacle] = {}
     for workload in workloads:
         with contextlib.suppress(TestbedError):  # a failed request must not end the installation
             obstacles |= {(obstacle.workload, obstacle.reason): obstacle for obstacle in _of_workload(workload)}

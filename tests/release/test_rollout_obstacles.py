@@ -80,7 +80,11 @@ def installation(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: py
     values.write_text(json.dumps(getattr(request, "param", {})))
     with run_apiserver(controller_manager=True) as api, (tmp_path / "output").open("wb") as output:
         api.request("POST", "/api/v1/nodes", NODE)
-        environment = {"PATH": f"{bins()}:{os.environ['PATH']}", "KUBECONFIG": str(api.kubeconfig), "HOME": tmp_path}
+        environment = {
+            "PATH": f"{bins()}:{os.environ['PATH']}",
+            "KUBECONFIG": str(api.kubeconfig),
+            "HOME": str(tmp_path),
+        }
         command = [sys.executable, "-c", INSTALL, str(values)]
         process = subprocess.Popen(command, cwd=ROOT, env=environment, stdout=output, stderr=output, process_group=0)
         try:

@@ -281,7 +281,7 @@ def _of_host_services(me: str, report: NodeReport) -> Iterator[Problem]:
     for group in report.groups:
         if group.services is Serving.ABSENT:
             effect = FailoverEffect.BLOCKS_TAKEOVER
-            hint = "install or unmask it there, or correct its name in the spec"
+            hint = "install, unmask or repair it there, or correct its name in the spec"
         elif group.services is Serving.FAILED:  # only an owner starts them, so they may fail on a standby, too
             hint = "check it there with systemctl status"
             effect = FailoverEffect.RISKS_OUTAGE if group.state in OWNING else FailoverEffect.RANKS_LOWER
