@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import select
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -99,3 +101,12 @@ def test_command_is_announced_if_only_the_sum_of_its_requests_is_slow(
     monkeypatch.setattr(waiting, "REQUEST_S", 30)
     monkeypatch.setattr(waiting, "COMMAND_S", command_s)
     assert len(notices("drill --api")) == count
+
+
+def test_notice_does_not_go_to_stdout_if_stderr_is_closed(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(waiting, "COMMAND_S", 0.01)
+    with contextlib.redirect_stderr(None), waiting.for_command("replies"):  # as after `2>&-`
+        time.sleep(0.2)
+    assert capsys.readouterr().out == ""

@@ -54,6 +54,8 @@ def _timer(delay_s: float, action: Callable[[], None]) -> Iterator[None]:
 
 
 def _print(awaited: str) -> None:
+    if sys.stderr is None:  # it is closed, and print would write to stdout instead
+        return
     with _lock, contextlib.suppress(OSError):  # a drill outlives its terminal
         if time.monotonic() - _printed_s.get(awaited, -math.inf) >= REPEAT_S:
             _printed_s[awaited] = time.monotonic()
