@@ -191,3 +191,16 @@ def test_unknown_sender_is_the_first_cause_and_does_not_hide_a_missing_reply(own
     assert f"{owner} serves" not in sentence
     assert "UnknownSender" in sentence
     assert unknown["fact"] in first_problem
+
+
+def test_cause_that_only_programmed_has_is_listed_beside_the_missing_member() -> None:
+    text = in_kubernetes(("Degraded", "True", "MemberDown", "THE SYMPTOM."), ("Programmed", "False", "Pending", "WHY."))
+    assert "THE SYMPTOM" in text
+    assert "WHY" in text
+
+
+@pytest.mark.parametrize(("kind", "state"), [("Connections", "OwnerUnhealthy"), ("Answer", "TwoMACs")])
+def test_fault_of_the_owner_is_not_placed_on_the_standby_that_reports_it(kind: str, state: str) -> None:
+    sentence, *_ = in_kubernetes(problems=(problem(kind, state, "RisksOutage"),)).splitlines()
+    assert state in sentence
+    assert f"{state} on r2" not in sentence

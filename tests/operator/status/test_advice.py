@@ -135,3 +135,10 @@ def test_status_names_a_second_cause_that_only_the_operator_knows() -> None:
     status = status_of(reported(paused, OWNER, SURVIVOR, groups=(owned("node2"),)))
     assert "check the node" in status
     assert "spec.paused" in status
+
+
+def test_status_says_how_to_end_maintenance_if_the_other_member_is_missing() -> None:
+    in_maintenance = carried_out(world(cluster(group() | {"maintenance": ["node1"]})))
+    observed = reported(in_maintenance, node_entry("node1", cluster=("Standby", None)))
+    assert "remove" in messages_of(observed)["Available"]
+    assert messages_of(observed)["Available"].removesuffix(".") in status_of(observed)

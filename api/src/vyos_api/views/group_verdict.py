@@ -77,7 +77,8 @@ def _cause(problem: Problem) -> str:
     if needs_command:  # a repair alone does not end it
         return f"({problem.reason}): {problem.message}"
     if not problem.fact:  # it comes from the resource or from a daemon before 0.7, which have only the whole message
-        return f"({problem.reason} on {problem.member})"
+        relation = "according to" if is_about_owner(problem) else "on"
+        return f"({problem.reason} {relation} {problem.member})"
     return f"({problem.reason}): {problem.fact}"
 
 
