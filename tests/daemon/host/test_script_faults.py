@@ -31,6 +31,7 @@ FAULTS = {
     "CRLF after an option": (b"#!/bin/bash -e\r\nexit 0\r\n", "CRLF"),
     "missing interpreter": (b"#! /opt/none/python --token=s3cret\n", "/opt/none/python"),
     "missing interpreter after env": (b"#!/usr/bin/env -S KEY=s3cret python9 s3cret\n", "python9"),
+    "truncated by a power failure": (b"#!/opt/none/py\0\0\0\0", "/opt/none/py "),
     "option after env": (b"#!/usr/bin/env sh -e\n", "env -S"),
     "no #! line": (b"print('s3cret')\n", "#!"),
     "byte order mark": (b"\xef\xbb\xbf#!/usr/bin/python3\nprint('s3cret')\n", "byte order mark"),
@@ -96,6 +97,19 @@ async def test_script_that_fails_by_itself_has_only_its_exit_code(hooks: Hooks, 
         codes |= {b"exit 1\n": 1, b"#!/usr/bin/env sh\nexit 127\n": 127}
     for content, code in codes.items():
         assert await failures(hooks, script, content) == [f"exit code {code}", f"acquire: exit code {code}"]
+
+
+@pytest.mark.parametrize("services", ["child"], indirect=True)
+@pytest.mark.parametrize("arguments", [b'KEY="my s3cret" sh', b"-u s3cret sh"])
+async def test_argument_of_env_is_not_taken_for_the_interpreter(hooks: Hooks, script: Path, arguments: bytes) -> None:
+    content = b"#!/usr/bin/env -S " + arguments + b"\nexit 127\n"
+    assert await failures(hooks, script, content) == ["exit code 127", "acquire: exit code 127"]
+
+
+@pytest.mark.parametrize("services", ["child"], indirect=True)
+async def test_shell_script_is_not_told_that_it_needs_a_first_line(hooks: Hooks, script: Path) -> None:
+    """A monitoring plugin exits with 2 for CRITICAL, as a shell does for a syntax error."""
+    assert all("/bin/sh" in text for text in await failures(hooks, script, b"exit 2\n"))
 
 
 @pytest.fixture

@@ -9,7 +9,9 @@ The file is read only after a failure, because a script that works despite such 
 from __future__ import annotations
 
 import codecs
+import itertools
 import os
+import re
 import sys
 
 from vyos_agent.daemon.host.hooks import PATH
@@ -27,6 +29,8 @@ NOT_FOUND = 127
 """The exit code of `env` and of a shell for a command that does not exist."""
 UNPARSED = (2, 126, NOT_FOUND)
 """The exit codes of a shell that was given a file in another language. It gets each file that the kernel rejects."""
+_BEFORE_COMMAND = re.compile(r"-S|\w+=[\w/.:-]*")
+_PLAIN_COMMAND = re.compile(r"[\w/][\w/.+-]*")
 
 
 def explain(path: str, code: int, *, sees_host: bool) -> str:
@@ -45,14 +49,16 @@ def explain(path: str, code: int, *, sees_host: bool) -> str:
     except OSError:
         return ""
 
-    line, _, _ = head.partition(b"\n")
+    line, *_ = re.split(rb"[\n\0]", head)  # as in the kernel; a path with a null byte would raise ValueError
     if line.startswith(codecs.BOM_UTF8):
         return "it begins with a byte order mark, not with #!; remove the mark"
     if line.endswith(b"\r"):
         return "it has Windows line ends (CRLF); convert it with dos2unix"
     if line.startswith(b"#!"):
         return _of_interpreter(os.fsdecode(line.removeprefix(b"#!")).split(), code, sees_host=sees_host)
-    return "it has no #! line; add one" if code in (NOT_STARTED, *UNPARSED) else ""
+    if code in UNPARSED:  # a shell script without that line may exit with these codes, too
+        return "it has no #! line; add one, unless it is a script for /bin/sh"
+    return "it has no #! line; add one" if code == NOT_STARTED else ""
 
 
 def exit_text(code: int, fault: str) -> str:
@@ -78,7 +84,9 @@ def _of_interpreter(words: list[str], code: int, *, sees_host: bool) -> str:
     if code == NOT_FOUND and words and os.path.basename(words[0]) == "env":
         if len(words) > 2 and not words[1].startswith("-"):
             return "env gets the rest of its #! line as one word; write env -S"
-        words = [word for word in words[1:] if not word.startswith("-") and "=" not in word]
+        words = list(itertools.dropwhile(_BEFORE_COMMAND.fullmatch, words[1:]))
+        if words and not _PLAIN_COMMAND.fullmatch(words[0]):
+            return ""  # after a quote or another option, a word may be a part of a secret
     elif code != NOT_STARTED:
         return ""
     if not words:
