@@ -16,8 +16,10 @@ import pytest
 from typer.testing import CliRunner
 
 from vyos_agent import control_client
+from vyos_api.names import KILL_DAEMON
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import watch
+from vyos_cluster.connect import options
 from vyos_cluster.output import waiting
 
 COMMANDS = [
@@ -41,8 +43,8 @@ def hung(tmp_path: Path) -> Iterator[str]:
         yield str(tmp_path / "sock")
 
 
-def notices(command: str, *options: str) -> list[str]:
-    result = CliRunner().invoke(app, [*command.split(), *options])
+def notices(command: str, *arguments: str) -> list[str]:
+    result = CliRunner().invoke(app, [*command.split(), *arguments])
     assert NOTICE not in result.stdout
     return [line for line in result.stderr.splitlines() if line.startswith(NOTICE)]
 
@@ -75,6 +77,18 @@ def test_each_command_names_a_hung_daemon_once(
     monkeypatch.setattr(control_client.Session.__init__, "__defaults__", (0.3,))
     (notice,) = notices(command, "--socket", hung)
     assert hung in notice
+
+
+def test_kill_is_advised_only_for_a_daemon_that_the_others_miss(hung: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A slow owner may still serve. The command also kills its guardian, so a takeover waits for the dead interval."""
+    monkeypatch.setattr(options, "DEFAULT_SOCKET", Path(hung))
+    monkeypatch.setattr(options, "UNIT_FILES", (Path(hung),))
+    monkeypatch.setattr(waiting, "REQUEST_S", 0.01)
+    monkeypatch.setattr(control_client.Session.__init__, "__defaults__", (0.3,))
+    (notice,) = notices("status", "--socket", hung)
+    condition, command, _ = notice.partition(KILL_DAEMON)
+    assert command
+    assert "other members" in condition
 
 
 @pytest.mark.parametrize("command", [*COMMANDS, "restart --node r1"])

@@ -327,3 +327,5 @@ def test_only_a_failed_daemon_needs_to_be_killed(
     (problem,) = group.standby_problems
     assert (KILL_DAEMON in problem.advice) is has_failed
     assert ("systemctl start" in problem.advice) is not (has_failed or counts_as_living)
+    # No frame says that a failed daemon was stopped afterwards, and `systemctl kill` does not start a stopped unit.
+    assert ("start the unit" in problem.advice) is has_failed

@@ -177,7 +177,8 @@ def notice_if_slow(socket: Path) -> contextlib.AbstractContextManager[None]:
     """Name the daemon on stderr if it does not reply promptly to the request in the block."""
     awaited = f"the daemon at {socket}: it is busy, or hangs"
     if socket == DEFAULT_SOCKET and _has_unit():
-        awaited += f"; if this lasts, {names.KILL_DAEMON} restarts it"
+        # A busy daemon may still serve, and the command ends it without a handover.
+        awaited += f"; if the other members show it as down, {names.KILL_DAEMON} restarts it"
     return waiting.for_request(awaited)
 
 

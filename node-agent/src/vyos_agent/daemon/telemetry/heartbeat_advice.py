@@ -45,7 +45,7 @@ def failed_daemon(config: NodeConfig, peer: str) -> Finding:
     """Return what to do about a peer whose guardian has announced its departure."""
     advice = "read the log of its agent pod, which Kubernetes restarts"
     if config.uid == FILE_UID:  # systemd restarts a crashed daemon, but does not notice a hung one
-        advice = f"read its log; if it does not return, run {KILL_DAEMON} there, which restarts it"
+        advice = f"read its log; if it does not return, run {KILL_DAEMON} there, or start the unit if it is stopped"
     return Finding(f"the daemon of {peer} has crashed or hangs, as its guardian reports", advice)
 
 
