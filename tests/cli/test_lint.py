@@ -106,6 +106,21 @@ def test_status_is_ignored() -> None:
     assert [f for f in lint(yaml.safe_dump(thing)) if f.level == manifest_lint.ERROR] == []
 
 
+@pytest.mark.parametrize(
+    ("check", "is_advised"),
+    [
+        ("tcp: {port: 80, address: 192.168.0.123}", True),
+        ("http: {port: 80, path: /, address: 192.168.0.123}", True),
+        ("tcp: {port: 80, address: 192.168.0.123}, when: Owner", False),
+        ("tcp: {port: 80, address: 192.168.0.5}", False),
+    ],
+)
+def test_check_of_the_shared_address_on_all_members_gets_advice(check: str, is_advised: bool) -> None:
+    findings = lint(CLEAN.replace("      services:", f"      checks: [{{name: web, {check}}}]\n      services:"))
+    assert manifest_lint.ERROR not in {finding.level for finding in findings}
+    assert any(AdviceRule.OWNER_ONLY in finding.line() for finding in findings) is is_advised
+
+
 def monitored(*monitors: str) -> str:
     return CLEAN.replace("      services:", f"      monitors: [{', '.join(monitors)}]\n      services:")
 

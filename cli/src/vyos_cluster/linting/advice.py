@@ -301,10 +301,15 @@ def _owner_only(at: str, group: Group) -> Iterator[Advice]:
         if any(ipaddress.ip_address(text) in network for network in point_to_point):
             why = f"the subnet of {text} has no room for the members' own addresses, so only the owner can test it"
             yield Advice(f"{at}.monitors[{j}]", AdviceRule.OWNER_ONLY, f"{why}; use a check of the kind forwarding")
+    shared = {ipaddress.ip_address(address.ip) for address in group.addresses}
     for j, check in enumerate(group.checks):
         if check.unit is not None and check.when == "Always" and host_units.full_name(check.unit.name) in group.units:
             why = f"{check.unit.name} runs only on the owner, so this check fails on every standby"
             yield Advice(f"{at}.checks[{j}]", AdviceRule.OWNER_ONLY, f"{why}; remove it: agents monitor host services")
+        connection = check.tcp or check.http
+        if connection is not None and check.when == "Always" and ipaddress.ip_address(connection.address) in shared:
+            why = f"only the owner has {connection.address}, so standbys test the owner, and all fail without one"
+            yield Advice(f"{at}.checks[{j}]", AdviceRule.OWNER_ONLY, f"{why}; remove address, or set when: Owner")
 
 
 def _next_hops(spec: Spec) -> Iterator[Advice]:

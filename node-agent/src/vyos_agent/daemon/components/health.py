@@ -7,6 +7,7 @@ The results have three sources. `Monitors` pings addresses. `Checks` runs the pe
 from __future__ import annotations
 
 import functools
+import ipaddress
 from collections.abc import Callable, Iterator, Mapping
 
 from vyos_agent.core.effects import Decided, Effect, Recheck
@@ -18,7 +19,7 @@ from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.agent.node_config import Check, ExecProbe, LinkProbe
+from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, TcpProbe
 from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, ProblemKind
 
 
@@ -103,6 +104,8 @@ class HealthComponent(Component):
                 )
             elif isinstance(check.probe, ExecProbe):
                 hint = f"read its output there with {hooks.READ_OUTPUT}"
+            elif shared := self._shared_target(group, check):
+                hint = f"only the owner has {shared}, so check this member's own address, or set when: Owner"
             yield Problem(
                 kind=ProblemKind.CHECK,
                 name=check.name,
@@ -146,6 +149,14 @@ class HealthComponent(Component):
         self._periodic = periodic
         self._problems = problems
         self._member.turn(self._all_results())
+
+    def _shared_target(self, group: str, check: Check) -> str | None:
+        """Return the group's address if standbys connect to it in this check, and so test the owner, not themselves."""
+        if check.when == "Owner" or not isinstance(check.probe, TcpProbe | HttpProbe):
+            return None
+        target = str(ipaddress.ip_address(check.probe.address))
+        is_shared = any(address.ip == target for address in self._member.desired.core.addresses_of(group))
+        return target if is_shared else None
 
     def _configured(self) -> Iterator[tuple[str, Check]]:
         config = self._member.desired.config

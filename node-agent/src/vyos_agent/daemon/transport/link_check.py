@@ -27,7 +27,10 @@ def link_problem(
         fact = f"{name} on {me} has no {lacks} address for mcastGroup {group}"
         return _problem(name, "NoAddress", Finding(fact, hint))
     if error is not None:
-        finding = Finding(f"{me} cannot send heartbeats on {name} ({error})", "look at the node's firewall and log")
+        hint = "look at the node's firewall and log"
+        if error == "EADDRNOTAVAIL":
+            hint = f"{name} needs an IP address of its own, which must not be a shared address in the spec"
+        finding = Finding(f"{me} cannot send heartbeats on {name} ({error})", hint)
         return _problem(name, "Refused", finding, cause=error)
     return None
 
