@@ -20,12 +20,13 @@ import tempfile
 import time
 from collections.abc import Sequence
 
+from hack.mutants import undefined_names
 from hack.mutants.connections import CONNECTIONS
 from hack.mutants.fast_takeover import FAST_TAKEOVER
 from hack.mutants.first_use import FIRST_USE
 from hack.mutants.frame import FRAME
 from hack.mutants.guardian import GUARDIAN
-from hack.mutants.kinds import ROOT, BrokenPromise, Mutant
+from hack.mutants.kinds import ROOT, SOURCES, BrokenPromise, Mutant
 from hack.mutants.lease import LEASE
 from hack.mutants.membership import MEMBERSHIP
 from hack.mutants.moves import MOVES
@@ -37,7 +38,6 @@ from hack.mutants.promises_kubernetes import KUBERNETES_PROMISES
 from hack.mutants.quorum import QUORUM
 from hack.mutants.skew import SKEW
 
-SOURCES = ("api/src", "cli/src", "node-agent/src", "operator/src")
 NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".*_cache", ".hypothesis", "__pycache__", "build", "dist")
 KEPT_MIN, SIMULATED_MIN = 30, 20
 LIMIT_S = 300
@@ -87,9 +87,11 @@ def main(argv: Sequence[str]) -> int:
 
 def _stale(mutant: Mutant | BrokenPromise) -> str | None:
     try:
-        mutant.apply()
+        path, mutated = mutant.apply()
     except LookupError as error:
         return f"{error}: adapt the mutant to the code, or delete it if the safeguard was removed"
+    if path.endswith(".py") and (names := undefined_names.find((ROOT / path).read_text(), mutated)):
+        return f"{mutant.name}: nothing defines {', '.join(names)}: use the present names in the mutant's `new`"
     return None
 
 

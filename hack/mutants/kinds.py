@@ -9,6 +9,7 @@ import pathlib
 from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+SOURCES = ("api/src", "cli/src", "node-agent/src", "operator/src")
 CORE = (
     "node-agent/src/vyos_agent/core/**/*.py",
     "node-agent/src/vyos_agent/conntrack/*.py",
