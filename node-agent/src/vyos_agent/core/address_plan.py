@@ -69,7 +69,8 @@ class AddressPlan:
         self._objects: Objects = {}
         """The routes and rules that were asked for."""
         self._possible: frozenset[Address] = frozenset()
-        """Addresses that were requested since the kernel's last report. They may exist already."""
+        """Addresses that may exist besides `held`: those that were requested since the kernel's last report, and those
+        whose renewal failed in that report."""
         self._last: _Renewal | None = None
         self._complete = False
         """Whether the kernel holds all addresses of the last renewal."""

@@ -6,14 +6,14 @@ silence counts, and limits the harm if the owner turns out to be alive.
 A kernel replies to pings even while its daemon is slow, so their timeout can be far shorter than the dead interval.
 The silence may still be the network's fault. So the owner is only *presumed* dead:
 
-    update         Both members of a pair consent, and this standby is healthy. The fast takeover is *armed*.
-    doubt          Echo replies are missing. A frame asks the owner's daemon for a reply.
-    judge_silence  The timeout is over, and no frame has come either. This member takes over.
-    review         One of these follows:
-                   - The dead interval passes in silence. The presumption was right.
-                   - The owner acknowledges a new frame. The ordinary rules settle the two claims.
-                   - The owner keeps sending, but acknowledges nothing. It cannot learn of the takeover, so this
-                     member gives the groups back.
+    update                  Both members of a pair consent, and this standby is healthy. The fast takeover is *armed*.
+    record_missing_replies  Echo replies are missing. A frame asks the owner's daemon for a reply.
+    judge_silence           The timeout is over, and no frame has come either. This member takes over.
+    review                  One of these follows:
+                            - The dead interval passes in silence. The presumption was right.
+                            - The owner acknowledges a new frame. The ordinary rules settle the two claims.
+                            - The owner keeps sending, but acknowledges nothing. It cannot learn of the takeover, so
+                              this member gives the groups back.
 
 After a wrong presumption, this member withdraws its consent for a while, so that a bad link cannot keep moving groups.
 """
@@ -51,10 +51,10 @@ class _Presumption:
     incarnation: int
     at_ms: int
     until_ms: int
-    """When the peer's dead interval ends or, if `missed` is set, when the wait for its acknowledgement ends."""
+    """When the peer's dead interval ends or, if `should_know` is set, when the wait for its acknowledgement ends."""
     wrong: bool = False
     """Whether the peer has been heard again."""
-    missed: bool = False
+    should_know: bool = False
     """Whether the peer has sent a frame at a time when it should have known of the takeover."""
 
 
@@ -129,7 +129,7 @@ class FastTakeover:
         if peer is not None and self._asked_ms is not None and peer.last_ms < self._asked_ms:
             self._peers.presume_dead(peer, now)
             self._presumption = _Presumption(peer, peer.incarnation, now, peer.presumed_dead_until_ms)
-        self.echoes = Arming.NO_ECHO_REPLY
+        self.echoes = Arming.NO_ECHO_REPLY  # disarms until the daemon reports replies again
 
     def review(self, config: Config, now: int) -> bool:
         """Detect and undo a false takeover. Returns whether a decision may depend on the result."""
@@ -145,8 +145,8 @@ class FastTakeover:
             self._backoff.fail(now)
             presumption.wrong = True
             presumption.until_ms = now + peer.dead_ms
-        if peer.sent_ms >= presumption.at_ms + CLAIM_GAP_MS and not presumption.missed:
-            presumption.missed = True
+        if peer.sent_ms >= presumption.at_ms + CLAIM_GAP_MS and not presumption.should_know:
+            presumption.should_know = True
             presumption.until_ms = now + ACK_WAIT_MS
 
         if peer.incarnation != presumption.incarnation or peer.acked > peer.ack_floor:
@@ -168,7 +168,7 @@ class FastTakeover:
         if machine.state is not State.OWNER or machine.since_ms < presumption.at_ms:
             return False
         entry = presumption.peer.groups.get(machine.id)
-        owner_is_deaf = over and presumption.missed and entry is not None and entry.state in OWNING
+        owner_is_deaf = over and presumption.should_know and entry is not None and entry.state in OWNING
         return owner_is_deaf or machine.group.name in self.blocked_groups
 
     def update(self, config: Config, now: int) -> None:
@@ -204,6 +204,7 @@ class FastTakeover:
         if self.echoes is not Arming.ARMED:
             return self.echoes
         takeable = [(machine, snap) for machine, snap in standby if machine.can_hold(snap)]
+        # `down` and `damaged` are this member's own ports that have no carrier, or that fail although they have one.
         if not takeable or any(snap.mine.health.unfit or snap.down or snap.damaged for _, snap in takeable):
             return Arming.STANDBY_UNHEALTHY
         if any(machine.group.connection_sync and not machine.copy.in_sync for machine, _ in takeable):

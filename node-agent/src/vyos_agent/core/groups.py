@@ -114,6 +114,7 @@ class Groups:
             ]
             if group.name in self._machines:
                 machine = self._machines[group.name]
+                # If `running`, this makes the group's new addresses pending, including those in `moved_in`.
                 machine.reconfigure(group, now, running=running)
             else:
                 epoch = self._epochs.get(group.name, 0)
@@ -122,7 +123,7 @@ class Groups:
                 machine.pending_config.addresses = dict.fromkeys(moved_in, now)
                 self._machines[group.name] = machine
             if moved_in:
-                machine.defence.moved_in = True
+                machine.defence.moved_in = True  # announce again once the old owner has removed the address
             unused = {address.scoped for address in group.addresses} - used
             machine.first_use.configure(unused, now, asks=config.asks_first)
 
@@ -176,7 +177,7 @@ class Groups:
             if machine.state is not State.SUSPENDED or (withdraw and not machine.is_withdrawn)
         ]
         for machine in changing:
-            machine.handle_stall(now, Reason.SLEPT, withdraw=withdraw)
+            machine.handle_stall(now, Reason.SLEPT, withdraw=withdraw)  # SLEPT stands for any loss of contact
         return bool(changing)
 
     def force(self, forced: Forced, now: int, keepalive_ms: int) -> None:
@@ -217,7 +218,7 @@ class Groups:
     ) -> None:
         """Make the decisions of one group, and add the results to `outcome`."""
         name = machine.group.name
-        shown_before = self._reported(machine)
+        facts_before = self._report_facts(machine)
         profiles_before = self._profiles(name)
 
         # Gather the inputs.
@@ -225,6 +226,8 @@ class Groups:
             had_candidates = bool(self._snapshots[name].view.candidates)
             if had_candidates != bool(reported.candidates):
                 outcome.send_soon = True  # the guardian releases a group only if it has a candidate ([GUARD-4])
+        # `copy` is this member's copy of the conntrack entries. It is in doubt from the moment when it falls behind
+        # until the owner's next frame, because the cause may be the owner's death.
         was_in_doubt = machine.copy.in_doubt
         current = machine.state in OWNING or name in self._health.in_sync
         machine.copy.update(reported, node.now, enabled=machine.group.connection_sync is not None, current=current)
@@ -238,6 +241,7 @@ class Groups:
         was_preparing = machine.is_preparing
         state_before = machine.state
         guards.decide(machine, snap)
+        # An owner's health is computed differently from a standby's, so a new state may need a new snapshot.
         depends_on_role = machine.group.is_gateway or snap.mine.health.awaits_trial
         if machine.state is not state_before and depends_on_role:
             self._update_forwarding(machine, reported, node)
@@ -256,19 +260,21 @@ class Groups:
         # Tell the daemon.
         decided = machine.take_decided()
         outcome.decided += decided
-        if decided or self._reported(machine) != shown_before:
+        if decided or self._report_facts(machine) != facts_before:
             outcome.report_changed = True
         if self._profiles(name) != profiles_before:
             outcome.profiles_changed = True
         if machine.take_acquired(snap):
             outcome.acquired.append(Acquired(name))
 
-        # Drop a removed group once it is released, and its entry has nothing new for the peers.
+        # Drop a removed group once it is released, and its entry has nothing new for the peers. A negative rank
+        # means that this node is not a member of the group.
         is_gone = machine.rank < 0 and not machine.is_busy and machine.group not in node.config.groups
         if is_gone and entry == old_entry and not self._is_awaited(name):
             del self._machines[name], self._snapshots[name], self.entries[name]
 
     def _snapshot(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> GroupSnapshot:
+        """Combine the peers' view of a group with this node's own health. `GroupSnapshot` defines each field."""
         name = machine.group.name
         ports = self._health.ports_of(machine.group)
         return GroupSnapshot(
@@ -306,7 +312,11 @@ class Groups:
         machine.forwarding.update(group, machine.state, claim, list_hash, reported, node.now, gateway_health)
 
     def _own_candidate(self, machine: GroupMachine, node: NodeSnapshot) -> Candidate:
-        """Return this node as a candidate with its complete health."""
+        """Return this node as a candidate, with its checks, its broken ports (`damage`) and its forwarding results.
+
+        A member is `suspect` from a failed forwarding check until it passes that check. A standby `awaits_trial` if it
+        has failed such a check or a handover, possibly by chance. That weighs less than a present fault of a peer.
+        """
         mine = self._health.candidate(node.me, max(0, machine.rank), machine.group, in_sync=machine.copy.in_sync)
         of_ports = self._health.damage(machine.group)
         forwarding = machine.forwarding.health
@@ -325,7 +335,7 @@ class Groups:
         )
         return msgspec.structs.replace(mine, health=health)
 
-    def _reported(self, machine: GroupMachine) -> object:
+    def _report_facts(self, machine: GroupMachine) -> object:
         """Return the facts about a group whose change is a change of the report."""
         name = machine.group.name
         if name not in self.entries:
@@ -333,9 +343,9 @@ class Groups:
         snap = self._snapshots[name]
         obstacles = self.entries[name].obstacles
         unverified = snap.unverified if obstacles else None
-        return _shown(machine), self._of_peers(name), obstacles, unverified, snap.with_other_checks
+        return _own_facts(machine), self._peer_facts(name), obstacles, unverified, snap.with_other_checks
 
-    def _of_peers(self, name: str) -> object:
+    def _peer_facts(self, name: str) -> object:
         """Return the peers' statements about a group whose change is a change of the report."""
         entries = {member: standing.entry for member, standing in self.standings(name).items()}
         return {
@@ -455,7 +465,7 @@ def _relocate(
     machine.relocate(moves, own=own)
 
 
-def _shown(machine: GroupMachine) -> object:
+def _own_facts(machine: GroupMachine) -> object:
     """Return the parts of a group's report that can change without a decision."""
     forwarding = machine.forwarding.results, machine.forwarding.health
     addresses = machine.first_use.withheld, machine.held_by_peer

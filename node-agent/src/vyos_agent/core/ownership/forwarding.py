@@ -221,10 +221,10 @@ class Forwarding:
         )
 
     def _is_outdone(self, view: GroupView) -> bool:
-        """Whether this member has got the group because of another's ports, and then served the clients worse.
+        """Whether this member has failed a check, while the last member to pass is a peer with only port damage.
 
         Damaged ports rank before failed checks. Without more damage of its own, a member that forwards nothing would
-        therefore keep the group from one that only loses some packets.
+        therefore keep the group from one that only loses some packets. An outdated pass counts only if `_at_fault`.
         """
         other = self._last_pass.standing(view)
         if not self.failed or other is None or not other.entry.health.has_only_port_damage:

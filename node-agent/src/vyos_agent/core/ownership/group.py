@@ -281,8 +281,8 @@ class GroupMachine:
     def withholds_all(self, snap: GroupSnapshot) -> bool:
         """Whether this owner withholds all addresses, and so loses against an owner that holds any ([SETTLE-8]).
 
-        Always false during a handover, which the target must win, and with a quorum rule, where the votes decide. An
-        owner that has ceded a port, or whose claim is unused, says the same, because the peer serves the clients.
+        Also true if it has ceded a port or its claim is unused, because the peer serves the clients. Otherwise, it is
+        false for the target of a handover, which must win, and with a quorum rule, where the votes decide.
         """
         is_unused = self.group.name in snap.node.cut_off.unused and not self.is_overridden
         if (self.ceded or is_unused) and self.state in OWNING:

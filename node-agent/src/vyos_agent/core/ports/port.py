@@ -140,7 +140,7 @@ class Port:
         """Whether nothing about this port is open to doubt."""
         return not (self.survey or self.owner_replies.missed or self.is_untested(now))
 
-    def ask_for(self, address: Address | None, now: int) -> None:
+    def set_owner_address(self, address: Address | None, now: int) -> None:
         """Set the shared address that another member holds on this interface."""
         if address != self._owner_address:
             self._owner_address = address
@@ -150,12 +150,12 @@ class Port:
             if self.is_untested(now) and self.survey is None:
                 self._asked_ms = now - SLOW_ROUND_MS
 
-    def keep_damage(self, now: int) -> None:
+    def prolong_survey_if_damaged(self, now: int) -> None:
         """Let a damage last although nobody can confirm it, because a takeover may depend on it ([LINK-9])."""
         if self.survey is not None and self.survey.damage:
             self._doubted_until_ms = now + LINGER_MS
 
-    def follow(
+    def update_survey(
         self, doubt: Doubt, of_peers: Mapping[MemberId, PortReport], now: int, *, me: MemberId, owns: bool
     ) -> None:
         """Begin, continue or end the survey."""

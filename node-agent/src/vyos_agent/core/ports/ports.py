@@ -1,13 +1,16 @@
 """All ports of one node: its interfaces with shared addresses.
 
 A port can fail although its carrier is up. `Node` calls `update`, which *reviews* the ports: it finds those on which
-the members miss each other. Such a port is *in doubt*, and gets a *survey*, in which all members ask the same neighbors
-and compare the replies. `requests` yields these requests, and `record` takes their results.
+the members miss each other. The sign is lost heartbeats or, on a port without heartbeats, missing ARP or neighbor
+discovery replies for an address that the owner holds. Such a port is *in doubt*, and gets a *survey*, in which all
+members ask the same neighbors and compare the replies. The requests that one port sends together are a *round*.
+`requests` yields the rounds, and `record` takes their results.
 
 The election reads the outcome in `LocalHealth.ports`. The peers get `reports`, and the status shows `problems`.
 
-A trunk may have a hundred ports, and `Node` calls these methods for every heartbeat. So once all ports are at rest, a
-review looks only at the heartbeats, until a round misses a reply or the `_Surroundings` change.
+A port is *at rest* if it has no survey, has missed no recent reply of the owner, and awaits no first reply. A trunk may
+have a hundred ports, and `Node` calls these methods for every heartbeat. So once all ports are at rest, a review looks
+only at the heartbeats, until a round misses a reply or the `_Surroundings` change.
 """
 
 from __future__ import annotations
@@ -124,7 +127,7 @@ class Ports:
         self.request_review()
 
     def excuses_silence(self, interface: str, replying_next_hops: Collection[bytes]) -> bool:
-        """See `Port.excuses_silence`."""
+        """Whether the members have never reached each other on a port, although a next hop or neighbor replies."""
         return interface in self._ports and self._ports[interface].excuses_silence(replying_next_hops)
 
     def review_soon(self) -> None:
@@ -165,6 +168,7 @@ class Ports:
         self._track_monitors(living)
 
         # After an edit of the heartbeat links, not every frame takes every link, until all members have the edit.
+        # `config.former` are the links that the edit has replaced.
         counts_frames = not (config.former or any(peer.changes_path for peer in living))
         surroundings = _Surroundings(
             heard={peer.id: peer.options.ports for peer in self.heard},
@@ -200,7 +204,7 @@ class Ports:
         urgent = 0
         # A `never_reached` LAN is always in doubt, and must not displace a port that has just failed.
         for port in sorted(self._ports.values(), key=lambda port: port.never_reached and not port.next_hops):
-            self._review(port, groups, now, has_room=urgent < URGENT_MAX, counts_frames=counts_frames)
+            self._review_port(port, groups, now, has_room=urgent < URGENT_MAX, counts_frames=counts_frames)
             if port.survey is not None or port.owner_replies.missed:
                 urgent += 1
 
@@ -226,7 +230,9 @@ class Ports:
         self.missing = [peer for peer in peers if now >= missing_ms[peer.id]]
         self._alone_ms = max((at_ms for at_ms in missing_ms.values() if at_ms > now), default=NEVER_MS)
 
-    def _review(self, port: Port, groups: AddressHolders, now: int, *, has_room: bool, counts_frames: bool) -> None:
+    def _review_port(
+        self, port: Port, groups: AddressHolders, now: int, *, has_room: bool, counts_frames: bool
+    ) -> None:
         """Update one port's doubt, problems and survey.
 
         `has_room` is false if URGENT_MAX other ports are busy. `counts_frames` is whether a missing frame is a loss.
@@ -234,11 +240,11 @@ class Ports:
         is_up = self._health.up(port.name)
         port.is_urgent = has_room and is_up
         if port.has_heartbeats and counts_frames:
-            port.ask_for(None, now)
+            port.set_owner_address(None, now)
         else:
             # The kernel of a dead owner would still reply, and draw a virtual MAC address to its port.
             held = (groups.held_by_peers.get((port.name, peer.id)) for peer in self.heard if is_up)
-            port.ask_for(next(filter(None, held), None), now)
+            port.set_owner_address(next(filter(None, held), None), now)
 
         doubt = port.doubt
         if port.has_heartbeats:
@@ -249,6 +255,7 @@ class Ports:
             for report in peer.options.ports:
                 if report.port in port.ids:
                     of_peers[peer.id] = report
+            # A peer that is heard here, but says that it is cut off, can send and cannot receive.
             is_deaf = peer.cut_off and now >= peer.since_ms + peer.dead_ms  # not the first frames after a partition
             has_address = (port.name, peer.id) in groups.held_by_peers and peer.options.digest in (0, self._digest)
             if port.misses_owner and has_address:
@@ -257,8 +264,8 @@ class Ports:
                 self.problems[port.name, peer.id] = LinkProblem.ONE_WAY
 
         if any(peer.alive for peer in self.missing):
-            port.keep_damage(now)
-        port.follow(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
+            port.prolong_survey_if_damaged(now)
+        port.update_survey(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
 
 
 def _health(port: Port, now: int) -> PortHealth:
