@@ -107,7 +107,7 @@ FAST_TAKEOVER = (
         "fast-needs-a-proof",
         "an owner that hears nothing is believed again",
         "Peers.take",
-        "at_ms < peer.presumed_dead_until_ms",
+        "at_ms < peer.life.presumed_dead_until_ms",
         "False",
         _SIM + "test_owner_that_hears_nothing",
     ),

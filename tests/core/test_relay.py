@@ -67,7 +67,7 @@ def test_withheld_frame_is_answered_and_listed() -> None:
 def _tell_alive(lab: Lab, peer: ScriptedPeer) -> None:
     """Let a third member report that the peer is alive."""
     known = lab.peer_table().table[peer.id]
-    known.relayed_alive_ms = lab.now
+    known.life.relayed_alive_ms = lab.now
 
 
 @pytest.mark.parametrize("state", wire.PeerState)
@@ -455,7 +455,7 @@ def test_number_of_unknown_groups_per_peer_is_limited() -> None:
     strange = [structs.replace(lab.entry(), group=GroupId(10_000 + i), state=State.OWNER) for i in range(200)]
     for i in range(0, 200, 20):
         peer.send_frame(groups=tuple(strange[i : i + 20]))
-    known = lab.peer_table().table[peer.id].groups
+    known = lab.peer_table().table[peer.id].life.groups
     assert len(known) == 64
     peer.set_state(State.OWNER, epoch=9).send_frame()
     assert lab.state() is State.YIELDING, "a configured group is processed as before"

@@ -128,7 +128,7 @@ class FastTakeover:
         peer = None if self.pinged is None else self._peers.table.get(self.pinged)
         if peer is not None and self._asked_ms is not None and peer.last_ms < self._asked_ms:
             self._peers.presume_dead(peer, now)
-            self._presumption = _Presumption(peer, peer.incarnation, now, peer.presumed_dead_until_ms)
+            self._presumption = _Presumption(peer, peer.life.incarnation, now, peer.life.presumed_dead_until_ms)
         self.echoes = Arming.NO_ECHO_REPLY  # disarms until the daemon reports replies again
 
     def review(self, config: Config, now: int) -> bool:
@@ -138,7 +138,7 @@ class FastTakeover:
             return False
 
         peer = presumption.peer
-        if peer.alive and peer.incarnation == presumption.incarnation and not presumption.wrong:
+        if peer.alive and peer.life.incarnation == presumption.incarnation and not presumption.wrong:
             count = self.false_takeover.count if self.false_takeover else 0
             silence_ms = now - presumption.at_ms + config.fast_takeover_ms
             self.false_takeover = FalseTakeover(count + 1, now, silence_ms)
@@ -149,7 +149,7 @@ class FastTakeover:
             presumption.should_know = True
             presumption.until_ms = now + ACK_WAIT_MS
 
-        if peer.incarnation != presumption.incarnation or peer.acked > peer.ack_floor:
+        if peer.life.incarnation != presumption.incarnation or peer.life.acked > peer.life.ack_floor:
             self._presumption = None  # the ordinary rules settle the two claims
             return True
 
@@ -167,7 +167,7 @@ class FastTakeover:
         """Whether this member has taken the group from an owner that cannot learn of the takeover ([FAST-9])."""
         if machine.state is not State.OWNER or machine.since_ms < presumption.at_ms:
             return False
-        entry = presumption.peer.groups.get(machine.id)
+        entry = presumption.peer.life.groups.get(machine.id)
         owner_is_deaf = over and presumption.should_know and entry is not None and entry.state in OWNING
         return owner_is_deaf or machine.group.name in self.blocked_groups
 
@@ -214,5 +214,5 @@ class FastTakeover:
 
 def _stands_by(machine: GroupMachine, peer: Peer) -> bool:
     """Whether this member is a standby of a group that the peer owns or is still releasing."""
-    entry = peer.groups.get(machine.id)
+    entry = peer.life.groups.get(machine.id)
     return machine.state is State.STANDBY and entry is not None and entry.state in (*OWNING, State.YIELDING)

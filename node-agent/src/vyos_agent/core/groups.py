@@ -197,7 +197,7 @@ class Groups:
     def decide(self, node: NodeSnapshot, peers: Peers) -> Decisions:
         """Make all decisions for this snapshot."""
         up = self._health.up_links(node.config.interfaces)
-        reachable = frozenset(peer.id for peer in peers.living() if peer.heard_on & up)
+        reachable = frozenset(peer.id for peer in peers.living() if peer.life.heard_on & up)
         outcome = Decisions()
         for machine in list(self.all):  # a copy, because a removed group may be dropped
             reported = view(peers, machine.group, reachable, node.config.generation, node.now)

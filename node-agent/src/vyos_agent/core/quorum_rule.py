@@ -237,7 +237,7 @@ class QuorumRule:
 
     def _supports(self, peer: Peer, machine: GroupMachine, now: int) -> bool:
         """Whether the peer's newest complete frame is a vote for this member's claim ([QUORUM-4])."""
-        entry = peer.groups.get(machine.id)
+        entry = peer.life.groups.get(machine.id)
         promises = peer.promises
         if entry is None or entry.claim_owner != self._me or entry.claim_epoch == RELEASING_EPOCH:
             return False
@@ -431,9 +431,9 @@ def _old_votes_are_harmless(peers: Peers) -> bool:
     ([QUORUM-6]).
     """
     others = [peers.table[member] for member in peers.members]
-    if not all(peer.promises.knows_me and peer.newest_complete for peer in others):
+    if not all(peer.promises.knows_me and peer.life.newest_complete for peer in others):
         return False
     claimed: collections.Counter[GroupId] = collections.Counter()
     for peer in others:
-        claimed.update(group for group, entry in peer.groups.items() if entry.state in OWNING)
+        claimed.update(group for group, entry in peer.life.groups.items() if entry.state in OWNING)
     return max(claimed.values(), default=0) <= 1

@@ -334,7 +334,7 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
 
 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:
-    heard = tuple(interfaces[link] for link in sorted(peer.heard_on) if link < len(interfaces))
+    heard = tuple(interfaces[link] for link in sorted(peer.life.heard_on) if link < len(interfaces))
     return PeerReport(
         name, _liveness(peer), peer.since_ms, links=heard, macs=peer.options.macs, has_failed=peer.has_failed
     )

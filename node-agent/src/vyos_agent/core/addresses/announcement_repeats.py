@@ -56,9 +56,9 @@ class AnnouncementRepeats:
         The peer may have announced the addresses meanwhile, and links without heartbeats may be on the same switch.
         """
         paths = frozenset(
-            (peer.id, peer.incarnation, peer.reconnects, link)
+            (peer.id, peer.life.incarnation, peer.reconnects, link)
             for peer in peers.living()
-            for link in (None, *peer.heard_on)  # None, because a peer with other link numbers is heard on no link
+            for link in (None, *peer.life.heard_on)  # None, because a peer with other link numbers is heard on no link
         )
         if paths - self._paths:
             self.begin((address.interface for address in config.addresses), config, now)

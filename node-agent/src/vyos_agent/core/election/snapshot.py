@@ -306,7 +306,7 @@ def _standings(
     members = member_ids(group)
     standings = {}
     for peer in living:
-        entry = peer.groups.get(identity)
+        entry = peer.life.groups.get(identity)
         if entry is None:
             continue
         rank = entry.rank
@@ -331,14 +331,14 @@ def _relayed_reports(
     peers: Peers, living: list[Peer], group: GroupId, claims: Mapping[MemberId, Claim]
 ) -> list[_RelayedReport]:
     """Return the reports about all claimants, oldest first, so that newer ones replace older ones ([LIFE-10])."""
-    reporters = [peer for peer in living if peer.newer_frames and group in peer.groups]
-    claimants = sorted(claims.keys() | {reporter.groups[group].claim_owner for reporter in reporters})
+    reporters = [peer for peer in living if peer.life.newer_frames and group in peer.life.groups]
+    claimants = sorted(claims.keys() | {reporter.life.groups[group].claim_owner for reporter in reporters})
     reports = []
     for reporter in reporters:
         for about in claimants:
-            relay = reporter.newer_frames.get(about)
+            relay = reporter.life.newer_frames.get(about)
             if relay is not None:
-                reports.append(_RelayedReport(reporter, reporter.groups[group], about, relay))
+                reports.append(_RelayedReport(reporter, reporter.life.groups[group], about, relay))
 
     def frames_ahead(report: _RelayedReport) -> int:
         peer = peers.table.get(report.about)
@@ -365,7 +365,7 @@ def _apply_relayed(
             continue
         if reported.claim_owner == about:
             heard = claims.get(about)
-            same_incarnation = peer is None or peer.incarnation == relay.entry.incarnation
+            same_incarnation = peer is None or peer.life.incarnation == relay.entry.incarnation
             if same_incarnation or heard is None or reported.claim_epoch > heard.epoch:
                 claims[about] = Claim(about, reported.claim_epoch, reported.claim_rank, reported.claim_withholds_all)
         elif not reported.claim_owner and reporter.generation == generation and _knows_better(peer, reporter, relay):
@@ -386,8 +386,8 @@ def _knows_better(peer: Peer | None, reporter: Peer, relay: RelayedFrame) -> boo
     Parts arrive one by one, and a part that arrives too early replaces the one before it. For a frame in several parts
     the reporter must therefore be two frames ahead, because the newest one may lack the part that matters.
     """
-    if peer is None or peer.incarnation != relay.entry.incarnation:
+    if peer is None or peer.life.incarnation != relay.entry.incarnation:
         return False
     parts = max(peer.parts, reporter.parts)
     margin = 1 if parts == 1 else 2 * parts
-    return reporter.newest_complete >= relay.sequence and ahead(relay.entry.sequence, peer.newest) >= margin
+    return reporter.life.newest_complete >= relay.sequence and ahead(relay.entry.sequence, peer.newest) >= margin

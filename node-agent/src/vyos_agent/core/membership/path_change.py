@@ -85,8 +85,8 @@ class PathChange:
             return
         for peer in peers.table.values():
             updated = peer.alive and peer.generation >= self._generation and self._is_heard(peer)
-            if updated and any(first <= peer.acked <= last for first, last in self._proofs):
-                self._proved[peer.id] = peer.incarnation
+            if updated and any(first <= peer.life.acked <= last for first, last in self._proofs):
+                self._proved[peer.id] = peer.life.incarnation
 
         unconfirmed = [peer for peer in peers.table.values() if self._is_unconfirmed(peer)]
         self._awaits_proof = any(peer.alive for peer in unconfirmed)
@@ -94,7 +94,7 @@ class PathChange:
             self._missed_ms = now
         awaited = any(peer.alive or peer.id in peers.members for peer in unconfirmed)
         self.uses_old_links = awaited and now - self._missed_ms < WAIT_MS
-        heard = any(peer.alive and peer.heard_on & self._old_numbers for peer in peers.table.values())
+        heard = any(peer.alive and peer.life.heard_on & self._old_numbers for peer in peers.table.values())
         self.over = not (self.uses_old_links or heard)
         if not self._awaits_proof:
             self.due_ms = NEVER_MS
@@ -112,8 +112,9 @@ class PathChange:
 
     def _is_heard(self, peer: Peer) -> bool:
         """Whether a frame of this peer has arrived over a new link since the change."""
-        return any(last.at_ms > self._since_ms for link, last in peer.links.items() if link not in self._old_numbers)
+        links = peer.life.links
+        return any(last.at_ms > self._since_ms for link, last in links.items() if link not in self._old_numbers)
 
     def _is_unconfirmed(self, peer: Peer) -> bool:
         """Whether this incarnation of the peer has yet to prove that it hears the new links."""
-        return self._proved.get(peer.id) != peer.incarnation
+        return self._proved.get(peer.id) != peer.life.incarnation

@@ -62,6 +62,41 @@ class RelayedFrame:
 
 
 @dataclasses.dataclass(slots=True)
+class Life:
+    """What holds only for one life of a peer. A life begins whenever the peer is verified, after a death or restart."""
+
+    incarnation: int = 0
+    ack_floor: int = 0
+    """This node's sequence number when the peer died or restarted. A fresh frame must acknowledge a later one."""
+    acked: int = 0
+    """The newest sequence number that the peer has acknowledged in a frame whose parts have all arrived."""
+    acking: int = 0
+    """The newest sequence number that the peer has acknowledged, even in an incomplete frame."""
+    presumed_dead_until_ms: int = FOREVER_AGO
+    """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""
+    relayed_alive_ms: int = FOREVER_AGO
+    """When a third member last received a frame from this incarnation of the peer, according to relayed reports."""
+    groups: dict[GroupId, wire.GroupEntry] = dataclasses.field(default_factory=dict)
+    named_in: dict[GroupId, int] = dataclasses.field(default_factory=dict)
+    """The sequence number of the newest part that named each group. A member that was removed from a group no longer
+    names it, so its last entry is out of date."""
+    newer_frames: dict[MemberId, RelayedFrame] = dataclasses.field(default_factory=dict)
+    """The peer's reports about the members that it has heard more recently than this node has."""
+    parts_in_order: int = 0
+    """How many parts of the peer's newest frame have arrived without a gap."""
+    newest_complete: int = 0
+    """The sequence number of the last part of the peer's newest complete frame."""
+    links: dict[int, FrameStamp] = dataclasses.field(default_factory=dict)
+    """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
+    missed: dict[int, int] = dataclasses.field(default_factory=dict)
+    """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
+    heard_on: frozenset[int] = frozenset()
+    """The links on which the peer was heard within its dead interval."""
+    fit_since: int = 0
+    """The sequence number with which the peer last became a candidate for a group, for example after a link came up."""
+
+
+@dataclasses.dataclass(slots=True)
 class Peer:
     """Everything that this node knows about one other member."""
 
@@ -70,7 +105,8 @@ class Peer:
     """When the peer was last declared alive or dead."""
     alive: bool = False
     was_alive: bool = False
-    incarnation: int = 0
+    life: Life = dataclasses.field(default_factory=Life)
+    """The peer's current life, or its last one if it is dead. It is empty until the peer is first verified."""
     newest: int = 0
     """The sequence number of the newest frame that was accepted from the peer."""
     last_ms: int = FOREVER_AGO
@@ -82,42 +118,18 @@ class Peer:
     has_failed: bool = False
     """Whether the guardian has sent the leave frame, because the daemon crashed or hangs. Only reports read this."""
     consent: wire.Consent = wire.Consent.NONE
-    presumed_dead_until_ms: int = FOREVER_AGO
-    """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""
-    ack_floor: int = 0
-    """This node's sequence number when the peer died or restarted. A fresh frame must acknowledge a later one."""
     listed: LastFrame | None = None
     """The newest frame of the peer's last verified incarnation."""
-    acked: int = 0
-    """The newest sequence number that the peer has acknowledged in a frame whose parts have all arrived."""
-    acking: int = 0
-    """The newest sequence number that the peer has acknowledged, even in an incomplete frame."""
     ack_clock: FrameStamp = dataclasses.field(default_factory=FrameStamp)
     """The newest sequence number that the peer has acknowledged, and when it was sent, to date the peer's frames."""
     sent_ms: int = FOREVER_AGO
     """The earliest time, by this node's clock, at which the peer can have sent its newest frame."""
     reconnects: int = 0
     """How often the peer has begun to hear this node again after a pause."""
-    groups: dict[GroupId, wire.GroupEntry] = dataclasses.field(default_factory=dict)
-    named_in: dict[GroupId, int] = dataclasses.field(default_factory=dict)
-    """The sequence number of the newest part that named each group. A member that was removed from a group no longer
-    names it, so its last entry is out of date."""
-    relayed_alive_ms: int = FOREVER_AGO
-    """When a third member last received a frame from this incarnation of the peer, according to relayed reports."""
     parts: int = 1
     """The number of parts of the peer's newest frame."""
-    parts_in_order: int = 0
-    """How many parts of the peer's newest frame have arrived without a gap."""
-    newest_complete: int = 0
-    """The sequence number of the last part of the peer's newest complete frame."""
-    newer_frames: dict[MemberId, RelayedFrame] = dataclasses.field(default_factory=dict)
-    """The peer's reports about the members that it has heard more recently than this node has."""
     old_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """Until when each group may still be held under a claim that the peer made or relayed before its restart."""
-    links: dict[int, FrameStamp] = dataclasses.field(default_factory=dict)
-    """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
-    missed: dict[int, int] = dataclasses.field(default_factory=dict)
-    """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
     changes_path: bool = False
     cut_off: bool = False
     cut_off_ms: int = FOREVER_AGO
@@ -133,10 +145,6 @@ class Peer:
     peer has its interfaces in another order."""
     options: wire.NodeOptions = dataclasses.field(default_factory=wire.NodeOptions)
     """What the peer has last stated about its node."""
-    heard_on: frozenset[int] = frozenset()
-    """The links on which the peer was heard within its dead interval."""
-    fit_since: int = 0
-    """The sequence number with which the peer last became a candidate for a group, for example after a link came up."""
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
     """The newest frame of each other incarnation of the peer that has not been verified, and may be a replay."""
     promises: Promises = dataclasses.field(default_factory=Promises)
@@ -145,11 +153,11 @@ class Peer:
     @property
     def listening(self) -> bool:
         """Whether the peer is in the state Listening in any group."""
-        return any(entry.state is State.LISTENING for entry in self.groups.values())
+        return any(entry.state is State.LISTENING for entry in self.life.groups.values())
 
     def is_heard_on(self, link: int) -> bool:
         """Whether the peer is heard on this link. Frames from before it last became a candidate do not count."""
-        return link in self.heard_on and self.links[link].sequence >= self.fit_since
+        return link in self.life.heard_on and self.life.links[link].sequence >= self.life.fit_since
 
     def missed_on(self, link: int, until: int, now: int) -> int:
         """Return one bit for each frame up to the sequence `until` that a link has lost, the lowest for the newest.
@@ -157,16 +165,16 @@ class Peer:
         Of frames lost in a row, one counts for each keepalive interval that has begun. Members send many more while
         one is late ([LIFE-11]): at 500ms/3s, one outage of 1.5 s loses about 20, which would look like a bad cable.
         """
-        if link not in self.heard_on or self.changes_path:  # the frames may never have been sent on this link
+        if link not in self.life.heard_on or self.changes_path:  # the frames may never have been sent on this link
             return 0
-        gap = max(0, until - self.links[link].sequence)
+        gap = max(0, until - self.life.links[link].sequence)
         if gap >= wire.LEAVE_AHEAD:  # a leave frame of the guardian skips this many numbers
             return 0
-        silence_ms = max(0, now - self.links[link].at_ms)
+        silence_ms = max(0, now - self.life.links[link].at_ms)
         intervals = silence_ms // self.keepalive_ms + 1
         gap = min(gap, intervals * self.parts)
 
-        lost_before = self.missed.get(link, 0) << gap
+        lost_before = self.life.missed.get(link, 0) << gap
         lost_since = (1 << gap) - 1
         return (lost_before | lost_since) % (1 << LOSS_WINDOW)
 
@@ -176,8 +184,8 @@ class Peer:
         `groups` keeps the last entry of a removed group.
         """
         if sequence is None:
-            sequence = self.newest_complete
-        return self.named_in.get(group, 0) > sequence - self.parts
+            sequence = self.life.newest_complete
+        return self.life.named_in.get(group, 0) > sequence - self.parts
 
 
 def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:
@@ -190,7 +198,7 @@ def is_newer(about: Peer | None, entry: wire.PeerEntry) -> bool:
         return False
     if about is None or not about.alive:
         return True
-    return entry.incarnation != about.incarnation or ahead(entry.sequence, about.newest_complete) > 0
+    return entry.incarnation != about.life.incarnation or ahead(entry.sequence, about.life.newest_complete) > 0
 
 
 def ahead(low: int, sequence: int) -> int:

@@ -23,15 +23,7 @@ import msgspec
 
 from vyos_agent.core import wire
 from vyos_agent.core.membership.gaps import GapHistogram
-from vyos_agent.core.membership.peer import (
-    FOREVER_AGO,
-    DuplicateMember,
-    FrameStamp,
-    LastFrame,
-    Peer,
-    RelayedFrame,
-    is_newer,
-)
+from vyos_agent.core.membership.peer import DuplicateMember, FrameStamp, LastFrame, Life, Peer, RelayedFrame, is_newer
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NEVER_MS, Drop, GroupId, MemberId
 from vyos_api.states_and_reasons import OWNING, State
@@ -86,8 +78,9 @@ class Peers:
         """Apply the members and groups of a configuration. A removed member stays in the table while it is alive."""
         removed = self.groups_since_ms.keys() - groups
         for peer in self.table.values():
-            peer.groups = {group: entry for group, entry in peer.groups.items() if group not in removed}
-            peer.named_in = {group: sequence for group, sequence in peer.named_in.items() if group in peer.groups}
+            life = peer.life
+            life.groups = {group: entry for group, entry in life.groups.items() if group not in removed}
+            life.named_in = {group: sequence for group, sequence in life.named_in.items() if group in life.groups}
         self.groups_since_ms = {group: self.groups_since_ms.get(group, now) for group in groups}
         for member in (members - self.members) & self.table.keys():
             self.table[member].gaps = GapHistogram()
@@ -118,8 +111,8 @@ class Peers:
             return Drop.TABLE_FULL
 
         # A verified incarnation only needs a newer frame that was not delayed. Any other must prove that it is alive.
-        is_verified = peer.alive or at_ms < peer.presumed_dead_until_ms
-        if is_verified and frame.incarnation == peer.incarnation:
+        is_verified = peer.alive or at_ms < peer.life.presumed_dead_until_ms
+        if is_verified and frame.incarnation == peer.life.incarnation:
             recent = entry is None or self._is_recent(peer, frame, entry.age_ms, acked, at_ms, dead_ms)
             if frame.sequence <= peer.newest:
                 return self._copy(peer, frame, at_ms, link) if recent else Drop.OLD
@@ -131,9 +124,9 @@ class Peers:
                 peer.since_ms = at_ms
                 self.changed = True
         else:
-            if frame.incarnation == peer.incarnation and frame.sequence <= peer.newest:
+            if frame.incarnation == peer.life.incarnation and frame.sequence <= peer.newest:
                 return Drop.OLD
-            if not self._proves(acked, peer.ack_floor, at_ms, dead_ms):
+            if not self._proves(acked, peer.life.ack_floor, at_ms, dead_ms):
                 self._list(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
             self._mark_alive(peer, frame, at_ms)
@@ -194,21 +187,8 @@ class Peers:
         self.changed = True
         peer.alive = True
         peer.was_alive = True
-        peer.incarnation = frame.incarnation
-        peer.ack_floor = self.sent.newest
-        peer.acked = 0
-        peer.acking = 0
         peer.since_ms = at_ms
-        peer.presumed_dead_until_ms = FOREVER_AGO
-        peer.relayed_alive_ms = FOREVER_AGO
-        peer.groups = {}
-        peer.named_in = {}
-        peer.newer_frames = {}
-        peer.links = {}
-        peer.heard_on = frozenset()
-        peer.parts_in_order = 0
-        peer.newest_complete = 0
-        peer.fit_since = 0
+        peer.life = Life(incarnation=frame.incarnation, ack_floor=self.sent.newest)
         peer.unproved.clear()
         peer.promises.forget()
 
@@ -219,8 +199,8 @@ class Peers:
         that this node does not hear, and the restart says nothing about that owner.
         """
         heard_directly = {other.id for other in self.living()}
-        for group, entry in peer.groups.items():
-            relay = peer.newer_frames.get(entry.claim_owner)
+        for group, entry in peer.life.groups.items():
+            relay = peer.life.newer_frames.get(entry.claim_owner)
             if entry.state in OWNING:
                 peer.old_claims[group] = peer.last_ms + peer.dead_ms
             elif relay is not None and entry.claim_owner not in heard_directly:
@@ -229,11 +209,12 @@ class Peers:
 
     def _accept(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
         """Record all that a fresh frame states, and flag the changes on which a decision can depend."""
+        life = peer.life
         for entry in frame.groups:
-            if entry != peer.groups.get(entry.group):
+            if entry != life.groups.get(entry.group):
                 self._record_group(peer, entry, frame.sequence)
-            if entry.group in peer.groups:
-                peer.named_in[entry.group] = frame.sequence
+            if entry.group in life.groups:
+                life.named_in[entry.group] = frame.sequence
 
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
             self.changed = True
@@ -282,21 +263,22 @@ class Peers:
             self._record_evidence(listed, at_ms)
             if listed.member not in best or listed.state is wire.PeerState.ALIVE:
                 best[listed.member] = listed
-        if frame.parts == 1 and peer.newer_frames:
-            peer.newer_frames = {member: relay for member, relay in peer.newer_frames.items() if member in best}
+        life = peer.life
+        if frame.parts == 1 and life.newer_frames:
+            life.newer_frames = {member: relay for member, relay in life.newer_frames.items() if member in best}
         for listed in best.values():
             self._relay(peer, listed, at_ms, frame.sequence)
 
     def _record_group(self, peer: Peer, entry: wire.GroupEntry, sequence: int) -> None:
         """Record a group entry that differs from the one in the peer's previous frame."""
         self.changed = True
-        before = peer.groups.get(entry.group)
+        before = peer.life.groups.get(entry.group)
         was_listening = peer.listening
         if entry.candidate and before is not None and not before.candidate:
-            peer.fit_since = sequence
-        if entry.group not in self.groups_since_ms and len(peer.groups) >= GROUPS_MAX:
+            peer.life.fit_since = sequence
+        if entry.group not in self.groups_since_ms and len(peer.life.groups) >= GROUPS_MAX:
             return
-        peer.groups[entry.group] = entry
+        peer.life.groups[entry.group] = entry
         if entry.state is not State.LISTENING:
             peer.old_claims.pop(entry.group, None)
         if peer.listening != was_listening:
@@ -307,21 +289,22 @@ class Peers:
 
         Before that, a group entry from an earlier frame would be taken for the reply.
         """
-        follows = frame.part == 0 or (frame.sequence == peer.newest + 1 and peer.parts_in_order == frame.part)
-        peer.parts_in_order = frame.part + 1 if follows else 0
+        life = peer.life
+        follows = frame.part == 0 or (frame.sequence == peer.newest + 1 and life.parts_in_order == frame.part)
+        life.parts_in_order = frame.part + 1 if follows else 0
         peer.parts = frame.parts
-        peer.acking = max(peer.acking, acked)
-        if peer.parts_in_order == frame.parts:
-            peer.acked = peer.acking
-            peer.newest_complete = frame.sequence
-            if frame.parts > 1 and peer.newer_frames:
+        life.acking = max(life.acking, acked)
+        if life.parts_in_order == frame.parts:
+            life.acked = life.acking
+            life.newest_complete = frame.sequence
+            if frame.parts > 1 and life.newer_frames:
                 self.changed = True  # the peer's relayed reports now count
 
     def _record_promise(self, peer: Peer, frame: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
         """Record the peer's promise about its votes. A promise counts only once the frame is complete."""
         if entry is not None and entry.votes:
             self.changed |= peer.promises.hear(entry.votes, acked, self.sent.at_ms(acked) or 0)
-        if peer.parts_in_order == frame.parts:
+        if peer.life.parts_in_order == frame.parts:
             peer.promises.pledged = peer.promises.pledging
 
     def _record_evidence(self, entry: wire.PeerEntry, at_ms: int) -> None:
@@ -331,8 +314,8 @@ class Peers:
         """
         about = self.table.get(entry.member)
         alive = entry.state is wire.PeerState.ALIVE
-        if alive and about is not None and about.alive and about.incarnation == entry.incarnation:
-            about.relayed_alive_ms = max(about.relayed_alive_ms, at_ms - entry.age_ms)
+        if alive and about is not None and about.alive and about.life.incarnation == entry.incarnation:
+            about.life.relayed_alive_ms = max(about.life.relayed_alive_ms, at_ms - entry.age_ms)
 
     def _relay(self, reporter: Peer, entry: wire.PeerEntry, at_ms: int, sequence: int) -> None:
         """Record whether a peer has a newer frame of another member than this node."""
@@ -340,25 +323,26 @@ class Peers:
         if entry.member == reporter.id:  # another incarnation of the reporter itself
             return
         if is_newer(about, entry):
-            reporter.newer_frames[entry.member] = RelayedFrame(entry, at_ms, sequence)
+            reporter.life.newer_frames[entry.member] = RelayedFrame(entry, at_ms, sequence)
             self.changed = True
-        elif reporter.newer_frames.pop(entry.member, None) is not None:
+        elif reporter.life.newer_frames.pop(entry.member, None) is not None:
             self.changed = True
 
     def _record_link(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> None:
         if frame.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
-            if link in peer.links and peer.links[link].sequence < peer.fit_since:
+            life = peer.life
+            if link in life.links and life.links[link].sequence < life.fit_since:
                 self.changed = True  # `Peer.is_heard_on` may become true
-            peer.missed[link] = peer.missed_on(link, frame.sequence - 1, at_ms) << 1  # a 0 for this frame
-            peer.links[link] = FrameStamp(frame.sequence, at_ms)
-            if link not in peer.heard_on:
-                peer.heard_on |= {link}
+            life.missed[link] = peer.missed_on(link, frame.sequence - 1, at_ms) << 1  # a 0 for this frame
+            life.links[link] = FrameStamp(frame.sequence, at_ms)
+            if link not in life.heard_on:
+                life.heard_on |= {link}
                 self.revised = True
                 self.changed = True
 
     def _copy(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> Drop | None:
         """Record only the link on which a duplicate frame arrived. A duplicate on one link is a replay ([LIFE-5])."""
-        newest = peer.links[frame.link].sequence if frame.link in peer.links else 0
+        newest = peer.life.links[frame.link].sequence if frame.link in peer.life.links else 0
         if frame.sequence <= newest:
             return Drop.OLD
         self._record_link(peer, frame, at_ms, link)
@@ -375,7 +359,7 @@ class Peers:
         if not peer.alive:
             _record_lan_contact(peer, frame, at_ms)
             peer.unverified_macs = frame.node.macs or peer.unverified_macs
-        if peer.was_alive and frame.incarnation == peer.incarnation:
+        if peer.was_alive and frame.incarnation == peer.life.incarnation:
             assert peer.listed is not None
             if heard.sequence > peer.listed.sequence:
                 peer.listed = heard
@@ -404,7 +388,7 @@ class Peers:
 
     def evidence_ms(self, peer: Peer) -> int:
         """Return when the newest frame of a living peer was received, here or by a member that this node hears."""
-        return max(peer.last_ms, peer.relayed_alive_ms)
+        return max(peer.last_ms, peer.life.relayed_alive_ms)
 
     def judge(self, now: int, *, awake: bool, ahead_ms: int = 0) -> None:
         """Declare the peers dead whose dead interval is over (if `awake`), and mark silent links.
@@ -425,13 +409,13 @@ class Peers:
         for peer in self.table.values():
             if peer.alive:
                 first_ms = min(first_ms, self.evidence_ms(peer) + peer.dead_ms)
-            for link in peer.heard_on:
-                first_ms = min(first_ms, peer.links[link].at_ms + peer.dead_ms)
+            for link in peer.life.heard_on:
+                first_ms = min(first_ms, peer.life.links[link].at_ms + peer.dead_ms)
         return first_ms
 
     def presume_dead(self, peer: Peer, now: int) -> None:
         """Declare a peer dead before its dead interval is over."""
-        peer.presumed_dead_until_ms = self.evidence_ms(peer) + peer.dead_ms
+        peer.life.presumed_dead_until_ms = self.evidence_ms(peer) + peer.dead_ms
         self._mark_dead(peer, now)
 
     def _expire(self, now: int) -> None:
@@ -443,14 +427,15 @@ class Peers:
         self.changed = True
         self.revised = True
         peer.alive = False
-        peer.ack_floor = self.sent.newest
+        peer.life.ack_floor = self.sent.newest
         peer.since_ms = now
 
     def _expire_links(self, now: int) -> None:
         for peer in self.table.values():
-            heard_on = frozenset(link for link in peer.heard_on if now - peer.links[link].at_ms < peer.dead_ms)
-            if heard_on != peer.heard_on:
-                peer.heard_on = heard_on
+            life = peer.life
+            heard_on = frozenset(link for link in life.heard_on if now - life.links[link].at_ms < peer.dead_ms)
+            if heard_on != life.heard_on:
+                life.heard_on = heard_on
                 self.revised = True
                 self.changed = True
 

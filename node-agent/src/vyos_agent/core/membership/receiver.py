@@ -69,7 +69,7 @@ class HeartbeatReceiver:
     def _liveness(self, member: MemberId) -> object:
         """Return a value that changes when a member comes alive, restarts, or begins to leave."""
         peer = self._peers.table.get(member)
-        return (peer.alive, peer.incarnation, peer.leaving) if peer else None
+        return (peer.alive, peer.life.incarnation, peer.leaving) if peer else None
 
     def _record_source(self, sender: MemberId, datagram: Datagram) -> bool:
         """Record the IP address from which a peer sends on an interface. Returns whether it is new."""

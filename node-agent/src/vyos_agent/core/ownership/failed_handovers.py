@@ -37,7 +37,7 @@ class FailedHandovers:
         target = self._targets.setdefault(member, _Target())
         target.backoff.fail(snap.now, allows_trial=not was_for_fault)
         standing = snap.view.direct(member)
-        target.incarnation = standing.peer.incarnation if standing and not standing.peer.leaving else None
+        target.incarnation = standing.peer.life.incarnation if standing and not standing.peer.leaving else None
 
     def forget_repaired(self, snap: GroupSnapshot, *, stands_by: bool) -> None:
         """Forget the targets that have restarted, have replaced this member as the owner, or are no members."""
@@ -46,7 +46,7 @@ class FailedHandovers:
             if member not in snap.node.names:
                 del self._targets[member]
             elif standing is not None:
-                has_restarted = target.incarnation not in (None, standing.peer.incarnation)
+                has_restarted = target.incarnation not in (None, standing.peer.life.incarnation)
                 has_passed = stands_by and standing.entry.state is State.OWNER and standing.entry.ready
                 if has_restarted or has_passed:
                     del self._targets[member]

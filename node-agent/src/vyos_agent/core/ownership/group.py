@@ -626,7 +626,8 @@ class GroupMachine:
         if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
             return
         # In a frame of several parts, the generation arrives before the entry.
-        if owner.peer.generation == snap.node.config.generation and owner.peer.newest_complete == owner.peer.newest:
+        is_complete = owner.peer.life.newest_complete == owner.peer.newest
+        if owner.peer.generation == snap.node.config.generation and is_complete:
             self.pending_config.addresses.clear()
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:

@@ -95,11 +95,11 @@ class LinkLosses:
                 number = config.interfaces.index(name)
                 link = before.get((name, peer.id)) or _DoubtedLink()
                 # With unicast, a LAN may drop all multicast on purpose.
-                expected = number in peer.links or UNICAST not in config.interfaces
+                expected = number in peer.life.links or UNICAST not in config.interfaces
                 # After an edit of the links, the peer may use other links, so only a known silence counts.
                 is_edited = bool(config.former) or peer.changes_path
                 overdue = not is_edited and now >= max(peer.since_ms, self._up_ms[name]) + peer.dead_ms
-                silent = number not in peer.heard_on and ((expected and overdue) or link.is_silent)
+                silent = number not in peer.life.heard_on and ((expected and overdue) or link.is_silent)
                 missed = peer.missed_on(number, peer.newest - peer.parts, now)  # the newest frame may be on its way
                 link.update(missed, now, peer.keepalive_ms, silent=silent)
                 if now < max(link.doubt_until_ms, link.recovery_until_ms):

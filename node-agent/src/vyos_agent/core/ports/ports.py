@@ -213,7 +213,7 @@ class Ports:
 
     def _track_monitors(self, peers: list[Peer]) -> None:
         """Let the surveys return to the monitors whenever any member's pings to them have another result."""
-        of_peers = [entry.health.monitors for peer in peers for entry in peer.groups.values()]
+        of_peers = [entry.health.monitors for peer in peers for entry in peer.life.groups.values()]
         results = (self._health.monitors, of_peers)
         if results != self._monitor_results:
             self._monitor_results = results

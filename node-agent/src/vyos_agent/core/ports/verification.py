@@ -105,4 +105,5 @@ class PortVerification:
     def _hears_peer(self, name: str, config: Config) -> bool:
         since_ms = self._since_ms[name]
         link = config.interfaces.index(name)
-        return any(link in peer.links and peer.links[link].at_ms >= since_ms for peer in self._peers.living())
+        lives = (peer.life for peer in self._peers.living())
+        return any(link in life.links and life.links[link].at_ms >= since_ms for life in lives)

@@ -35,7 +35,7 @@ class Ballot:
         """
         if self._peer is None:
             return False
-        entry = self._peer.groups.get(self._group)
+        entry = self._peer.life.groups.get(self._group)
         return now < self._end_ms(self._peer) and (entry is None or entry.state not in RELEASED)
 
     def _end_ms(self, peer: Peer) -> int:
@@ -44,7 +44,7 @@ class Ballot:
         If a new incarnation of the claimant has not named the group yet, only the vote for its previous incarnation
         binds.
         """
-        if self._group not in peer.groups:
+        if self._group not in peer.life.groups:
             return peer.promises.previous_until_ms
         heard_ms = peer.listed.at_ms + peer.dead_ms if peer.listed is not None else 0
         return max(peer.promises.kept_until_ms, heard_ms)
@@ -96,5 +96,5 @@ class Ballot:
 
     def _given_to(self) -> MemberId | None:
         """Return the member to which the supported claimant sends GO, if any. The vote may follow the group there."""
-        entry = self._peer.groups.get(self._group) if self._peer is not None else None
+        entry = self._peer.life.groups.get(self._group) if self._peer is not None else None
         return entry.target if entry is not None and entry.handover is Handover.GO else None
