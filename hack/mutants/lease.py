@@ -110,7 +110,7 @@ LEASE = (
         "resumes-unacknowledged",
         "a suspended owner waits until every member that it hears has acknowledged a newer frame",
         "StallGuard.is_acknowledged",
-        "bool(heard) and all(peer.life.acked > self.recovery.ack_floor for peer in heard)",
+        "bool(heard) and all(peer.life.complete_ack > self.recovery.ack_floor for peer in heard)",
         "True",
         _T + "test_frozen_owner_that_missed_a_claim_holds_nothing_until_acknowledged",
     ),

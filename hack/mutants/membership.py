@@ -100,7 +100,7 @@ MEMBERSHIP = (
     Mutant(
         "one-incarnation-listed",
         "recordings of earlier incarnations do not hide the current one",
-        "Peers._list",
+        "Peers._remember_unproved",
         "stalest.incarnation",
         "frame.incarnation",
         _B + "test_flood_of_old_incarnations_does_not_hide_the_current_one",
@@ -132,7 +132,7 @@ MEMBERSHIP = (
     Mutant(
         "relays-unbelieved-members-as-alive",
         "only a member that believes another one can report that it is alive",
-        "_record_evidence",
+        "_record_relayed_liveness",
         "alive",
         "True",
         "core/test_relay.py::test_only_reports_of_living_peers_count",
@@ -156,7 +156,7 @@ MEMBERSHIP = (
     Mutant(
         "relayed-liveness-ignored",
         "a member is dead only if no other member has heard it within the dead interval either",
-        "_record_evidence",
+        "_record_relayed_liveness",
         "about.life.relayed_alive_ms = max(about.life.relayed_alive_ms, at_ms - entry.age_ms)",
         "pass",
         _E + "test_owner_is_unique_while_two_of_three_members_cannot_hear_each_other",
@@ -237,7 +237,7 @@ MEMBERSHIP = (
         "lost-link-releases-at-once",
         "an owner without a link releases only if it hears a candidate that knew about the lost link",
         "_release_if_link_lost",
-        "not any(standing.peer.life.acked > link_loss.ack_floor for standing in heard)",
+        "not any(standing.peer.life.complete_ack > link_loss.ack_floor for standing in heard)",
         "False",
         _E + "test_switch_reboot_moves_no_group",
     ),

@@ -29,8 +29,8 @@ SKEW = (
         "any-frame-proves-the-new-endpoints",
         "only a frame that was sent to the new endpoints alone proves that a member receives it",
         "PathChange.update",
-        "any(first <= peer.life.acked <= last for first, last in self._proofs)",
-        "peer.life.acked",
+        "any(first <= peer.life.complete_ack <= last for first, last in self._proofs)",
+        "peer.life.complete_ack",
         _STAGING + "test_former_port_is_kept_while_the_new_one_is_filtered",
     ),
     Mutant(

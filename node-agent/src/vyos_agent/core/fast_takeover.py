@@ -149,7 +149,7 @@ class FastTakeover:
             presumption.should_know = True
             presumption.until_ms = now + ACK_WAIT_MS
 
-        if peer.life.incarnation != presumption.incarnation or peer.life.acked > peer.life.ack_floor:
+        if peer.life.incarnation != presumption.incarnation or peer.life.complete_ack > peer.life.ack_floor:
             self._presumption = None  # the ordinary rules settle the two claims
             return True
 

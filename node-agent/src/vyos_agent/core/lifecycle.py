@@ -120,7 +120,7 @@ class StallGuard:
         if self.recovery is None:
             return True
         heard = [peer for peer in peers.living() if peer.last_ms >= self.recovery.since_ms]
-        return bool(heard) and all(peer.life.acked > self.recovery.ack_floor for peer in heard)
+        return bool(heard) and all(peer.life.complete_ack > self.recovery.ack_floor for peer in heard)
 
     def record_carrier(self, *, up: bool, plugged: bool, now: int, dead_ms: int) -> bool:
         """Record whether any heartbeat link is `up`, and whether an interface among them is `plugged` in.

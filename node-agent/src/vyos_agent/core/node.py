@@ -333,8 +333,8 @@ class Node:
         now = turn.now
         turn.must_decide |= self._stall_guard.finish_recovery(now)
         self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
-        if self._peers.revised:
-            self._peers.revised = False
+        if self._peers.report_changed:
+            self._peers.report_changed = False
             self.revision += 1
 
         if self._listening_since_ms is not None:
@@ -400,12 +400,12 @@ class Node:
             turn.must_decide = True
         # A new acknowledgement does not set `Peers.changed`, so a node that waits for one decides in every turn.
         awaits_ack = self._groups.awaits_ack or not self._stall_guard.awake
-        if self._peers.changed or awaits_ack or now >= self._decide_ms:
+        if self._peers.needs_decision or awaits_ack or now >= self._decide_ms:
             turn.must_decide = True
         if not turn.must_decide:
             return
 
-        self._peers.changed = False
+        self._peers.needs_decision = False
         self._sender.macs = self._health.macs(self.config)
         self._address_plan.track_peers(now)
         outcome = self._groups.decide(self._snapshot(now), self._peers)

@@ -70,7 +70,7 @@ class AddressDefence:
             self.ack_floor = None
         elif self.ack_floor is None:
             self.ack_floor = snap.node.sent.newest
-        elif all(standing.peer.life.acked > self.ack_floor for standing in snap.view.standings.values()):
+        elif all(standing.peer.life.complete_ack > self.ack_floor for standing in snap.view.standings.values()):
             self.moved_in = False
             self.ack_floor = None
             announcements.burst(snap.now, snap.node.config.announce_count)

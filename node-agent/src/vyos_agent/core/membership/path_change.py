@@ -85,7 +85,7 @@ class PathChange:
             return
         for peer in peers.table.values():
             updated = peer.alive and peer.generation >= self._generation and self._is_heard(peer)
-            if updated and any(first <= peer.life.acked <= last for first, last in self._proofs):
+            if updated and any(first <= peer.life.complete_ack <= last for first, last in self._proofs):
                 self._proved[peer.id] = peer.life.incarnation
 
         unconfirmed = [peer for peer in peers.table.values() if self._is_unconfirmed(peer)]

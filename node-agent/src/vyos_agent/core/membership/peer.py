@@ -2,7 +2,8 @@
 
 An *incarnation* is one run of a member's daemon. Its frames have rising sequence numbers. A large frame is sent in
 several *parts*, each with a number of its own. Each frame *acknowledges* the newest frame that its sender has from each
-other member. A *link* is the index of a heartbeat interface. All times are on this node's clock.
+other member. A frame *verifies* its sender if it acknowledges a recent frame of this node, which a replay cannot do. A
+*link* is the index of a heartbeat interface. All times are on this node's clock.
 """
 
 from __future__ import annotations
@@ -63,14 +64,14 @@ class RelayedFrame:
 
 @dataclasses.dataclass(slots=True)
 class Life:
-    """What holds only for one life of a peer. A life begins whenever the peer is verified, after a death or restart."""
+    """What holds only for one life of a peer, from one verification to the next, which follows a death or a restart."""
 
     incarnation: int = 0
     ack_floor: int = 0
-    """This node's sequence number when the peer died or restarted. A fresh frame must acknowledge a later one."""
-    acked: int = 0
+    """This node's sequence number when this life began or ended. The next life needs an ack of a later one."""
+    complete_ack: int = 0
     """The newest sequence number that the peer has acknowledged in a frame whose parts have all arrived."""
-    acking: int = 0
+    highest_ack: int = 0
     """The newest sequence number that the peer has acknowledged, even in an incomplete frame."""
     presumed_dead_until_ms: int = FOREVER_AGO
     """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""
@@ -89,16 +90,16 @@ class Life:
     links: dict[int, FrameStamp] = dataclasses.field(default_factory=dict)
     """The sequence number and arrival time of the peer's newest frame on each link, if it was sent on that link."""
     missed: dict[int, int] = dataclasses.field(default_factory=dict)
-    """For each link, one bit for each frame that it has lost. The lowest bit is for the frame in `links`."""
+    """For each link, a bitmap of recent frames, with a 1 for each loss. The lowest bit is for the frame in `links`."""
     heard_on: frozenset[int] = frozenset()
     """The links on which the peer was heard within its dead interval."""
-    fit_since: int = 0
+    candidate_since_sequence: int = 0
     """The sequence number with which the peer last became a candidate for a group, for example after a link came up."""
 
 
 @dataclasses.dataclass(slots=True)
 class Peer:
-    """Everything that this node knows about one other member."""
+    """Everything that this node knows about one other member. A new life replaces `life`, and not the other fields."""
 
     id: MemberId
     since_ms: int
@@ -110,7 +111,7 @@ class Peer:
     newest: int = 0
     """The sequence number of the newest frame that was accepted from the peer."""
     last_ms: int = FOREVER_AGO
-    """When this node last received a fresh frame from the peer."""
+    """When this node last accepted a new frame from the peer."""
     dead_ms: int = 0
     keepalive_ms: int = 0
     generation: int = 0
@@ -118,10 +119,11 @@ class Peer:
     has_failed: bool = False
     """Whether the guardian has sent the leave frame, because the daemon crashed or hangs. Only reports read this."""
     consent: wire.Consent = wire.Consent.NONE
-    listed: LastFrame | None = None
-    """The newest frame of the peer's last verified incarnation."""
-    ack_clock: FrameStamp = dataclasses.field(default_factory=FrameStamp)
-    """The newest sequence number that the peer has acknowledged, and when it was sent, to date the peer's frames."""
+    """Whether the peer allows a fast takeover of its groups."""
+    frame_to_ack: LastFrame | None = None
+    """The newest frame of the peer's last verified incarnation, even if it was dropped as unproved."""
+    acked_frame: FrameStamp = dataclasses.field(default_factory=FrameStamp)
+    """The frame of this node that the peer last acknowledged. The peer states its age, which dates the peer's frame."""
     sent_ms: int = FOREVER_AGO
     """The earliest time, by this node's clock, at which the peer can have sent its newest frame."""
     reconnects: int = 0
@@ -131,13 +133,15 @@ class Peer:
     old_claims: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """Until when each group may still be held under a claim that the peer made or relayed before its restart."""
     changes_path: bool = False
+    """Whether the peer is changing its heartbeat links, and so does not send each frame on all of them."""
     cut_off: bool = False
+    """Whether the peer says that it hears neither a member nor a neighbor on the LAN."""
     cut_off_ms: int = FOREVER_AGO
-    """When `cut_off` was last stated. For a dead peer, that frame is not verified."""
+    """When the last frame arrived that set or cleared `cut_off`. If the peer is dead, it may have been unproved."""
     client_replies: tuple[Replies, ...] = ()
-    """How the neighbors that the peer names as an owner reply to it, by that frame."""
+    """How the neighbors that the peer, as an owner, names for a port test reply to it. This too may be unproved."""
     unverified_macs: tuple[bytes, ...] = ()
-    """The MAC addresses in that frame. After a restart of this node, a deaf peer has stated no others."""
+    """The MAC addresses in an unproved frame. They are the only ones known of a peer that has never heard this node."""
     sources: dict[str | None, str] = dataclasses.field(default_factory=dict)
     """The source address of the peer's newest valid frame, by interface. The key None stands for unicast."""
     verified_source: str = ""
@@ -148,6 +152,7 @@ class Peer:
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
     """The newest frame of each other incarnation of the peer that has not been verified, and may be a replay."""
     promises: Promises = dataclasses.field(default_factory=Promises)
+    """What this node and the peer have promised each other about quorum votes."""
     gaps: GapHistogram = dataclasses.field(default_factory=GapHistogram)
 
     @property
@@ -157,7 +162,7 @@ class Peer:
 
     def is_heard_on(self, link: int) -> bool:
         """Whether the peer is heard on this link. Frames from before it last became a candidate do not count."""
-        return link in self.life.heard_on and self.life.links[link].sequence >= self.life.fit_since
+        return link in self.life.heard_on and self.life.links[link].sequence >= self.life.candidate_since_sequence
 
     def missed_on(self, link: int, until: int, now: int) -> int:
         """Return one bit for each frame up to the sequence `until` that a link has lost, the lowest for the newest.
@@ -181,7 +186,8 @@ class Peer:
     def names(self, group: GroupId, sequence: int | None = None) -> bool:
         """Whether the member names a group in the frame with this sequence number, by default its newest complete one.
 
-        `groups` keeps the last entry of a removed group.
+        `Life.groups` cannot tell, because it keeps the last entry of a removed group. Any part of the frame may name
+        the group, so the last `parts` sequence numbers count.
         """
         if sequence is None:
             sequence = self.life.newest_complete

@@ -12,7 +12,14 @@ moment ago cannot be an old recording. Such a frame *verifies* its sender, which
     b -> a   frame 2, acknowledges a's 70    a has verified b
 
 The peer stays alive while this node, or a member that this node hears, has received a newer frame from it within its
-dead interval. After its death, it must acknowledge a frame that was sent since, so that a replay cannot revive it.
+dead interval. After its death, it must acknowledge a frame that was sent since, so that a replay cannot revive it. Each
+verification begins a new `Life`, which replaces the peer's previous acknowledgements, group entries and links.
+
+**A presumed death.** A fast takeover calls `presume_dead` before the dead interval is over. That may be a mistake, and
+the peer may not hear this node. So until the interval ends, a newer frame resumes the same life without a new proof.
+
+**Lost frames.** A frame is normally sent on every link, so a gap in one link's sequence numbers is a loss there.
+`Life.missed` has a bitmap for each link, with the newest frame in the lowest bit: after frames 7, 8 and 10, it is 0b10.
 """
 
 from __future__ import annotations
@@ -67,10 +74,10 @@ class Peers:
         self._duplicate_frame: LastFrame | None = None
         self.groups_since_ms: dict[GroupId, int] = {}
         """When each group was added to the configuration."""
-        self.changed = True
+        self.needs_decision = True
         """Whether a frame or a timeout has changed anything that a decision can depend on, since the last decision."""
-        self.revised = False
-        """Whether the report has changed."""
+        self.report_changed = False
+        """Whether anything has changed that this node's report shows about its peers."""
         self.judge_ms = NEVER_MS
         """The earliest time at which a peer can die or a link can fall silent."""
 
@@ -98,10 +105,10 @@ class Peers:
         entry = self._entry_of_me(frame)
         acked = 0
         if entry is not None:
-            whole = self.sent.whole(entry.sequence)
-            if whole is None:
+            full_sequence = self.sent.whole(entry.sequence)  # the entry has only the low 32 bits
+            if full_sequence is None:
                 return Drop.NEVER_SENT
-            acked = whole
+            acked = full_sequence
 
         if frame.sender == self.me:
             self._record_duplicate(frame, at_ms, acked, dead_ms)
@@ -115,26 +122,26 @@ class Peers:
         if is_verified and frame.incarnation == peer.life.incarnation:
             recent = entry is None or self._is_recent(peer, frame, entry.age_ms, acked, at_ms, dead_ms)
             if frame.sequence <= peer.newest:
-                return self._copy(peer, frame, at_ms, link) if recent else Drop.OLD
+                return self._record_copy(peer, frame, at_ms, link) if recent else Drop.OLD
             if not recent:
-                self._list(peer, frame, at_ms, acked)
+                self._remember_unproved(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
             if not peer.alive:  # the peer needs no new proof, because it may not hear this node ([FAST-7])
                 peer.alive = True
                 peer.since_ms = at_ms
-                self.changed = True
+                self.needs_decision = True
         else:
             if frame.incarnation == peer.life.incarnation and frame.sequence <= peer.newest:
                 return Drop.OLD
             if not self._proves(acked, peer.life.ack_floor, at_ms, dead_ms):
-                self._list(peer, frame, at_ms, acked)
+                self._remember_unproved(peer, frame, at_ms, acked)
                 return Drop.UNPROVED
-            self._mark_alive(peer, frame, at_ms)
+            self._begin_life(peer, frame, at_ms)
 
         self._accept(peer, frame, at_ms, acked)
         self._record_promise(peer, frame, entry, acked)
         if entry is not None:
-            peer.sent_ms = peer.ack_clock.at_ms + entry.age_ms
+            peer.sent_ms = peer.acked_frame.at_ms + entry.age_ms
         peer.gaps.record(frame, at_ms)
         if acked or frame.parts == 1:  # the age of a part is unknown unless it names this node
             peer.last_ms = at_ms
@@ -174,17 +181,17 @@ class Peers:
         """
         if age_ms == wire.AGE_MS_MAX:
             return True  # the member has not heard this node for too long, so the frame's age is unknown
-        acked_ms = peer.ack_clock.at_ms if acked == peer.ack_clock.sequence else self.sent.at_ms(acked)
+        acked_ms = peer.acked_frame.at_ms if acked == peer.acked_frame.sequence else self.sent.at_ms(acked)
         if acked_ms is None:
             return False
         sent_ms = acked_ms + age_ms + age_ms // CLOCK_ERROR
         return at_ms - sent_ms <= max(dead_ms, frame.dead_ms)
 
-    def _mark_alive(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
-        """Begin afresh with a peer that has just been verified, after its death or a restart."""
+    def _begin_life(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
+        """Begin a new life of a peer that has just been verified: for the first time, or after a death or restart."""
         if peer.alive:
             self._keep_old_claims(peer)
-        self.changed = True
+        self.needs_decision = True
         peer.alive = True
         peer.was_alive = True
         peer.since_ms = at_ms
@@ -217,16 +224,16 @@ class Peers:
                 life.named_in[entry.group] = frame.sequence
 
         if (peer.generation, peer.dead_ms, peer.leaving) != (frame.generation, frame.dead_ms, frame.leaving):
-            self.changed = True
+            self.needs_decision = True
         if frame.part == 0 and frame.node != peer.options:
             if (frame.node.macs, frame.node.digest) != (peer.options.macs, peer.options.digest):
-                self.revised = True
+                self.report_changed = True
             peer.options = frame.node
         peer.changes_path = frame.changes_path
         _record_lan_contact(peer, frame, at_ms)
         if frame.consent is not peer.consent:
             peer.consent = frame.consent
-            self.changed = True
+            self.needs_decision = True
             if frame.consent is wire.Consent.BACKING_OFF:
                 peer.reconnects += 1  # after a false takeover, it may have announced this node's addresses
 
@@ -236,22 +243,22 @@ class Peers:
 
         if peer.has_failed != (has_failed := _is_from_guardian(peer, frame)):
             peer.has_failed = has_failed
-            self.revised = True
+            self.report_changed = True
 
         self._record_part(peer, frame, acked)
         sent_ms = self.sent.at_ms(acked)
         if sent_ms is not None:
-            if sent_ms - peer.ack_clock.at_ms > DEAF_KEEPALIVES * frame.keepalive_ms:
+            if sent_ms - peer.acked_frame.at_ms > DEAF_KEEPALIVES * frame.keepalive_ms:
                 peer.reconnects += 1
-                self.changed = True
-            peer.ack_clock = FrameStamp(acked, sent_ms)
+                self.needs_decision = True
+            peer.acked_frame = FrameStamp(acked, sent_ms)
 
         peer.newest = frame.sequence
         peer.dead_ms = frame.dead_ms
         peer.keepalive_ms = frame.keepalive_ms
         peer.generation = frame.generation
         peer.leaving = frame.leaving
-        peer.listed = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
+        peer.frame_to_ack = LastFrame(frame.incarnation, frame.sequence, at_ms, acked)
         self._record_third_members(peer, frame, at_ms)
 
     def _record_third_members(self, peer: Peer, frame: wire.Frame, at_ms: int) -> None:
@@ -260,29 +267,29 @@ class Peers:
         for listed in frame.peers:
             if listed.member == self.me:
                 continue
-            self._record_evidence(listed, at_ms)
+            self._record_relayed_liveness(listed, at_ms)
             if listed.member not in best or listed.state is wire.PeerState.ALIVE:
                 best[listed.member] = listed
         life = peer.life
         if frame.parts == 1 and life.newer_frames:
             life.newer_frames = {member: relay for member, relay in life.newer_frames.items() if member in best}
         for listed in best.values():
-            self._relay(peer, listed, at_ms, frame.sequence)
+            self._record_newer_frame(peer, listed, at_ms, frame.sequence)
 
     def _record_group(self, peer: Peer, entry: wire.GroupEntry, sequence: int) -> None:
         """Record a group entry that differs from the one in the peer's previous frame."""
-        self.changed = True
+        self.needs_decision = True
         before = peer.life.groups.get(entry.group)
         was_listening = peer.listening
         if entry.candidate and before is not None and not before.candidate:
-            peer.life.fit_since = sequence
+            peer.life.candidate_since_sequence = sequence
         if entry.group not in self.groups_since_ms and len(peer.life.groups) >= GROUPS_MAX:
             return
         peer.life.groups[entry.group] = entry
         if entry.state is not State.LISTENING:
             peer.old_claims.pop(entry.group, None)
         if peer.listening != was_listening:
-            self.revised = True
+            self.report_changed = True
 
     def _record_part(self, peer: Peer, frame: wire.Frame, acked: int) -> None:
         """Record one part of a frame. An acknowledgement counts once all parts have arrived in order.
@@ -293,21 +300,21 @@ class Peers:
         follows = frame.part == 0 or (frame.sequence == peer.newest + 1 and life.parts_in_order == frame.part)
         life.parts_in_order = frame.part + 1 if follows else 0
         peer.parts = frame.parts
-        life.acking = max(life.acking, acked)
+        life.highest_ack = max(life.highest_ack, acked)
         if life.parts_in_order == frame.parts:
-            life.acked = life.acking
+            life.complete_ack = life.highest_ack
             life.newest_complete = frame.sequence
             if frame.parts > 1 and life.newer_frames:
-                self.changed = True  # the peer's relayed reports now count
+                self.needs_decision = True  # the peer's relayed reports now count
 
     def _record_promise(self, peer: Peer, frame: wire.Frame, entry: wire.PeerEntry | None, acked: int) -> None:
-        """Record the peer's promise about its votes. A promise counts only once the frame is complete."""
+        """Record the peer's promise to keep its quorum votes. It counts only once the frame is complete."""
         if entry is not None and entry.votes:
-            self.changed |= peer.promises.hear(entry.votes, acked, self.sent.at_ms(acked) or 0)
+            self.needs_decision |= peer.promises.hear(entry.votes, acked, self.sent.at_ms(acked) or 0)
         if peer.life.parts_in_order == frame.parts:
             peer.promises.pledged = peer.promises.pledging
 
-    def _record_evidence(self, entry: wire.PeerEntry, at_ms: int) -> None:
+    def _record_relayed_liveness(self, entry: wire.PeerEntry, at_ms: int) -> None:
         """Record a relayed report that a member is alive. The report counts like a frame received here ([LIFE-2]).
 
         A broken path between two members then moves no group.
@@ -317,38 +324,38 @@ class Peers:
         if alive and about is not None and about.alive and about.life.incarnation == entry.incarnation:
             about.life.relayed_alive_ms = max(about.life.relayed_alive_ms, at_ms - entry.age_ms)
 
-    def _relay(self, reporter: Peer, entry: wire.PeerEntry, at_ms: int, sequence: int) -> None:
+    def _record_newer_frame(self, reporter: Peer, entry: wire.PeerEntry, at_ms: int, sequence: int) -> None:
         """Record whether a peer has a newer frame of another member than this node."""
         about = self.table.get(entry.member)
         if entry.member == reporter.id:  # another incarnation of the reporter itself
             return
         if is_newer(about, entry):
             reporter.life.newer_frames[entry.member] = RelayedFrame(entry, at_ms, sequence)
-            self.changed = True
+            self.needs_decision = True
         elif reporter.life.newer_frames.pop(entry.member, None) is not None:
-            self.changed = True
+            self.needs_decision = True
 
     def _record_link(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> None:
         if frame.link == link:  # otherwise it is a replay from another link, or the lists of interfaces differ
             life = peer.life
-            if link in life.links and life.links[link].sequence < life.fit_since:
-                self.changed = True  # `Peer.is_heard_on` may become true
+            if link in life.links and life.links[link].sequence < life.candidate_since_sequence:
+                self.needs_decision = True  # `Peer.is_heard_on` may become true
             life.missed[link] = peer.missed_on(link, frame.sequence - 1, at_ms) << 1  # a 0 for this frame
             life.links[link] = FrameStamp(frame.sequence, at_ms)
             if link not in life.heard_on:
                 life.heard_on |= {link}
-                self.revised = True
-                self.changed = True
+                self.report_changed = True
+                self.needs_decision = True
 
-    def _copy(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> Drop | None:
-        """Record only the link on which a duplicate frame arrived. A duplicate on one link is a replay ([LIFE-5])."""
+    def _record_copy(self, peer: Peer, frame: wire.Frame, at_ms: int, link: int) -> Drop | None:
+        """Record only the link on which a copy of a frame arrived. A second copy on one link is a replay ([LIFE-5])."""
         newest = peer.life.links[frame.link].sequence if frame.link in peer.life.links else 0
         if frame.sequence <= newest:
             return Drop.OLD
         self._record_link(peer, frame, at_ms, link)
         return None
 
-    def _list(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
+    def _remember_unproved(self, peer: Peer, frame: wire.Frame, at_ms: int, acked: int) -> None:
         """Remember a frame that may be a replay, so that this node's next frame acknowledges it ([BELIEF-6]).
 
         Several incarnations are remembered, because replays could otherwise displace the living one forever.
@@ -360,9 +367,9 @@ class Peers:
             _record_lan_contact(peer, frame, at_ms)
             peer.unverified_macs = frame.node.macs or peer.unverified_macs
         if peer.was_alive and frame.incarnation == peer.life.incarnation:
-            assert peer.listed is not None
-            if heard.sequence > peer.listed.sequence:
-                peer.listed = heard
+            assert peer.frame_to_ack is not None
+            if heard.sequence > peer.frame_to_ack.sequence:
+                peer.frame_to_ack = heard
             return
         old = peer.unproved.get(frame.incarnation)
         if old is None or heard.sequence > old.sequence:
@@ -391,7 +398,9 @@ class Peers:
         return max(peer.last_ms, peer.life.relayed_alive_ms)
 
     def judge(self, now: int, *, awake: bool, ahead_ms: int = 0) -> None:
-        """Declare the peers dead whose dead interval is over (if `awake`), and mark silent links.
+        """Declare the peers dead whose dead interval is over, and mark silent links.
+
+        No peer dies unless this node is `awake`. It is not while it recovers from a stall, in which it heard nobody.
 
         Received frames do not postpone `judge_ms`. If it is due within `ahead_ms`, it is recomputed, to save a wake-up.
         """
@@ -400,7 +409,7 @@ class Peers:
         if now < self.judge_ms and awake:
             return
         if awake:
-            self._expire(now)
+            self._expire_peers(now)
         self._expire_links(now)
         self.judge_ms = self._first_timeout_ms()
 
@@ -414,18 +423,18 @@ class Peers:
         return first_ms
 
     def presume_dead(self, peer: Peer, now: int) -> None:
-        """Declare a peer dead before its dead interval is over."""
+        """Declare a peer dead before its dead interval is over, for a fast takeover."""
         peer.life.presumed_dead_until_ms = self.evidence_ms(peer) + peer.dead_ms
         self._mark_dead(peer, now)
 
-    def _expire(self, now: int) -> None:
+    def _expire_peers(self, now: int) -> None:
         dead = [peer for peer in self.table.values() if peer.alive and now >= self.evidence_ms(peer) + peer.dead_ms]
         for peer in dead:
             self._mark_dead(peer, now)
 
     def _mark_dead(self, peer: Peer, now: int) -> None:
-        self.changed = True
-        self.revised = True
+        self.needs_decision = True
+        self.report_changed = True
         peer.alive = False
         peer.life.ack_floor = self.sent.newest
         peer.since_ms = now
@@ -436,8 +445,8 @@ class Peers:
             heard_on = frozenset(link for link in life.heard_on if now - life.links[link].at_ms < peer.dead_ms)
             if heard_on != life.heard_on:
                 life.heard_on = heard_on
-                self.revised = True
-                self.changed = True
+                self.report_changed = True
+                self.needs_decision = True
 
     def living(self) -> list[Peer]:
         """Return the peers that are alive."""
@@ -454,14 +463,17 @@ class Peers:
     def entries(self, now: int, dead_ms: int, votes: int = 0) -> tuple[wire.PeerEntry, ...]:
         """Return the peer list of this node's frame, which acknowledges the newest frame of each peer.
 
-        `votes` is what this node promises to every living member (`promises`). An unverified incarnation is listed only
-        if it was heard within the last dead interval, because an older acknowledgement proves nothing.
+        `votes` is the byte with this node's promise to every living member (see `promises`), or 0 without a quorum.
+        An unverified incarnation is listed only if it was heard within the last dead interval, because an older
+        acknowledgement proves nothing.
         """
         listed: list[wire.PeerEntry] = []
         others: list[_Unproved] = []
         for peer in self.table.values():
-            if peer.listed is not None:
-                entry = _entry(peer.id, peer.listed, now, alive=peer.alive and peer.listed.sequence == peer.newest)
+            if peer.frame_to_ack is not None:
+                entry = _entry(
+                    peer.id, peer.frame_to_ack, now, alive=peer.alive and peer.frame_to_ack.sequence == peer.newest
+                )
                 listed.append(self._promise(entry, votes) if votes else entry)
             if peer.unproved:
                 others += [_Unproved(peer.id, heard) for heard in peer.unproved.values()]
@@ -483,8 +495,8 @@ class Peers:
         known = entry.member in self.members and peer.generation >= self.voters_since
         if entry.state is not wire.PeerState.ALIVE or not known:
             return entry
-        assert peer.listed is not None
-        peer.promises.kept_until_ms = max(peer.promises.kept_until_ms, peer.listed.at_ms + peer.dead_ms)
+        assert peer.frame_to_ack is not None
+        peer.promises.kept_until_ms = max(peer.promises.kept_until_ms, peer.frame_to_ack.at_ms + peer.dead_ms)
         return msgspec.structs.replace(entry, votes=votes)
 
 
@@ -510,7 +522,8 @@ def _is_from_guardian(peer: Peer, frame: wire.Frame) -> bool:
 
 
 def _record_lan_contact(peer: Peer, frame: wire.Frame, at_ms: int) -> None:
+    """Record whether the peer says that it is cut off from the LAN, and how the neighbors that it names reply to it."""
     peer.cut_off = frame.cut_off
     peer.cut_off_ms = at_ms
-    if frame.part == 0:  # only that has the port reports
+    if frame.part == 0:  # only the first part has the port reports
         peer.client_replies = tuple(replies for port in frame.node.ports if port.leads for replies in port.replies)

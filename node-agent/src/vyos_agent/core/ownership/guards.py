@@ -5,7 +5,7 @@ guard of the new state then evaluates the same snapshot, until nothing changes. 
 
 Claims, votes and the signals of a `handover` (ASK, READY, GO) are fields of the heartbeat frames. Nothing is sent from
 here: the next frame states what the machine has become. A peer *acknowledges* the newest frame that it has received, so
-`life.acked > floor` proves that the peer has spoken since this member sent the frame numbered `floor`.
+`life.complete_ack > floor` proves that the peer has spoken since this member sent the frame numbered `floor`.
 """
 
 from __future__ import annotations
@@ -436,7 +436,7 @@ def _release_if_link_lost(machine: GroupMachine, snap: GroupSnapshot) -> bool:
         return False
     better = [candidate for candidate in snap.view.candidates if candidate.is_sounder(snap.mine)]
     heard = [standing for candidate in better if (standing := snap.view.direct(candidate.member)) is not None]
-    if not any(standing.peer.life.acked > link_loss.ack_floor for standing in heard):
+    if not any(standing.peer.life.complete_ack > link_loss.ack_floor for standing in heard):
         return False
     machine.release(Reason.LINK_LOST, snap.now)
     return True

@@ -168,7 +168,7 @@ class PlannedMove:
 
         A frame that does not acknowledge the request may answer an earlier move.
         """
-        if target is None or target.peer.life.acked <= self.ack_floor or target.entry.target != me:
+        if target is None or target.peer.life.complete_ack <= self.ack_floor or target.entry.target != me:
             return Handover.NONE
         kind = target.entry.handover
         # After GO, a refusal lets this member take the group back. An unknown signal does not prove that this is safe.
@@ -245,7 +245,7 @@ class PlannedMove:
         return (
             self.timeout_floor is not None
             and target.entry.state not in OWNING
-            and target.peer.life.acked > self.timeout_floor
+            and target.peer.life.complete_ack > self.timeout_floor
         )
 
     def due_ms(self) -> tuple[int, ...]:
@@ -439,6 +439,6 @@ def go_is_fresh(giver: Standing, sent: SentLog, keepalive_ms: int, now: int) -> 
 
     The acknowledgement shows the age of GO on this member's own clock. After the timeout V, the owner may resume.
     """
-    sent_ms = sent.at_ms(giver.peer.life.acked)
+    sent_ms = sent.at_ms(giver.peer.life.complete_ack)
     fresh_ms = timeout_ms(keepalive_ms, giver.peer.keepalive_ms)
     return giver.entry.handover is Handover.GO and sent_ms is not None and now - sent_ms <= fresh_ms

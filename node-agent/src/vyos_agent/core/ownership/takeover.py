@@ -64,9 +64,11 @@ class OwnerTracker:
             not self._has_acknowledged(candidate.member, since, snap) for candidate in others
         ):
             return len(others)  # the others do not count this member as a candidate yet
-        possible_candidates = [standing.candidate for standing in non_candidates if standing.peer.life.acked <= since]
+        possible_candidates = [
+            standing.candidate for standing in non_candidates if standing.peer.life.complete_ack <= since
+        ]
         return ranking.position(others + possible_candidates, snap.mine)
 
     def _has_acknowledged(self, member: MemberId, since: int, snap: GroupSnapshot) -> bool:
         standing = snap.view.direct(member)
-        return standing is not None and standing.peer.life.acked > since
+        return standing is not None and standing.peer.life.complete_ack > since

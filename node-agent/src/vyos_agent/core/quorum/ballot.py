@@ -46,7 +46,7 @@ class Ballot:
         """
         if self._group not in peer.life.groups:
             return peer.promises.previous_until_ms
-        heard_ms = peer.listed.at_ms + peer.dead_ms if peer.listed is not None else 0
+        heard_ms = peer.frame_to_ack.at_ms + peer.dead_ms if peer.frame_to_ack is not None else 0
         return max(peer.promises.kept_until_ms, heard_ms)
 
     def due_ms(self) -> list[int]:
