@@ -471,9 +471,8 @@ class Peers:
         others: list[_Unproved] = []
         for peer in self.table.values():
             if peer.frame_to_ack is not None:
-                entry = _entry(
-                    peer.id, peer.frame_to_ack, now, alive=peer.alive and peer.frame_to_ack.sequence == peer.newest
-                )
+                is_accepted = peer.frame_to_ack.sequence == peer.newest
+                entry = _entry(peer.id, peer.frame_to_ack, now, alive=peer.alive and is_accepted)
                 listed.append(self._promise(entry, votes) if votes else entry)
             if peer.unproved:
                 others += [_Unproved(peer.id, heard) for heard in peer.unproved.values()]
