@@ -7,7 +7,7 @@ from msgspec import structs
 
 from core.lab import KEY, D, K, Lab, ScriptedPeer, config, group, member, owner, owning
 from vyos_agent.core import wire
-from vyos_agent.core.membership.peers import Peers
+from vyos_agent.core.membership.peers import GROUPS_MAX, Peers
 from vyos_agent.core.model import Drop, GroupId, Keyring, MemberId
 from vyos_api.states_and_reasons import State
 
@@ -459,3 +459,15 @@ def test_number_of_unknown_groups_per_peer_is_limited() -> None:
     assert len(known) == 64
     peer.set_state(State.OWNER, epoch=9).send_frame()
     assert lab.state() is State.YIELDING, "a configured group is processed as before"
+
+
+@pytest.mark.rule("BOUND-5")
+def test_stored_unknown_group_is_updated_at_the_limit() -> None:
+    lab, (peer,) = owning()
+    unknown = [structs.replace(lab.entry(), group=GroupId(10_000 + i), state=State.STANDBY) for i in range(GROUPS_MAX)]
+    peer.send_frame(groups=(structs.replace(unknown[0], state=State.LISTENING),))
+    for entry in unknown[1:]:
+        peer.send_frame(groups=(entry,))
+    assert lab.peer("b") == "Listening"
+    peer.send_frame(groups=(unknown[0],))
+    assert lab.peer("b") == "Alive"

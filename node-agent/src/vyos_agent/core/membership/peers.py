@@ -283,7 +283,7 @@ class Peers:
         was_listening = peer.listening
         if entry.candidate and before is not None and not before.candidate:
             peer.life.candidate_since_sequence = sequence
-        if entry.group not in self.groups_since_ms and len(peer.life.groups) >= GROUPS_MAX:
+        if before is None and entry.group not in self.groups_since_ms and len(peer.life.groups) >= GROUPS_MAX:
             return
         peer.life.groups[entry.group] = entry
         if entry.state is not State.LISTENING:
