@@ -15,20 +15,20 @@ SHARED = Address("192.168.0.123", 24, "eth0")
 V6 = Address("fd00::123", 64, "eth0")
 
 
-def place(
+def compare(
     *entries: KernelAddress,
     wanted: tuple[Address, ...] = (SHARED,),
     scope: tuple[Address, ...] = (SHARED, V6),
     own: tuple[KernelAddress, ...] = (),
 ) -> AddressDiff:
-    return address_diff.place(wanted, scope, own, KernelSnapshot({"eth0": ETH0}, {2: entries}))
+    return address_diff.compare(wanted, scope, own, KernelSnapshot({"eth0": ETH0}, {2: entries}))
 
 
 def test_host_prefix_if_the_interface_is_in_the_subnet() -> None:
-    diff = place(OWN)
+    diff = compare(OWN)
     assert diff.absent == {SHARED: KernelAddress(2, "192.168.0.123", 32)}
     assert not diff.promote
-    assert place(KernelAddress(2, "fd00::11", 64, marked=False), wanted=(V6,)).absent == {
+    assert compare(KernelAddress(2, "fd00::11", 64, marked=False), wanted=(V6,)).absent == {
         V6: KernelAddress(2, "fd00::123", 128)
     }
 
@@ -39,7 +39,7 @@ def test_configured_prefix_if_the_interface_is_not_in_the_subnet() -> None:
         (KernelAddress(2, "10.0.0.1", 8, marked=False),),
         (KernelAddress(2, "192.168.0.11", 28, marked=False),),
     ):
-        diff = place(*others)
+        diff = compare(*others)
         assert diff.absent == {SHARED: KernelAddress(2, "192.168.0.123", 24)}
         assert diff.promote == {2}, (
             "without promote_secondaries, the kernel would remove other secondary addresses together with this one"
@@ -48,50 +48,50 @@ def test_configured_prefix_if_the_interface_is_not_in_the_subnet() -> None:
 
 def test_promote_secondaries_is_not_set_again() -> None:
     link = dataclasses.replace(ETH0, promotes=True)
-    assert not address_diff.place((SHARED,), (SHARED,), (), KernelSnapshot({"eth0": link}, {2: ()})).promote
+    assert not address_diff.compare((SHARED,), (SHARED,), (), KernelSnapshot({"eth0": link}, {2: ()})).promote
 
 
 def test_other_shared_addresses_do_not_count_as_subnet() -> None:
-    assert place(KernelAddress(2, "192.168.0.124", 24)).absent == {SHARED: KernelAddress(2, "192.168.0.123", 24)}
+    assert compare(KernelAddress(2, "192.168.0.124", 24)).absent == {SHARED: KernelAddress(2, "192.168.0.123", 24)}
 
 
 @pytest.mark.parametrize("prefix", [24, 32])
 def test_existing_address_is_kept(prefix: int) -> None:
     present = KernelAddress(2, "192.168.0.123", prefix, broadcast="192.168.0.255" if prefix == 24 else None)
-    diff = place(OWN, present)
+    diff = compare(OWN, present)
     assert diff.present == {SHARED: present}
     assert (diff.absent, diff.surplus, diff.failed) == ({}, (), {})
 
 
 def test_duplicate_forms_of_an_address_are_merged() -> None:
     first, second = KernelAddress(2, "192.168.0.123", 32), KernelAddress(2, "192.168.0.123", 24)
-    diff = place(OWN, first, second)
+    diff = compare(OWN, first, second)
     assert diff.present == {SHARED: first}
     assert diff.surplus == (second,)
 
 
 def test_only_addresses_of_an_earlier_run_are_removed() -> None:
     left, other = KernelAddress(2, "192.168.0.123", 32), KernelAddress(2, "192.168.0.200", 32)
-    diff = place(OWN, left, other, KernelAddress(2, "fd00::123", 128, marked=False), wanted=())
+    diff = compare(OWN, left, other, KernelAddress(2, "fd00::123", 128, marked=False), wanted=())
     assert diff.surplus == (left,), "addresses of another cluster, of the node, and without our mark must stay"
 
 
 def test_kernel_without_ifa_proto() -> None:
     bare = KernelAddress(2, "192.168.0.123", 32, marked=False)
-    assert SHARED in place(OWN, bare).failed
-    diff = place(OWN, bare, own=(KernelAddress(2, "192.168.0.123", 32),))
+    assert SHARED in compare(OWN, bare).failed
+    diff = compare(OWN, bare, own=(KernelAddress(2, "192.168.0.123", 32),))
     assert diff.present == {SHARED: bare}
-    assert place(OWN, bare, wanted=(), own=(KernelAddress(2, "192.168.0.123", 32),)).surplus == (bare,)
+    assert compare(OWN, bare, wanted=(), own=(KernelAddress(2, "192.168.0.123", 32),)).surplus == (bare,)
 
 
 def test_address_of_the_node_is_never_changed() -> None:
-    diff = place(dataclasses.replace(OWN, address="192.168.0.123"))
+    diff = compare(dataclasses.replace(OWN, address="192.168.0.123"))
     assert diff.failed.keys() == {SHARED}
     assert (diff.present, diff.absent, diff.surplus) == ({}, {}, ())
 
 
 def test_missing_interface() -> None:
-    diff = address_diff.place((SHARED,), (SHARED,), (), KernelSnapshot({"eth0": None}, {}))
+    diff = address_diff.compare((SHARED,), (SHARED,), (), KernelSnapshot({"eth0": None}, {}))
     assert "eth0" in diff.failed[SHARED]
 
 
@@ -108,11 +108,13 @@ def test_link_local_address_of_another_interface_is_another_address() -> None:
     mine, other = Address("fe80::1", 64, "eth0"), Address("fe80::1", 64, "eth1")
     present = {2: [KernelAddress(2, "fe80::1", 64)], 3: [KernelAddress(3, "fe80::1", 64)]}
     snapshot = KernelSnapshot({"eth0": ETH0, "eth1": eth1}, present)
-    assert address_diff.place((mine, other), (mine, other), (), snapshot).present == {
+    assert address_diff.compare((mine, other), (mine, other), (), snapshot).present == {
         mine: present[2][0],
         other: present[3][0],
     }
-    assert address_diff.place((mine,), (mine, other), (), snapshot).surplus == (present[3][0],)
-    assert address_diff.place((mine,), (mine, SHARED), (), snapshot).surplus == (), "another cluster has it on eth1"
-    diff = address_diff.place((mine,), (mine, other), (), dataclasses.replace(snapshot, entries={2: [], 3: present[3]}))
+    assert address_diff.compare((mine,), (mine, other), (), snapshot).surplus == (present[3][0],)
+    assert address_diff.compare((mine,), (mine, SHARED), (), snapshot).surplus == (), "another cluster has it on eth1"
+    diff = address_diff.compare(
+        (mine,), (mine, other), (), dataclasses.replace(snapshot, entries={2: [], 3: present[3]})
+    )
     assert diff.surplus == (present[3][0],), "its removal must not wait for the address on eth0"

@@ -186,11 +186,11 @@ class TestInMemory:
 
     async def test_former_form_stays_without_authority(self, desk: Desk, kernel: FakeKernel) -> None:
         await desk.held({V4: LIFE_MS})
-        desk.open_gate = False
+        desk.has_authority = False
         wide = dataclasses.replace(V4, prefix=16)
         assert await desk.held({wide: LIFE_MS}) == Held(frozenset(), {})
         assert [e.prefix for e in kernel.held] == [24]
-        desk.open_gate = True
+        desk.has_authority = True
         assert await desk.held({wide: LIFE_MS}) == Held(frozenset({wide}), {})
         assert [e.prefix for e in kernel.held] == [16]
 

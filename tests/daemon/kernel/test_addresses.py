@@ -1,4 +1,11 @@
-"""The address worker: authority checks, late calls, newest request first, repairs. In memory, then on a real kernel."""
+"""The address worker: authority checks, late calls, newest request first, repairs. In memory, then on a real kernel.
+
+A node has *authority* while its lease allows it to hold addresses. The worker must check that before each addition and
+renewal, and again after a call that took over 100 ms. The tests set the result with `desk.has_authority`.
+
+`desk.hold({SHARED: 8000})` requests exactly this address, with a lifetime of 8,000 ms. `desk.held` also waits for the
+worker, and returns its newest result. `kernel.held` has the lifetimes in seconds, and `kernel.puts` each written batch.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +43,7 @@ async def desk(kernel: FakeKernel) -> AsyncIterator[Desk]:
 
 
 def test_lifetime_is_rounded_down_to_seconds() -> None:
+    """A `due` grant is not written yet. It ignores a delay of up to 100 ms, and gets at least 1 s until it expires."""
     due = Grant(8000, 1000, due=True)
     assert [due.seconds(1000 + late) for late in (0, 100, 101, 1001, 6999, 7999, 8000)] == [8, 8, 7, 6, 1, 1, 0]
     assert [Grant(1000, 0, due=True).seconds(late) for late in (100, 999, 1000)] == [1, 1, 0]
@@ -52,7 +60,10 @@ async def test_addresses_of_an_earlier_run_can_be_kept(desk: Desk, kernel: FakeK
 
 
 async def test_leftover_is_removed_when_a_configuration_names_it_again(desk: Desk, kernel: FakeKernel) -> None:
-    """Seed 2/108/any: the address left the spec while the daemon was down, and a standby sends no further Hold."""
+    """The address left the spec while the daemon was down, and a standby sends no further Hold.
+
+    The simulator found this with seed 2/108/any.
+    """
     kernel.held = {ENTRY: 30}
     desk.worker.rescope(desk.slot, frozenset({OTHER}))
     await desk.held({})
@@ -87,6 +98,7 @@ async def test_guardian_can_remove_an_address_before_the_kernel_has_it(desk: Des
 async def test_encoding_ahead_pauses_for_a_pass(
     desk: Desk, kernel: FakeKernel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """An idle worker encodes the requests for a later takeover, one address at a time. A real request goes first."""
     was_held: list[bool] = []
 
     def take_over_while_encoding(_: KernelAddress) -> None:
@@ -102,12 +114,12 @@ async def test_encoding_ahead_pauses_for_a_pass(
 
 @pytest.mark.rule("LEASE-5")
 async def test_authority_is_checked_before_every_add_and_renewal(desk: Desk, kernel: FakeKernel) -> None:
-    desk.open_gate = False
+    desk.has_authority = False
     assert await desk.held({SHARED: 8000}) == Held(frozenset(), {})
     assert kernel.puts == []
-    desk.open_gate = True
+    desk.has_authority = True
     assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
-    desk.open_gate = False
+    desk.has_authority = False
     await desk.held({SHARED: 8000})
     assert len(kernel.puts) == 1
     assert ENTRY in kernel.held, "without authority an address is not renewed, but the worker does not remove it either"
@@ -120,14 +132,14 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
 
     def stall() -> None:
         desk.advance(150)
-        desk.open_gate = False
+        desk.has_authority = False
 
     await desk.held({OTHER: 8000})
     kernel.before_put = stall
     assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset(), {})
     assert kernel.held == {}, "an address that was written after the authority ended is deleted"
     kernel.before_put = lambda: None
-    desk.open_gate = True
+    desk.has_authority = True
     assert await desk.held({SHARED: 8000, OTHER: 8000}) == Held(frozenset({SHARED, OTHER}), {})
 
 
@@ -135,7 +147,7 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
 async def test_authority_is_checked_again_after_a_slow_renewal(desk: Desk, kernel: FakeKernel) -> None:
     def stall() -> None:
         desk.advance(150)
-        desk.open_gate = False
+        desk.has_authority = False
 
     await desk.held({SHARED: 8000})
     kernel.before_put = stall
@@ -155,6 +167,7 @@ async def test_renewal_does_not_wait_for_the_event_loop(desk: Desk, kernel: Fake
 
 @pytest.mark.rule("LEASE-5")
 async def test_authority_is_checked_for_each_cluster(desk: Desk, kernel: FakeKernel) -> None:
+    """Both clusters add (8 s, 3 s). The authority ends while the first renews (8 s), so the second must not renew."""
     desk.worker.rescope(desk.slot, frozenset({SHARED}))
     second = desk.open("second", OTHER)
     for _ in range(2):
@@ -162,7 +175,7 @@ async def test_authority_is_checked_for_each_cluster(desk: Desk, kernel: FakeKer
         desk.hold({OTHER: 3000}, second)
         await desk.idle()
         await desk.idle()
-        kernel.before_put = lambda: setattr(desk, "open_gate", False)
+        kernel.before_put = lambda: setattr(desk, "has_authority", False)
     assert [put.life_s for batch in kernel.puts for put in batch] == [8, 3, 8]
 
 
@@ -201,7 +214,7 @@ async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: 
 async def test_address_added_by_a_slow_call_stays_with_authority(desk: Desk, kernel: FakeKernel) -> None:
     kernel.before_put = lambda: desk.advance(150)
     assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
-    assert len(desk.gate_calls) == 2
+    assert len(desk.authority_checks) == 2
 
 
 async def test_late_call_uses_the_remaining_lifetime(desk: Desk, kernel: FakeKernel) -> None:
@@ -472,12 +485,13 @@ class TestRealKernel:
 
 @pytest.mark.parametrize("cause", ["gate", "removed", "lifetime"])
 async def test_renewal_is_written_after_a_change(kernel: FakeKernel, cause: str) -> None:
+    """Only the core skips renewals. The worker writes one even 10 ms after the last, whatever happened to that one."""
     at_ms = 0
     async with at_work(lambda: kernel, lambda: at_ms) as desk:
         await desk.held({SHARED: 1000})
-        desk.open_gate = cause != "gate"
+        desk.has_authority = cause != "gate"
         await desk.held({SHARED: 2000 if cause == "lifetime" else 1000})
-        desk.open_gate, at_ms = True, 10
+        desk.has_authority, at_ms = True, 10
         if cause == "removed":
             kernel.held.clear()
             desk.worker.check(None)

@@ -24,8 +24,8 @@ class Desk:
     """A running address worker, and the answers that it gave."""
 
     def __init__(self, make: Callable[[], object], clock: Callable[[], int] | None = None) -> None:
-        self.open_gate = True
-        self.gate_calls: list[int] = []
+        self.has_authority = True
+        self.authority_checks: list[int] = []
         self.answers: list[Held] = []
         self.crashes: list[Exception] = []
         self.plans = ReleasePlans()
@@ -46,8 +46,8 @@ class Desk:
         return slot
 
     def gate(self, at_ms: int) -> bool:
-        self.gate_calls.append(at_ms)
-        return self.open_gate
+        self.authority_checks.append(at_ms)
+        return self.has_authority
 
     def hold(self, lifetimes: Mapping[Address, int], slot: AddressScope | None = None) -> None:
         self.worker.hold(slot or self.slot, lifetimes, self.clock())

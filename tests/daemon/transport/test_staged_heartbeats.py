@@ -38,21 +38,21 @@ RING = Keyring(1, {1: KEY})
     ],
 )
 def test_changes_that_need_former_endpoints(change: dict[str, object], reaches: bool) -> None:
-    assert dataclasses.replace(ENDPOINTS, **change).reaches(ENDPOINTS, RING) is reaches  # type: ignore[arg-type]
+    assert dataclasses.replace(ENDPOINTS, **change).covers(ENDPOINTS, RING) is reaches  # type: ignore[arg-type]
 
 
 def test_added_endpoints_need_no_former_endpoints() -> None:
     plain = dataclasses.replace(ENDPOINTS, unicast=False)
-    assert ENDPOINTS.reaches(plain, RING)
-    assert dataclasses.replace(plain, interfaces=("eth0", "eth1", "eth2")).reaches(plain, RING)
+    assert ENDPOINTS.covers(plain, RING)
+    assert dataclasses.replace(plain, interfaces=("eth0", "eth1", "eth2")).covers(plain, RING)
 
 
 def test_key_still_in_the_keyring_needs_no_former_endpoints() -> None:
     """A former key in the keyring needs no former endpoints: keys are changed in steps (docs/decisions/0008)."""
     new = dataclasses.replace(ENDPOINTS, key_id=2, key=OTHER_KEY)
-    assert new.reaches(ENDPOINTS, Keyring(2, {1: KEY, 2: OTHER_KEY}))
-    assert not new.reaches(ENDPOINTS, Keyring(2, {2: OTHER_KEY}))
-    assert not dataclasses.replace(ENDPOINTS, key=OTHER_KEY).reaches(ENDPOINTS, Keyring(1, {1: OTHER_KEY})), (
+    assert new.covers(ENDPOINTS, Keyring(2, {1: KEY, 2: OTHER_KEY}))
+    assert not new.covers(ENDPOINTS, Keyring(2, {2: OTHER_KEY}))
+    assert not dataclasses.replace(ENDPOINTS, key=OTHER_KEY).covers(ENDPOINTS, Keyring(1, {1: OTHER_KEY})), (
         "another key with the same id must need the former endpoints"
     )
 

@@ -8,7 +8,8 @@ the other. With SNAT to 203.0.113.1:
 
 A *copy* is the entry that a standby writes from the owner's message. It differs in three ways, because a standby sees
 none of the packets. Its timeout is long. It does not check TCP windows. A handshake counts as replied, so that it
-accepts what follows. A copy has no mark, so these differences are also how `is_unused_copy` recognizes it.
+accepts what follows (docs/protocol.md [SYNC-16]). Nothing labels an entry as a copy, so `is_unused_copy` recognizes
+one by its TCP tracking flags, or else by its long timeout.
 
 A message is a netlink header, struct nfgenmsg, and attributes. Each attribute has a length and a type of 2 bytes each,
 and then its value, which may be more attributes. It is padded to a multiple of 4 bytes.
@@ -383,7 +384,11 @@ class Entry:
         return self._request(DELETE, 0, number, self._reply_key)
 
     def update(self, number: int) -> bytes:
-        """Encode two requests to update the local entry. One fails if the entry's NAT mapping or client differs."""
+        """Encode two requests to update the local entry, because the kernel looks up only one tuple for each.
+
+        The first changes nothing, and fails if no entry has the original tuple. The second writes the state, and fails
+        if no entry has the reply tuple, as when the local entry has another NAT mapping.
+        """
         exists = self._request(NEW, 0, number, self.key)
         return exists + self._request(NEW, 0, number, self._reply_key + self._state(_EXPECTED))
 
@@ -411,10 +416,10 @@ class Entry:
         """Encode the request that sets the local entry's timeout from `timeouts_s`, and changes nothing else."""
         timeout_s = self._longest_s(timeouts_s)
         if self._is_dns_query:
-            # Other flows may have had packets without an event, so their timeouts start again. If those of queries
-            # did, a busy resolver would need twice as many NAT ports after a move.
-            age_s = LIFETIME_S - self._timeout_s
-            timeout_s = max(1, timeouts_s.get((DNS_QUERIES, False), timeout_s) - age_s)
+            # A query gets only the rest of its timeout, or a busy resolver would need twice as many NAT ports after a
+            # move. Other flows get the full timeout, because they may have had packets without an event.
+            copy_age_s = LIFETIME_S - self._timeout_s  # the copy was written with LIFETIME_S
+            timeout_s = max(1, timeouts_s.get((DNS_QUERIES, False), timeout_s) - copy_age_s)
         return self._request(NEW, 0, number, self.key + _TIMEOUT_HEAD + _NUMBER.pack(timeout_s))
 
     def liberalization(self, number: int) -> bytes:
@@ -500,8 +505,9 @@ class Entry:
         """Return the reply tuple and the NAT attributes of a new entry.
 
         Linux applies NAT only if it changes the reply tuple itself, so the request must have the tuple from before NAT.
-        If the source address changes, that tuple keeps the translated port. With the original port, the kernel would
-        compare the entry with all other entries of the same source socket.
+        One exception saves time: if SNAT changes the address, which is enough of a change, the tuple keeps the port
+        from after SNAT. With the original port, the kernel would search all other entries of the same source socket
+        for a mapping to reuse.
         """
         original = self.original
         reply = self.reply

@@ -11,6 +11,9 @@ loser connects as a standby. A complete copy from the winner would delete its en
     `send`: ENTRIES ..., END        ->      `receive` adds them to its table
     `finish`                        <-      MERGED, with the number of entries that it could not add
 
+A winner that has just taken the group without a copy also sends MERGE without an offer, once to each standby that has
+had no copy since it started or released the group. Such a standby may still have the entries that it created as owner.
+
 The kernel deletes masqueraded entries as soon as the loser removes their address. `remember` keeps them for the merge.
 """
 
@@ -55,7 +58,7 @@ class Merges:
         """The pairs of group and member whose entries this node has merged since it took the group."""
 
     def apply_config(self) -> None:
-        """Apply a new configuration."""
+        """Apply a new configuration, and restore the buffered entries of owned groups that have all their addresses."""
         groups = self._context.groups
         self.results = {key: result for key, result in self.results.items() if key in groups}
         self._merged = {(key, member) for key, member in self._merged if self._context.owns(key)}
@@ -69,7 +72,7 @@ class Merges:
         self._late = {key: late for key, late in self._late.items() if self.needs_buffer(key)}
 
     def needs_buffer(self, key: GroupKey) -> bool:
-        """Return whether `remember` has a use for a group's events."""
+        """Return whether a merge is due, or this node owns the group, or just did and has received no copy since."""
         return self.is_due(key) or self._context.has_originals(key)
 
     def is_due(self, key: GroupKey) -> bool:
@@ -85,7 +88,7 @@ class Merges:
         if self.needs_buffer(key):
             late = self._late.setdefault(key, _Late())
             room = LATE_MAX - sum(len(buffer.messages) for buffer in self._late.values())
-            # The event of an entry that has expired has no timeout.
+            # Skip expired entries. Their events have no timeout, so `usable` rejects them.
             entries = [message for message in map(entry.as_dumped, messages) if any(entry.usable([message]))]
             late.messages += entries[:room]
             if len(entries) > room:

@@ -564,7 +564,7 @@ class Cluster:
             self._release.cancel()
             return
         kept = [
-            rtnetlink.place(address, self._shared.links.get(name))
+            rtnetlink.identity(address, self._shared.links.get(name))
             for address in leave.kept
             for name in {address.interface, address.device}
         ]

@@ -139,7 +139,7 @@ class KernelAddress:
     """Whether duplicate address detection is still running, or has failed."""
 
     @property
-    def place(self) -> tuple[str, int]:
+    def identity(self) -> tuple[str, int]:
         """The address's identity on this node: its IP, and its interface index if it is link-local."""
         return self.address, self.index if is_link_local(self.address) else 0
 
@@ -196,8 +196,8 @@ def packed(mac: str) -> bytes:
     return bytes.fromhex(mac.replace(":", ""))
 
 
-def place(address: Address, link: Link | None) -> tuple[str, int]:
-    """Return the identity of a shared address on this node, like `KernelAddress.place`."""
+def identity(address: Address, link: Link | None) -> tuple[str, int]:
+    """Return the identity of a shared address on this node, like `KernelAddress.identity`."""
     return address.ip, link.index if link is not None and is_link_local(address.ip) else 0
 
 

@@ -71,7 +71,7 @@ class PortBudget:
         self._reserved_until_ms[index] = now() + RESERVED_MS
 
     def enqueue(self, key: Hashable, waiting: Waiting) -> None:
-        """Send packets when their ports have room. A key that is waiting already keeps its place in the queue."""
+        """Send packets when their ports have room. A key is queued once, and only an urgent call can move it ahead."""
         if waiting.urgent:
             # It goes behind the first AHEAD_MAX entries, and behind all other urgent ones.
             entries = list(self._queue.items())

@@ -2,7 +2,7 @@
 
 A frame may wait in its socket while the daemon is busy. The core needs to know when it arrived, not when it was read.
 The kernel's timestamps are from the wall clock. They are used only if that clock was not set in the meantime, and no
-frame is dated before the time at which the sockets were last empty.
+frame is dated before the previous read of the sockets.
 
 The functions at the end set up the heartbeat sockets, and build their kernel filters.
 """
@@ -58,10 +58,9 @@ class DatagramReader:
         self._sockets: dict[int, tuple[LinkName, socket.socket]] = {}
         self._poll = poll()
         self._clock = clock.SOURCE.get()
-        self._drained_ms: int | None = None
-        """When the sockets were last read."""
+        self._last_read_ms: int | None = None
         self._offset_ns = self._clock.time_ns() - self._clock.monotonic_ns()
-        """The difference between the two clocks at that time."""
+        """The difference between the two clocks at the last read."""
 
     def add(self, link: LinkName, sock: socket.socket) -> None:
         """Add a non-blocking socket to those that are read."""
@@ -82,8 +81,8 @@ class DatagramReader:
         before_ns = self._offset_ns
         self._offset_ns = wall_ns - self._clock.monotonic_ns()
         clock_was_set = abs(self._offset_ns - before_ns) > STEP_NS
-        earliest_ms = now if clock_was_set or self._drained_ms is None else self._drained_ms
-        self._drained_ms = now
+        earliest_ms = now if clock_was_set or self._last_read_ms is None else self._last_read_ms
+        self._last_read_ms = now
 
         frames: dict[tuple[int, bytes], Datagram] = {}
         copies: collections.Counter[tuple[int, bytes]] = collections.Counter()

@@ -58,11 +58,11 @@ class Endpoints:
         """The links, in the order of their numbers."""
         return (*self.interfaces, UNICAST) if self.unicast else self.interfaces
 
-    def reaches(self, other: Endpoints, keyring: Keyring) -> bool:
+    def covers(self, other: Endpoints, keyring: Keyring) -> bool:
         """Return whether a member that uses these endpoints can exchange frames with one that uses only `other`."""
-        return not self.lacks(other, keyring)
+        return not self.uncovered_links(other, keyring)
 
-    def lacks(self, other: Endpoints, keyring: Keyring) -> tuple[LinkName, ...]:
+    def uncovered_links(self, other: Endpoints, keyring: Keyring) -> tuple[LinkName, ...]:
         """Return the links of `other` that are missing from these endpoints, or whose number or addresses differ."""
         has_their_key = keyring.keys.get(other.key_id) == other.key
         if self.group != other.group or self.port != other.port or not has_their_key:

@@ -13,6 +13,9 @@ the other for dead. Instead:
 2. r2 knows only link 0. So `outgoing` rewrites the frames of link 1 to link 0, and *seals* them again: it computes
    their authentication code with the old key. `incoming` does the reverse for the frames of r2.
 3. r2 gets the edit, and is heard on the new port. `forget` then closes the old one.
+
+An edit needs no stage if the new endpoints *cover* the old ones: the group and the port are the same, the old key is
+still in the keyring, and each old link keeps its number and its addresses. A new TTL is such an edit.
 """
 
 from __future__ import annotations
@@ -127,17 +130,17 @@ class StagedHeartbeats:
 
     async def begin(self, desired: DesiredCluster, saved: Sequence[Endpoints]) -> None:
         """Open the sockets. `saved` has the endpoints in use before a restart, newest first."""
-        outdated = [ends for ends in saved if not self._endpoints.reaches(ends, desired.core.keyring)]
+        outdated = [ends for ends in saved if not self._endpoints.covers(ends, desired.core.keyring)]
         old = [self._new_old(ends, self._new_heartbeats(desired, ends)) for ends in outdated]
         await self._open(desired, self._endpoints, self.current, old[:OLD_MAX])
 
     async def apply(self, desired: DesiredCluster) -> None:
-        """Use the endpoints of this configuration, and keep the old ones if necessary.
+        """Use the endpoints of this configuration, and keep those old ones that they do not cover.
 
         The caller must then pass `self.core` to the core immediately, because received frames already use its links.
         """
         new = endpoints_of(desired)
-        if new.reaches(self._endpoints, desired.core.keyring):
+        if new.covers(self._endpoints, desired.core.keyring):
             current = self.current
             old = list(self._old)
         else:
@@ -146,7 +149,7 @@ class StagedHeartbeats:
             text = "heartbeats also use the old endpoints until every member has the new configuration"
             ClusterLogger(logger, desired.config.cluster).info(text)
 
-        needed = [stage for stage in old if not new.reaches(stage.endpoints, desired.core.keyring)]
+        needed = [stage for stage in old if not new.covers(stage.endpoints, desired.core.keyring)]
         kept = needed[:OLD_MAX]
         await self._open(desired, new, current, kept)
         self._end([stage for stage in old if stage not in kept and stage.heartbeats is not current])
@@ -178,7 +181,7 @@ class StagedHeartbeats:
         self._update_core()
 
     def listen(self) -> None:
-        """Call `wake` whenever frames arrive."""
+        """Let each `Heartbeats` notify the cluster whenever frames arrive. The cluster then calls `drain`."""
         self._listening = True
         for heartbeats in self._all:
             heartbeats.listen()
@@ -196,10 +199,10 @@ class StagedHeartbeats:
             return frames
 
         # Current and old sockets may receive the same frame. It is taken only from the one that it is meant for.
-        received = [frame for frame in frames if not self._is_old(frame.data)]
+        received = [frame for frame in frames if not self._has_old_key(frame.data)]
         for stage in self._old:
             for frame in stage.heartbeats.drain(at_ms):
-                if self._is_current(frame, stage):
+                if self._is_duplicate(frame, stage):
                     continue
                 converted = stage.incoming(frame, self.core)
                 if converted is not None:
@@ -260,7 +263,9 @@ class StagedHeartbeats:
         A link that is still configured does not count as old, because members will always be heard on it.
         """
         ring = self._desired.core.keyring
-        return tuple(stage.label(link) for stage in self._old for link in self._endpoints.lacks(stage.endpoints, ring))
+        return tuple(
+            stage.label(link) for stage in self._old for link in self._endpoints.uncovered_links(stage.endpoints, ring)
+        )
 
     def over(self, link: LinkName) -> Heartbeats:
         """Return the sockets that send and receive frames over a link."""
@@ -304,19 +309,19 @@ class StagedHeartbeats:
         old = self.old_links
         self.core = dataclasses.replace(core, interfaces=(*core.interfaces, *old), former=old)
 
-    def _is_current(self, frame: Datagram, old: OldEndpoints) -> bool:
-        """Return whether the current endpoints also accept a unicast frame, because its sender kept its address."""
+    def _is_duplicate(self, frame: Datagram, old: OldEndpoints) -> bool:
+        """Return whether a stage's unicast frame also arrives at the current endpoints, which accept it."""
         current = self._endpoints
         if frame.interface not in old.endpoints.addresses or old.endpoints.port != current.port:
             return False
-        listed = frame.source in current.addresses.get(str(frame.interface), {}).values()
+        sender_kept_address = frame.source in current.addresses.get(str(frame.interface), {}).values()
         return (
-            listed
+            sender_kept_address
             and _opens(frame.data, self.core.keyring)
             and frame.data[LINK] == current.links.index(frame.interface)
         )
 
-    def _is_old(self, data: bytes) -> bool:
+    def _has_old_key(self, data: bytes) -> bool:
         """Return whether a frame that arrived at the current endpoints is sealed with an old key."""
         return not _opens(data, self.core.keyring) and any(stage.sealed(data) for stage in self._old)
 

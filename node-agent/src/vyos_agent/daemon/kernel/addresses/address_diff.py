@@ -1,12 +1,14 @@
 """Compute remaining lifetimes, and the difference between wanted and existing addresses. Pure.
 
-The address worker calls `place` with what it has read from the kernel, and carries out the result. An `Address` is what
-the configuration says. An *entry* is its *form* in the kernel: with an interface, a prefix and a broadcast address.
+The address worker calls `compare` with what it has read from the kernel, and carries out the result. An `Address` is
+what the configuration says. An *entry* is its *form* in the kernel: with an interface, a prefix and a broadcast
+address. All forms of an address have one *identity*: the IP alone, or the IP and the interface if it is link-local.
+So if an edit moves 10.0.0.1 from eth0 to eth1, the entry on eth0 is `replaced`: it stays until eth1 has the address.
 
-Two rules limit every change. First, only addresses with our mark, or added by this run of the daemon, are changed.
-Second, removing one of them must not remove another program's address. When the primary address of a subnet is
-removed, the kernel also removes the secondary ones, unless the interface has promote_secondaries. A shared address
-therefore gets the prefix of its subnet only on interfaces with that setting.
+Two rules limit every change. First, only our addresses are changed: those with our mark (a value of IFA_PROTO), or
+added by this run of the daemon. Second, removing one of them must not remove another program's address. When the
+primary address of a subnet is removed, the kernel also removes the secondary ones, unless the interface has
+promote_secondaries. A shared address therefore gets the prefix of its subnet only on interfaces with that setting.
 """
 
 from __future__ import annotations
@@ -71,7 +73,7 @@ class AddressDiff:
     absent: dict[Address, KernelAddress]
     """The wanted addresses that are missing, each with the kernel entry to add."""
     surplus: tuple[KernelAddress, ...]
-    """Addresses of ours that are no longer wanted."""
+    """Unwanted entries of ours that no new form replaces, to remove at once."""
     replaced: dict[Address, tuple[KernelAddress, ...]]
     """Previous forms (prefix, broadcast, interface) of addresses in `absent`, to remove once the new form is added."""
     promote: frozenset[int]
@@ -81,7 +83,7 @@ class AddressDiff:
     """Present addresses that must be written again, for example because their deprecated flag is wrong."""
 
 
-def place(
+def compare(
     wanted: Collection[Address],
     scope: Collection[Address],
     own: Collection[KernelAddress],
@@ -90,10 +92,11 @@ def place(
 ) -> AddressDiff:
     """Compare wanted and existing addresses.
 
-    `scope` are all addresses of the cluster, and `own` are those that this run of the daemon added. `host_only` were
-    added as /32 because the router had an address in their subnet. They become /32 again when that address returns, so
-    that the router does not use them as a source. Other addresses keep their prefix, because removing an address drops
-    its masqueraded connections.
+    `scope` are all addresses of the cluster, and `own` are those that this run of the daemon added.
+
+    An address gets a host prefix if the router has its own address in that subnet, which must remain the source.
+    If the router's address comes later, ours keeps its prefix, because replacing it drops masqueraded connections.
+    The exception is `host_only`, the addresses that have been /32 before: they return to /32 in that case.
     """
     present: dict[Address, KernelAddress] = {}
     absent: dict[Address, KernelAddress] = {}
@@ -111,12 +114,13 @@ def place(
         if link is None or parent is None:
             failed[address] = f"there is no interface {address.interface or 'with its subnet'}"
             continue
-        same = forms[link.index, address.ip]
+        same_ip = forms[link.index, address.ip]
         others = foreign[link.index]
-        ours = [entry for entry in same if _ours(entry, own)]
-        # A subnet route stays on the parent interface, but each interface needs its own for link-local addresses.
-        beside = others if is_link_local(address.ip) else foreign[parent.index]
-        new = KernelAddress(link.index, address.ip, _prefix(address, beside), deprecated=_deprecates(address, others))
+        ours = [entry for entry in same_ip if _ours(entry, own)]
+        # The parent's addresses decide the prefix, so that a macvlan does not add a second route to their subnet.
+        # A link-local address is the exception, because each interface needs its own route to that subnet.
+        routed = others if is_link_local(address.ip) else foreign[parent.index]
+        new = KernelAddress(link.index, address.ip, _prefix(address, routed), deprecated=_deprecates(address, others))
         allowed = (entry for entry in ours if address not in host_only or entry.prefix == new.prefix)
         fit = next((entry for entry in allowed if _fits(entry, address, new)), None)
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
@@ -124,20 +128,20 @@ def place(
             if fit.deprecated != new.deprecated:
                 outdated.add(address)
             kept.add(fit)
-        elif same and not ours:
+        elif same_ip and not ours:
             failed[address] = f"{address.interface} has {address.ip} already, not set by VyosCluster: remove it there"
         else:
             absent[address] = new
 
     # This cluster's other entries must go: after their new form is added, or at once if there is none.
     named = ((address, name) for address in {*scope, *wanted} for name in (address.interface, address.device))
-    places = {rtnetlink.place(address, snapshot.links.get(name or "")) for address, name in named}
-    places |= {entry.place for entry in own}
-    unwanted = [entry for entry in existing if _ours(entry, own) and entry.place in places and entry not in kept]
-    previous = _by(lambda entry: entry.place, unwanted)
-    replaced = {address: tuple(previous[new.place]) for address, new in absent.items() if previous[new.place]}
-    later = {entry for entries in replaced.values() for entry in entries}
-    surplus = tuple(entry for entry in unwanted if entry not in later)
+    identities = {rtnetlink.identity(address, snapshot.links.get(name or "")) for address, name in named}
+    identities |= {entry.identity for entry in own}
+    unwanted = [entry for entry in existing if _ours(entry, own) and entry.identity in identities and entry not in kept]
+    previous = _by(lambda entry: entry.identity, unwanted)
+    replaced = {address: tuple(previous[new.identity]) for address, new in absent.items() if previous[new.identity]}
+    removed_later = {entry for entries in replaced.values() for entry in entries}
+    surplus = tuple(entry for entry in unwanted if entry not in removed_later)
 
     # Adding or removing an IPv4 address with a subnet needs promote_secondaries.
     with_subnet = [

@@ -158,7 +158,7 @@ class AddressScope:
         self.own: set[KernelAddress] = set()
         """`placed` and `leftovers` of the last result. Kernels before 5.18 do not store the mark on our addresses."""
         self.host_only: set[Address] = set()
-        """The wanted IPv4 addresses that have had a host prefix. See `address_diff.place`."""
+        """The wanted IPv4 addresses that have had a host prefix. See `address_diff.compare`."""
         self.added: set[Address] = set()
         """The addresses that were added since the last result."""
         self.leftovers: set[KernelAddress] = set()
@@ -463,7 +463,7 @@ class AddressWorker(threading.Thread):
         configuration = (named, frozenset(snapshot.entries))
         if configuration != scope.encoded_for:
             scope.encoded_for = configuration
-            self._unencoded.extend(address_diff.place(named, named, scope.own, snapshot).absent.values())
+            self._unencoded.extend(address_diff.compare(named, named, scope.own, snapshot).absent.values())
 
     def _matches_baseline(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
@@ -552,7 +552,7 @@ class AddressWorker(threading.Thread):
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
         host_only = {address for address, entry in scope.placed.items() if entry.ip.version == 4 and entry.prefix == 32}
         scope.host_only = (scope.host_only | host_only) & wanted.keys()
-        diff = address_diff.place(wanted, named, scope.own, snapshot, scope.host_only)
+        diff = address_diff.compare(wanted, named, scope.own, snapshot, scope.host_only)
         self._reject_conflicts(kernel, scope, diff, snapshot)
         for index in diff.promote:
             self._promote(kernel, scope, diff, index)
@@ -804,6 +804,6 @@ def _log_removals(scope: AddressScope, removed: Collection[KernelAddress]) -> No
     """Log each address of these entries once, unless the node still has it in another form."""
     if not removed:
         return
-    kept = {entry.place for entry in scope.placed.values()}
-    gone = {entry.place: entry.address for entry in removed if entry.place not in kept}
+    kept = {entry.identity for entry in scope.placed.values()}
+    gone = {entry.identity: entry.address for entry in removed if entry.identity not in kept}
     scope.log.changes([f"removed {address}" for address in gone.values()])

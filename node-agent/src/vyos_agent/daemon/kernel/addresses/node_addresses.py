@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, place
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, identity
 from vyos_api.agent.node_config import Address, is_link_local
 
 logger = logging.getLogger(__name__)
@@ -98,8 +98,8 @@ class NodeAddresses:
         """Return the interface on which the administrator has set this address permanently, or None."""
         if not self.has(address.ip):
             return None
-        wanted = place(address, self._links.get(address.interface))
-        entries = [entry for entry in self.entries if entry.place == wanted and entry.left_s > PERMANENT_S]
+        wanted = identity(address, self._links.get(address.interface))
+        entries = [entry for entry in self.entries if entry.identity == wanted and entry.left_s > PERMANENT_S]
         return next((name for entry in entries if (name := self._interface(entry)) is not None), None)
 
     def subnets(self) -> list[Subnet]:

@@ -54,7 +54,7 @@ class PreparedRelease:
         # Protected by the lock:
         self._address_removals: Mapping[KernelAddress, bytes] = {}
         self._kept: frozenset[tuple[str, int]] = frozenset()
-        """The `KernelAddress.place` of each address that the guardian leaves in the kernel."""
+        """The `KernelAddress.identity` of each address that the guardian leaves in the kernel."""
         self._objects: Objects = {}
         self._object_removals: Mapping[str, list[bytes]] = {}
         """The requests that remove `_objects`, by group."""
@@ -180,13 +180,13 @@ class PreparedRelease:
         requests: list[bytes] = []
         for group in self._groups:
             requests += self._object_removals.get(group, ())
-        requests += (removal for entry, removal in self._address_removals.items() if entry.place not in self._kept)
+        requests += (removal for entry, removal in self._address_removals.items() if entry.identity not in self._kept)
         requests += self._macvlan_requests()
         self._requests = tuple(requests)
 
     def _macvlan_requests(self) -> list[bytes]:
         """Return the requests that set the macvlans without a kept address down, or delete them if that is faster."""
-        used = {entry.index for entry in self._address_removals if entry.place in self._kept}
+        used = {entry.index for entry in self._address_removals if entry.identity in self._kept}
         used.update(self._kept_uplinks)
         unused = self._macvlans.keys() - used
         if len(unused) <= link_messages.DOWN_MAX:
