@@ -78,10 +78,12 @@ class Merges:
     def is_due(self, key: GroupKey) -> bool:
         """Return whether this node still has to pass on its entries of a group."""
         group = self._context.groups.get(key)
-        if group is None or not group.merge:
+        if group is None:
             return False
-        finished = self.results.get(key, MergeResult())
-        return group.merge != finished.merge
+        # The daemon requests each merge with a new ID, and the result repeats it. 0 stands for no request.
+        requested_id = group.merge
+        finished_id = self.results.get(key, MergeResult()).merge
+        return requested_id not in (0, finished_id)
 
     def remember(self, key: GroupKey, messages: Iterable[bytes]) -> None:
         """Buffer entries or events for a possible merge, or for the return of their address."""
@@ -137,11 +139,9 @@ class Merges:
         self._context.changed.set()
 
     async def receive(self, key: GroupKey, hello: Hello, stream: Stream) -> None:
-        """Merge the entries that a standby offers, if this owner may lack them. Raises what `Stream` raises."""
-        # A late or repeated merge would only restore connections that have ended.
-        lacking = self._context.groups[key].without_copy and time.monotonic() < self._context.moved_s + MERGE_S
-        may_fill_gap = hello.started and lacking and (key, hello.member) not in self._merged
-        if not (hello.merge or may_fill_gap):
+        """Merge a standby's entries if it offers them, or if this owner may lack them. Raises what `Stream` raises."""
+        offers_merge = hello.merge
+        if not (offers_merge or self._asks_without_offer(key, hello)):
             return
 
         stream.send(Kind.MERGE)
@@ -162,6 +162,15 @@ class Merges:
         self._context.counters[key, "refused"] += lost
         self._merged.add((key, hello.member))
         stream.send(Kind.MERGED, Merged(lost))
+
+    def _asks_without_offer(self, key: GroupKey, hello: Hello) -> bool:
+        """Return whether a standby may still have entries that this owner has never received."""
+        took_over_without_copy = self._context.groups[key].without_copy
+        standby_has_had_no_copy = hello.started
+        # Ask only once, and soon after the last move. Otherwise, a merge would restore connections that have ended.
+        is_soon = time.monotonic() < self._context.moved_s + MERGE_S
+        is_first = (key, hello.member) not in self._merged
+        return took_over_without_copy and standby_has_had_no_copy and is_soon and is_first
 
     async def _restore(self, key: GroupKey, messages: list[bytes]) -> None:
         """Restore the entries that were deleted with an address, if the same address has returned."""
