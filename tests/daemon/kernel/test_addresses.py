@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from daemon.support.address_worker import OTHER, SHARED, V6, Desk, at_work
-from daemon.support.fakes import Clock, FakeKernel
+from daemon.support.fakes import ETH0, Clock, FakeKernel
 from testbed.lan.waiting import TIMEOUT_S, until
 from testbed.netns import ip, run, veth
 from vyos_agent.core.events import Held
@@ -28,7 +28,11 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import Plan
 from vyos_api.agent.node_config import Address
 
-ENTRY = KernelAddress(2, "192.168.0.123", 24, broadcast="192.168.0.255")
+ENTRY = KernelAddress(ETH0.index, "192.168.0.123", 24, broadcast="192.168.0.255")
+"""SHARED, as the kernel has it."""
+OTHER_INDEX = 9
+"""An interface without shared addresses."""
+SLOW_CALL_MS = 150
 
 
 @pytest.fixture
@@ -131,7 +135,7 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
     assert isinstance(desk.clock, Clock)
 
     def stall() -> None:
-        desk.advance(150)
+        desk.advance(SLOW_CALL_MS)
         desk.has_authority = False
 
     await desk.held({OTHER: 8000})
@@ -146,7 +150,7 @@ async def test_authority_is_checked_again_after_a_slow_call(desk: Desk, kernel: 
 @pytest.mark.rule("LEASE-6")
 async def test_authority_is_checked_again_after_a_slow_renewal(desk: Desk, kernel: FakeKernel) -> None:
     def stall() -> None:
-        desk.advance(150)
+        desk.advance(SLOW_CALL_MS)
         desk.has_authority = False
 
     await desk.held({SHARED: 8000})
@@ -212,7 +216,7 @@ async def test_repair_uses_the_lifetime_of_the_last_renewal(desk: Desk, kernel: 
 
 
 async def test_address_added_by_a_slow_call_stays_with_authority(desk: Desk, kernel: FakeKernel) -> None:
-    kernel.before_put = lambda: desk.advance(150)
+    kernel.before_put = lambda: desk.advance(SLOW_CALL_MS)
     assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
     assert len(desk.authority_checks) == 2
 
@@ -259,7 +263,7 @@ async def test_address_removed_externally_is_restored_with_its_remaining_lifetim
     await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
     desk.clock.ms += 2500
-    desk.worker.check(2)
+    desk.worker.check(ETH0.index)
     await desk.idle()
     assert kernel.held == {ENTRY: 5}
     await desk.held({SHARED: 8000})
@@ -280,7 +284,7 @@ async def test_expired_address_is_not_restored(desk: Desk, kernel: FakeKernel) -
 async def test_events_on_other_interfaces_are_ignored(desk: Desk, kernel: FakeKernel) -> None:
     await desk.held({SHARED: 8000})
     del kernel.held[ENTRY]
-    desk.worker.check(9)
+    desk.worker.check(OTHER_INDEX)
     await desk.idle()
     assert kernel.held == {}, "an event on another interface must not trigger a check"
 
@@ -299,7 +303,7 @@ async def test_address_that_could_not_be_removed_is_reported_when_it_expires(des
     assert await desk.held({}) == Held(frozenset({SHARED}), {})
     kernel.broken = False
     kernel.held.clear()
-    desk.worker.check(2)
+    desk.worker.check(ETH0.index)
     assert await desk.idle() == Held(frozenset(), {})
 
 
