@@ -15,7 +15,7 @@ def _trouble(driver: Driver) -> None:
     driver.world.witness.trouble_ms = driver.world.now
 
 
-@kind("api-away", lambda rng, shape: (str(3 * shape.span(rng)),), weight=0)
+@kind("api-away", lambda rng, shape: (str(3 * shape.draw_ms(rng)),), weight=0)
 def api_away(driver: Driver, for_ms: str) -> bool:
     """Stop the API server."""
     witness = driver.world.witness
@@ -34,7 +34,9 @@ def api_away(driver: Driver, for_ms: str) -> bool:
     return True
 
 
-@kind("api-hangs", lambda rng, shape: (str(rng.choice((100, 1_000, 2_900, 5_000))), str(2 * shape.span(rng))), weight=0)
+@kind(
+    "api-hangs", lambda rng, shape: (str(rng.choice((100, 1_000, 2_900, 5_000))), str(2 * shape.draw_ms(rng))), weight=0
+)
 def api_hangs(driver: Driver, by_ms: str, for_ms: str) -> bool:
     """Let each request take longer."""
     witness = driver.world.witness
@@ -68,13 +70,13 @@ def _lost(driver: Driver, name: str, for_ms: str, *, replies: bool) -> bool:
     return True
 
 
-@kind("api-requests", lambda rng, shape: (host(rng, shape), str(3 * shape.span(rng))), weight=0)
+@kind("api-requests", lambda rng, shape: (host(rng, shape), str(3 * shape.draw_ms(rng))), weight=0)
 def api_requests(driver: Driver, name: str, for_ms: str) -> bool:
     """Lose all requests of a machine to the API server."""
     return _lost(driver, name, for_ms, replies=False)
 
 
-@kind("api-replies", lambda rng, shape: (host(rng, shape), str(3 * shape.span(rng))), weight=0)
+@kind("api-replies", lambda rng, shape: (host(rng, shape), str(3 * shape.draw_ms(rng))), weight=0)
 def api_replies(driver: Driver, name: str, for_ms: str) -> bool:
     """Lose all replies and news to a machine. What it writes is written."""
     return _lost(driver, name, for_ms, replies=True)

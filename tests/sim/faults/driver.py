@@ -179,14 +179,14 @@ class Driver:
         for host in self.world.hosts.values():
             wait_ms = (late or {}).get(host.name, self.world.rng.randint(0, self.latest_ms))
             if host.name not in self.deprived:
-                self.world.at(self.world.now + wait_ms, lambda h=host: self.reach(h))  # type: ignore[misc]
+                self.world.at(self.world.now + wait_ms, lambda h=host: self.deliver_config(h))  # type: ignore[misc]
 
-    def reach(self, host: Host) -> None:
+    def deliver_config(self, host: Host) -> None:
         """Deliver the newest configuration to this member."""
         if host.name not in self.deprived and host.config.generation < self.spec.generation:
             host.configure(self.spec.render(host.name), self.spec.port)
 
-    def move_frames(self, change: Callable[[Spec], Spec], late: Mapping[str, int]) -> bool:
+    def publish_transport_change(self, change: Callable[[Spec], Spec], late: Mapping[str, int]) -> bool:
         """Publish a change of where frames go, or of their secret; whether members can follow one more."""
         if self.edits == OLD_MAX:
             return False

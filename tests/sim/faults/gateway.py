@@ -55,7 +55,7 @@ def routes_refused(driver: Driver, name: str, for_ms: str) -> bool:
 
 @kind(
     "traffic-dropped",
-    lambda rng, shape: (some(rng, shape.members), str(shape.span(rng))),
+    lambda rng, shape: (some(rng, shape.members), str(shape.draw_ms(rng))),
     weight=0,
     feature="forwarding",
 )

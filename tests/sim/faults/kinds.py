@@ -53,7 +53,7 @@ class Shape:
     keepalive_ms: int
     dead_ms: int
 
-    def span(self, rng: random.Random) -> int:
+    def draw_ms(self, rng: random.Random) -> int:
         """Return a random duration: often close to the cluster's intervals, sometimes long."""
         most_ms = rng.choice(
             (self.keepalive_ms, 2 * self.keepalive_ms, self.dead_ms, 2 * self.dead_ms, 4 * self.dead_ms)
@@ -129,9 +129,9 @@ def two(rng: random.Random, shape: Shape) -> tuple[str, str]:
 
 def for_host(rng: random.Random, shape: Shape) -> Args:
     """Return random arguments (host, duration)."""
-    return host(rng, shape), str(shape.span(rng))
+    return host(rng, shape), str(shape.draw_ms(rng))
 
 
 def for_pair(rng: random.Random, shape: Shape) -> Args:
     """Return random arguments (host, host, duration)."""
-    return *two(rng, shape), str(shape.span(rng))
+    return *two(rng, shape), str(shape.draw_ms(rng))

@@ -51,7 +51,7 @@ def kill_forget(driver: Driver, name: str, down_ms: str) -> bool:
     return _kill(driver, name, down_ms, {})
 
 
-@kind("kill-foreign", lambda rng, shape: (*two(rng, shape), str(shape.span(rng))), weight=5)
+@kind("kill-foreign", lambda rng, shape: (*two(rng, shape), str(shape.draw_ms(rng))), weight=5)
 def kill_foreign(driver: Driver, name: str, other: str, down_ms: str) -> bool:
     """Kill the daemon, and restart it with another node's state file."""
     return _kill(driver, name, down_ms, dict(driver.host(other).disk))
@@ -62,7 +62,7 @@ def power(driver: Driver, name: str, down_ms: str) -> bool:
     return _kill(driver, name, down_ms, power=True)
 
 
-@kind("blackout", lambda rng, shape: (str(shape.span(rng)), str(rng.randint(0, 500))), weight=3)
+@kind("blackout", lambda rng, shape: (str(shape.draw_ms(rng)), str(rng.randint(0, 500))), weight=3)
 def blackout(driver: Driver, down_ms: str, spread_ms: str) -> bool:
     """Power off all machines. They return within `spread_ms`."""
     for i, name in enumerate(driver.world.hosts):
@@ -94,7 +94,7 @@ def freeze(driver: Driver, name: str, for_ms: str) -> bool:
 
 
 def _at_boundary(rng: random.Random, shape: Shape) -> Args:
-    return host(rng, shape), rng.choice(BOUNDARIES), str(shape.span(rng))
+    return host(rng, shape), rng.choice(BOUNDARIES), str(shape.draw_ms(rng))
 
 
 @kind("freeze-before", _at_boundary)

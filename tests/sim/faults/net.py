@@ -34,7 +34,7 @@ def _sides(rng: random.Random, shape: Shape) -> Args:
     parts = rng.randint(2, len(shape.members))
     side = [rng.randrange(parts) for _ in shape.members]
     names = ["".join(f"{m}," for m, s in zip(shape.members, side, strict=True) if s == p) for p in range(parts)]
-    return "|".join(n.strip(",") for n in names if n), str(shape.span(rng))
+    return "|".join(n.strip(",") for n in names if n), str(shape.draw_ms(rng))
 
 
 @kind("partition", _sides)
@@ -45,7 +45,7 @@ def partition(driver: Driver, sides: str, for_ms: str) -> bool:
 
 
 def _on_lan(rng: random.Random, shape: Shape) -> Args:
-    return *for_pair(rng, shape)[:2], rng.choice(shape.interfaces), str(shape.span(rng))
+    return *for_pair(rng, shape)[:2], rng.choice(shape.interfaces), str(shape.draw_ms(rng))
 
 
 @kind("cut-on", _on_lan, weight=5)
@@ -59,13 +59,13 @@ def cut_on(driver: Driver, x: str, y: str, interface: str, for_ms: str) -> bool:
     return True
 
 
-@kind("carrier", lambda rng, shape: (host(rng, shape), rng.choice(shape.interfaces), str(shape.span(rng))))
+@kind("carrier", lambda rng, shape: (host(rng, shape), rng.choice(shape.interfaces), str(shape.draw_ms(rng))))
 def carrier(driver: Driver, name: str, interface: str, for_ms: str) -> bool:
     """Take the carrier of an interface away."""
     return _carrier(driver, [name], interface, for_ms)
 
 
-@kind("switch", lambda rng, shape: (rng.choice(shape.interfaces), str(shape.span(rng))), weight=3)
+@kind("switch", lambda rng, shape: (rng.choice(shape.interfaces), str(shape.draw_ms(rng))), weight=3)
 def switch(driver: Driver, interface: str, for_ms: str) -> bool:
     """Take the carrier of all interfaces of a LAN away, as when a switch reboots."""
     return _carrier(driver, list(driver.world.hosts), interface, for_ms)
@@ -90,7 +90,9 @@ def _carrier(driver: Driver, names: list[str], interface: str, for_ms: str) -> b
     return bool(new)
 
 
-@kind("unnumbered", lambda rng, shape: (host(rng, shape), rng.choice(shape.interfaces), str(shape.span(rng))), weight=4)
+@kind(
+    "unnumbered", lambda rng, shape: (host(rng, shape), rng.choice(shape.interfaces), str(shape.draw_ms(rng))), weight=4
+)
 def unnumbered(driver: Driver, name: str, interface: str, for_ms: str) -> bool:
     """Remove an interface's own address, so that it accepts frames but does not send them."""
     network = driver.world.network
@@ -110,7 +112,7 @@ def unnumbered(driver: Driver, name: str, interface: str, for_ms: str) -> bool:
     return True
 
 
-@kind("loss", lambda rng, shape: (str(rng.choice((1, 5, 10, 20, 40))), str(2 * shape.span(rng))))
+@kind("loss", lambda rng, shape: (str(rng.choice((1, 5, 10, 20, 40))), str(2 * shape.draw_ms(rng))))
 def loss(driver: Driver, percent: str, for_ms: str) -> bool:
     """Lose a random share of all frames."""
     weather = driver.world.network.weather
@@ -125,7 +127,7 @@ def loss(driver: Driver, percent: str, for_ms: str) -> bool:
     return True
 
 
-@kind("duplicate", lambda rng, shape: (str(rng.choice((5, 50))), str(2 * shape.span(rng))), weight=5)
+@kind("duplicate", lambda rng, shape: (str(rng.choice((5, 50))), str(2 * shape.draw_ms(rng))), weight=5)
 def duplicate(driver: Driver, percent: str, for_ms: str) -> bool:
     """Duplicate a random share of all frames."""
     weather = driver.world.network.weather
@@ -140,7 +142,9 @@ def duplicate(driver: Driver, percent: str, for_ms: str) -> bool:
     return True
 
 
-@kind("reorder", lambda rng, shape: (str(rng.choice((5, 50))), str(shape.keepalive_ms // 2), str(2 * shape.span(rng))))
+@kind(
+    "reorder", lambda rng, shape: (str(rng.choice((5, 50))), str(shape.keepalive_ms // 2), str(2 * shape.draw_ms(rng)))
+)
 def reorder(driver: Driver, percent: str, late_ms: str, for_ms: str) -> bool:
     """Delay a random share of all frames, so that later ones overtake them."""
     weather = driver.world.network.weather
@@ -163,7 +167,7 @@ def reorder(driver: Driver, percent: str, late_ms: str, for_ms: str) -> bool:
 
 @kind(
     "delay",
-    lambda rng, shape: (str(rng.randint(2, max(3, min(40, shape.keepalive_ms // 4)))), str(2 * shape.span(rng))),
+    lambda rng, shape: (str(rng.randint(2, max(3, min(40, shape.keepalive_ms // 4)))), str(2 * shape.draw_ms(rng))),
     weight=5,
 )
 def delay(driver: Driver, most_ms: str, for_ms: str) -> bool:

@@ -1,4 +1,12 @@
-"""Changes of the specification of a running cluster. Some members receive them late."""
+"""Changes of the specification of a running cluster. Some members receive them late.
+
+`@kind(name, draw, weight=...)` registers a function as a kind of fault. A random schedule picks a kind in proportion to
+its weight, and calls `draw` for the arguments, which are strings. The function returns whether the fault was possible
+in the current state. Most faults schedule their own end.
+
+Each edit states which groups it *may move*. The simulator reports a move of any other group as a violation, unless
+another fault explains it. For example, `maintenance(driver, "lan", "r1", "5000")` lasts 5 s, and may move only "lan".
+"""
 
 from __future__ import annotations
 
@@ -21,7 +29,7 @@ from vyos_api.states_and_reasons import Fence, Quorum
 Change = Callable[[Spec], Spec]
 
 
-@kind("no-config", lambda rng, shape: (host(rng, shape), str(4 * shape.span(rng))), weight=5)
+@kind("no-config", lambda rng, shape: (host(rng, shape), str(4 * shape.draw_ms(rng))), weight=5)
 def no_config(driver: Driver, name: str, for_ms: str) -> bool:
     """Deliver no configuration to one member, as during an API outage."""
     if name in driver.deprived:
@@ -31,14 +39,14 @@ def no_config(driver: Driver, name: str, for_ms: str) -> bool:
     def over() -> None:
         driver.deprived.discard(name)
         driver.may_move()  # Moves need the same generation on both members, so that delayed moves may happen now.
-        driver.reach(driver.host(name))
+        driver.deliver_config(driver.host(name))
 
     driver.end_later(int(for_ms), over)
     return True
 
 
 def _on_group(rng: random.Random, shape: Shape) -> Args:
-    return rng.choice(shape.groups), host(rng, shape), str(2 * shape.span(rng))
+    return rng.choice(shape.groups), host(rng, shape), str(2 * shape.draw_ms(rng))
 
 
 @kind("maintenance", _on_group)
@@ -97,7 +105,7 @@ def toggle_failback(driver: Driver, group: str) -> bool:
     return True
 
 
-@kind("extra-group", lambda rng, shape: (str(4 * shape.span(rng)),), weight=5)
+@kind("extra-group", lambda rng, shape: (str(4 * shape.draw_ms(rng)),), weight=5)
 def extra_group(driver: Driver, for_ms: str) -> bool:
     """Add a group to the running cluster, and remove it later. This must not affect other groups."""
     if any(g.name == "extra" for g in driver.spec.groups):
@@ -108,13 +116,13 @@ def extra_group(driver: Driver, for_ms: str) -> bool:
     _publish(driver, lambda s: dataclasses.replace(s, groups=(*s.groups, new)), ["extra"])
 
     def remove() -> None:
-        _publish(driver, _without, ["extra"])
+        _publish(driver, _without_extra_group, ["extra"])
 
     driver.end_later(int(for_ms), remove)
     return True
 
 
-def _without(spec: Spec) -> Spec:
+def _without_extra_group(spec: Spec) -> Spec:
     return dataclasses.replace(spec, groups=tuple(g for g in spec.groups if g.name != "extra"))
 
 
@@ -170,7 +178,7 @@ def _is_valid(spec: Spec) -> bool:
 
 
 def _edit(rng: random.Random, shape: Shape, fields: Iterable[str]) -> Args:
-    return rng.choice(list(fields)), str(rng.getrandbits(16)), str(4 * shape.span(rng))
+    return rng.choice(list(fields)), str(rng.getrandbits(16)), str(4 * shape.draw_ms(rng))
 
 
 @kind("edit", lambda rng, shape: _edit(rng, shape, CLUSTER_EDITS), weight=20)
@@ -178,7 +186,8 @@ def edit(driver: Driver, field: str, seed: str, for_ms: str) -> bool:
     """Change a field of the cluster for a while. Each member receives that at a random moment between two frames."""
     changes = CLUSTER_EDITS[field](driver.spec, random.Random(int(seed)))
     before = {name: getattr(driver.spec, name) for name in changes}
-    key = "-", "intervals" if "interval" in field or field == "quorum" else field  # these are valid only together
+    # "-" stands for no group. The intervals and the quorum rule count as one field, because they constrain each other.
+    key = "-", "intervals" if "interval" in field or field == "quorum" else field
     if not _is_valid(dataclasses.replace(driver.spec, **changes)):
         return False
     groups: list[str] | None = None if field == "quorum" else []
@@ -195,7 +204,7 @@ def edit_group(driver: Driver, group: str, field: str, seed: str, for_ms: str) -
     return _for_a_while(driver, (group, field), int(for_ms), [group], *edits)
 
 
-@kind("rename-group", lambda rng, shape: (rng.choice(shape.groups), str(4 * shape.span(rng))), weight=6)
+@kind("rename-group", lambda rng, shape: (rng.choice(shape.groups), str(4 * shape.draw_ms(rng))), weight=6)
 def rename_group(driver: Driver, group: str, for_ms: str) -> bool:
     """Give a group another name, and later its old one. Its addresses and units stay the same."""
 
@@ -212,6 +221,7 @@ def _with(changes: dict[str, Any]) -> Change:
 def _for_a_while(
     driver: Driver, field: tuple[str, str], for_ms: int, groups: list[str] | None, change: Change, undo: Change
 ) -> bool:
+    """Publish `change` now and `undo` later, unless `field`, a group and a field name, is already being edited."""
     if field in driver.edited:
         return False
 
@@ -257,13 +267,13 @@ def rotate_key(driver: Driver, seed: str) -> bool:
 
 @kind("move-address", lambda rng, shape: tuple(rng.choices(shape.groups, k=2)), weight=8)
 def move_address(driver: Driver, source: str, target: str) -> bool:
-    """An address is edited from one group into another; two groups with one address each exchange them."""
+    """Move the last address of one group to another group."""
     groups = {g.name: g for g in driver.spec.groups}
     if source == target:
         return False
     stays, moved = groups[source].addresses[:-1], groups[source].addresses[-1:]
     kept, back = groups[target].addresses, groups[target].addresses[:0]
-    if not stays:
+    if not stays:  # the source would have no address left, so it gets the target's last one
         kept, back = kept[:-1], kept[-1:]
     addresses = {source: (*stays, *back), target: (*kept, *moved)}
 
@@ -278,7 +288,7 @@ def move_address(driver: Driver, source: str, target: str) -> bool:
 
 
 def _on_addresses(rng: random.Random, shape: Shape) -> Args:
-    return rng.choice(shape.groups), str(4 * shape.span(rng))
+    return rng.choice(shape.groups), str(4 * shape.draw_ms(rng))
 
 
 @kind("add-address", lambda rng, shape: (*_on_addresses(rng, shape), rng.choice(shape.interfaces)), weight=8)
@@ -336,7 +346,7 @@ def remove_group(driver: Driver, group: str, for_ms: str) -> bool:
 
 
 def _late(rng: random.Random, shape: Shape) -> Args:
-    return host(rng, shape), str(2 * shape.span(rng))
+    return host(rng, shape), str(2 * shape.draw_ms(rng))
 
 
 @kind("move-port", lambda rng, shape: (str(rng.randint(694, 697)), *_late(rng, shape)), weight=5)
@@ -344,7 +354,7 @@ def move_port(driver: Driver, port: str, name: str, late_ms: str) -> bool:
     """Another port, or multicast group, of which one member learns late. Nothing may move."""
     if int(port) == driver.spec.port:
         return False
-    return driver.move_frames(lambda s: dataclasses.replace(s, port=int(port)), {name: int(late_ms)})
+    return driver.publish_transport_change(lambda s: dataclasses.replace(s, port=int(port)), {name: int(late_ms)})
 
 
 INTERFACES = (("eth0",), ("eth1",), ("eth0", "eth1"), ("eth1", "eth0"))
@@ -356,7 +366,7 @@ def move_interfaces(driver: Driver, interfaces: str, name: str, late_ms: str) ->
     new = tuple(interfaces.split(","))
     if new == driver.spec.interfaces:
         return False
-    return driver.move_frames(lambda s: dataclasses.replace(s, interfaces=new), {name: int(late_ms)})
+    return driver.publish_transport_change(lambda s: dataclasses.replace(s, interfaces=new), {name: int(late_ms)})
 
 
 @kind("new-secret", lambda rng, shape: (str(rng.getrandbits(64)), *_late(rng, shape)), weight=5)
@@ -367,11 +377,11 @@ def new_secret(driver: Driver, seed: str, name: str, late_ms: str) -> bool:
     keyring = Keyring(
         driver.spec.keyring.send_id, {driver.spec.keyring.send_id: random.Random(int(seed)).randbytes(32)}
     )
-    return driver.move_frames(lambda s: dataclasses.replace(s, keyring=keyring), {name: int(late_ms)})
+    return driver.publish_transport_change(lambda s: dataclasses.replace(s, keyring=keyring), {name: int(late_ms)})
 
 
 def _publish(driver: Driver, change: Change, groups: list[str] | None) -> None:
     driver.may_move(groups)
     driver.publish(change)
-    # It reaches the last member a little later.
+    # The edit reaches the last member a little later, so the time to settle begins again then.
     driver.end_later(driver.latest_ms + 100, lambda: driver.may_move(groups))

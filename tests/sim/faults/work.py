@@ -11,7 +11,7 @@ from vyos_api.states_and_reasons import Force
 
 
 def _on_group(rng: random.Random, shape: Shape) -> Args:
-    return host(rng, shape), rng.choice(shape.groups), str(shape.span(rng))
+    return host(rng, shape), rng.choice(shape.groups), str(shape.draw_ms(rng))
 
 
 @kind("refuse", _on_group, weight=4)
@@ -63,7 +63,8 @@ def steal(driver: Driver, name: str, group: str) -> bool:
 
 
 @kind(
-    "slow-netlink", lambda rng, shape: (host(rng, shape), str(rng.choice((20, 60, 150, 400))), str(2 * shape.span(rng)))
+    "slow-netlink",
+    lambda rng, shape: (host(rng, shape), str(rng.choice((20, 60, 150, 400))), str(2 * shape.draw_ms(rng))),
 )
 def slow_netlink(driver: Driver, name: str, most_ms: str, for_ms: str) -> bool:
     """Make netlink calls slow, as when other processes hold the kernel's lock."""
@@ -91,7 +92,7 @@ def slow_netlink(driver: Driver, name: str, most_ms: str, for_ms: str) -> bool:
 
 
 def _unit(rng: random.Random, shape: Shape) -> Args:
-    return host(rng, shape), rng.choice(shape.units) if shape.units else "-", str(shape.span(rng))
+    return host(rng, shape), rng.choice(shape.units) if shape.units else "-", str(shape.draw_ms(rng))
 
 
 def _break_unit(driver: Driver, name: str, unit: str, for_ms: str, what: str) -> bool:
@@ -148,7 +149,7 @@ def unit_crash(driver: Driver, name: str, group: str) -> bool:
 
 
 def _some_monitors(rng: random.Random, shape: Shape) -> Args:
-    return host(rng, shape), some(rng, shape.monitors), str(2 * shape.span(rng))
+    return host(rng, shape), some(rng, shape.monitors), str(2 * shape.draw_ms(rng))
 
 
 @kind("monitors", _some_monitors)
