@@ -383,7 +383,7 @@ def _at_once(name: str, units: tuple[str, ...]) -> Serving:
     return Serving.RUNNING if units else Serving.STOPPED
 
 
-def owner(name: str = "b", *, me: str = "a", epoch: int = 5, lab: Lab | None = None) -> tuple[Lab, ScriptedPeer]:
+def as_standby(name: str = "b", *, me: str = "a", epoch: int = 5, lab: Lab | None = None) -> tuple[Lab, ScriptedPeer]:
     """Return a node that is the standby of a group, and the peer that owns it."""
     lab = lab or Lab(config(me))
     peer = lab.scripted_peer(name).set_state(State.OWNER, epoch=epoch)
@@ -392,7 +392,9 @@ def owner(name: str = "b", *, me: str = "a", epoch: int = 5, lab: Lab | None = N
     return lab, peer
 
 
-def owning(*, config_: Config | None = None, names: str = "b", standby: bool = True) -> tuple[Lab, list[ScriptedPeer]]:
+def as_owner(
+    *, config_: Config | None = None, names: str = "b", standby: bool = True
+) -> tuple[Lab, list[ScriptedPeer]]:
     """Return a node that owns the group, and its peers, which are standbys."""
     lab = Lab(config_ or config(groups=[group(members="a" + names)]))
     peers = [lab.scripted_peer(name).set_state(State.STANDBY if standby else State.LISTENING) for name in names]

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from core.lab import D, K, Lab, ScriptedPeer, config, group, owner, owning
+from core.lab import D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stopping
 from vyos_agent.core.model import Cause, Config
@@ -19,15 +19,16 @@ MONITORS = ("192.0.2.1", "192.0.2.2")
 LIST = ranking.list_hash(MONITORS)
 UNITS = ("ssh", "bird")
 V = 4 * K
+"""The timeout of a handover, in milliseconds. It limits the wait for a reply, and the age of GO."""
 
 
 def watched(**fields: Any) -> Config:
     return config(groups=[group(monitors=MONITORS, **fields)])
 
 
-def moving(*, config_: Config | None = None, names: str = "b") -> tuple[Lab, list[ScriptedPeer]]:
+def owner_after_ask(*, config_: Config | None = None, names: str = "b") -> tuple[Lab, list[ScriptedPeer]]:
     """Return an owner that must hand its group over and asks its first peer."""
-    lab, peers = owning(config_=config_, names=names)
+    lab, peers = as_owner(config_=config_, names=names)
     lab.run(1_000)
     lab.feed(Forced(Force.STANDBY))
     assert lab.state() is State.ASKING
@@ -44,9 +45,9 @@ def takes(peer: ScriptedPeer, **fields: Any) -> ScriptedPeer:
     return peer.set_state(State.OWNER, handover=Handover.READY, target=peer.lab.me, **{"ready": False, **fields})
 
 
-def given(*, config_: Config | None = None) -> tuple[Lab, ScriptedPeer]:
+def owner_after_go(*, config_: Config | None = None) -> tuple[Lab, ScriptedPeer]:
     """Return an owner that has sent GO."""
-    lab, (peer,) = moving(config_=config_)
+    lab, (peer,) = owner_after_ask(config_=config_)
     answer(peer, Handover.READY).send_frame()
     lab.run(100)
     assert lab.state() is State.GIVING
@@ -54,19 +55,21 @@ def given(*, config_: Config | None = None) -> tuple[Lab, ScriptedPeer]:
     return lab, peer
 
 
-def targeted(kind: Handover = Handover.ASK, cause: Cause = Cause.REQUESTED, **fields: Any) -> tuple[Lab, ScriptedPeer]:
+def as_handover_target(
+    kind: Handover = Handover.ASK, cause: Cause = Cause.REQUESTED, **fields: Any
+) -> tuple[Lab, ScriptedPeer]:
     """Return a standby, and an owner that asks it to take the group or gives it the group."""
-    lab, peer = owner(epoch=5, lab=Lab(config(**fields)) if fields else None)
+    lab, peer = as_standby(epoch=5, lab=Lab(config(**fields)) if fields else None)
     lab.run(600)
     state = State.GIVING if kind is Handover.GO else State.ASKING
     peer.set_state(state, epoch=5, handover=kind, cause=cause, hard=cause is Cause.LEAVING, target=lab.me)
     return lab, peer
 
 
-def better(how: str, **fields: Any) -> tuple[Lab, ScriptedPeer]:
+def owner_with_better_peer(how: str, **fields: Any) -> tuple[Lab, ScriptedPeer]:
     """Return an owner, and a peer that reaches more monitors, or has a better rank with autoFailback."""
     if how == "monitors":
-        lab, (peer,) = owning(config_=watched())
+        lab, (peer,) = as_owner(config_=watched())
         peer.set_state(State.STANDBY, **{"monitors": 2, "list_hash": LIST, **fields}).send_frame()
         lab.feed(Monitored(dict.fromkeys(MONITORS, False)))
     else:
@@ -81,7 +84,7 @@ def better(how: str, **fields: Any) -> tuple[Lab, ScriptedPeer]:
 WAIT = {"monitors": 2 * K, "failback": 1_500}
 
 
-def push(lab: Lab, how: str) -> None:
+def trigger_move(lab: Lab, how: str) -> None:
     plain = lab.node.config
     (only,) = plain.groups
     match how:

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from core.lab import REPEATS_MS, SHARED, D, K, Lab, ScriptedPeer, config, group, owner, owning
+from core.lab import REPEATS_MS, SHARED, D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group
 from vyos_agent.core.events import ConflictEnded, LinkChanged
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import State
@@ -64,7 +64,7 @@ def test_end_of_a_conflict_causes_repeats() -> None:
 
 @pytest.mark.parametrize(("missed_ms", "repeats"), [(3 * K, False), (5 * K, True)])
 def test_peer_that_hears_the_owner_again_causes_repeats(missed_ms: int, repeats: bool) -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.run(REPEATS_MS).events.clear()
     peer.deaf = True
     lab.run(missed_ms - K // 2)
@@ -73,7 +73,7 @@ def test_peer_that_hears_the_owner_again_causes_repeats(missed_ms: int, repeats:
 
 
 def test_takeover_causes_repeats() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     lab.run(REPEATS_MS)
     peer.stop_sending()
     assert lab.run(D + REPEATS_MS).when("repeat", lab.when("add")[0] + 30_000)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from core.lab import INIT, SHARED, WAIT, D, K, Lab, ScriptedPeer, config, group, owner, owning
+from core.lab import INIT, SHARED, WAIT, D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group
 from vyos_agent.core.events import Forced, LinkChanged
 from vyos_agent.core.model import UNICAST, LinkName
 from vyos_api.states_and_reasons import Force, Reason, State
@@ -19,7 +19,7 @@ def carrier(lab: Lab, *, up: bool, then_ms: int, link: str = "eth0") -> Lab:
 
 def unplugged(for_ms: int, lab: Lab | None = None) -> tuple[Lab, ScriptedPeer]:
     """Return a standby whose cable was pulled for this time, and its owner, which is no longer heard."""
-    lab, peer = owner(lab=lab)
+    lab, peer = as_standby(lab=lab)
     peer.stop_sending()
     carrier(lab.run(1), up=False, then_ms=for_ms)
     return carrier(lab, up=True, then_ms=0), peer
@@ -41,7 +41,7 @@ def test_replugged_standby_waits_although_the_kernel_has_accepted_its_unicast_fr
 
 @pytest.mark.rule("LINK-4")
 def test_wait_begins_with_the_first_carrier_that_returns_even_without_an_address() -> None:
-    lab, peer = owner(lab=Lab(config(interfaces=TWO_LINKS)))
+    lab, peer = as_standby(lab=Lab(config(interfaces=TWO_LINKS)))
     peer.stop_sending()
     carrier(carrier(lab.run(1), up=False, then_ms=0), up=False, then_ms=2 * D, link="eth1")
     lab.feed(LinkChanged("eth0", up=True, carries=False))
@@ -81,7 +81,7 @@ def test_takeover_does_not_wait_if_another_link_has_worked() -> None:
 @pytest.mark.parametrize(("alone", "wait_ms"), [(False, WAIT), (True, D)])
 def test_replugged_owner_resumes_late_if_a_member_may_have_taken_over(alone: bool, wait_ms: int) -> None:
     """It would otherwise take the addresses on its other interfaces from the new owner, while its port is blocked."""
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     peer.stop_sending()
     carrier(lab.run(2 * D * alone), up=False, then_ms=2 * D)
     assert carrier(lab, up=True, then_ms=wait_ms - 1).state() is State.SUSPENDED
@@ -92,7 +92,7 @@ def test_replugged_owner_resumes_late_if_a_member_may_have_taken_over(alone: boo
 @pytest.mark.parametrize(("up", "heard", "takes"), [(True, False, False), (True, True, True), (False, False, True)])
 def test_standby_that_cannot_send_takes_over_only_if_it_can_hear(up: bool, heard: bool, takes: bool) -> None:
     """A lost carrier is no fault of its own: the link may be a direct cable to the owner."""
-    lab, peer = owner(lab=Lab(config(interfaces=("eth1",))))
+    lab, peer = as_standby(lab=Lab(config(interfaces=("eth1",))))
     peer.stop_sending()
     lab.run(1).feed(LinkChanged("eth1", up, carries=False))
     lab.run(10)
@@ -138,7 +138,7 @@ def test_failback_on_a_lan_without_multicast_waits_for_the_initial_dead_interval
 @pytest.mark.rule("MOVE-13")
 @pytest.mark.parametrize(("blocked", "target"), [("b", "c"), ("bc", "b")])
 def test_other_moves_prefer_a_target_that_is_heard_on_the_lan(blocked: str, target: str) -> None:
-    lab, peers = owning(config_=config(groups=[group(members="abc")], interfaces=TWO_LINKS), names="bc")
+    lab, peers = as_owner(config_=config(groups=[group(members="abc")], interfaces=TWO_LINKS), names="bc")
     for peer in peers:
         peer.link = int(peer.name in blocked)
     lab.run(D + K).feed(Forced(Force.STANDBY))
@@ -156,7 +156,7 @@ def test_owner_without_addresses_loses_against_a_lower_epoch() -> None:
 
 @pytest.mark.rule("SETTLE-8")
 def test_owner_keeps_its_addresses_against_a_higher_epoch_without_any() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     peer.set_state(State.OWNER, epoch=9, withholds_all=True, withheld=1).send_frame()
     assert (lab.run(20).state(), lab.entry().epoch, lab.when("remove")) == (State.OWNER, 10, [])
     assert lab.entry().claim_withholds_all

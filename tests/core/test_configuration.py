@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 
-from core.lab import SHARED, K, Lab, config, group, owner, owning
+from core.lab import SHARED, K, Lab, as_owner, as_standby, config, group
 from vyos_agent.core.effects import Persist
 from vyos_agent.core.events import Configured, Served, Stopping
 from vyos_agent.core.model import wire_id
@@ -33,7 +33,7 @@ def test_removed_group_is_released_and_its_services_stop() -> None:
 
 
 def test_removed_standby_reports_the_owner_and_can_be_added_again() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     before = lab.node.config
     lab.feed(Configured(dataclasses.replace(before, groups=(group(members="bc"),))))
     assert (lab.entry().state, lab.entry().claim_owner) == (State.NONE, peer.id)
@@ -43,7 +43,7 @@ def test_removed_standby_reports_the_owner_and_can_be_added_again() -> None:
 
 
 def test_removed_owner_hands_over_and_then_reports_no_group() -> None:
-    lab, (b, _) = owning(names="bc")
+    lab, (b, _) = as_owner(names="bc")
     lab.feed(Configured(dataclasses.replace(lab.node.config, groups=(group(members="bc"),))))
     assert (lab.state(), lab.entry().target) == (State.ASKING, b.id)
     b.set_state(State.OWNER, epoch=2).send_frame()
@@ -53,7 +53,7 @@ def test_removed_owner_hands_over_and_then_reports_no_group() -> None:
 
 
 def test_new_configuration_does_not_cancel_the_shutdown() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     lab.feed(Stopping())
     lab.feed(Configured(lab.node.config))
     assert lab.state() is State.ASKING

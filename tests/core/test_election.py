@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from core.lab import INIT, SHARED, D, K, Lab, config, group, owner, owning
+from core.lab import INIT, SHARED, D, K, Lab, as_owner, as_standby, config, group
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Configured, Hint, Hinted, LinkChanged, Monitored, Served, Stopping
@@ -55,7 +55,7 @@ def test_member_listens_until_its_former_addresses_are_removed() -> None:
 @pytest.mark.rule("ELECT-3")
 @pytest.mark.parametrize("claims", [False, True])
 def test_restarted_peer_may_still_hold_addresses_while_it_listens(claims: bool) -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     peer.stop_sending()
     peer.deaf = True
     last = lab.now
@@ -77,7 +77,7 @@ def test_conditions_for_being_a_candidate() -> None:
         lab.run(K + 1)
         return lab.entry().candidate
 
-    lab, _ = owner()
+    lab, _ = as_standby()
     assert candidate(lab)
     lab.feed(LinkChanged("eth0", False))
     assert not candidate(lab)
@@ -90,14 +90,14 @@ def test_conditions_for_being_a_candidate() -> None:
     assert not candidate(lab)
     lab.feed(Configured(plain))
     assert candidate(lab)
-    units, _ = owner(lab=Lab(config(groups=[group(units=("ssh",))])))
+    units, _ = as_standby(lab=Lab(config(groups=[group(units=("ssh",))])))
     assert candidate(units)
     units.feed(Served("g", Serving.ABSENT))
     assert not candidate(units)
-    failed, _ = owning(config_=config(groups=[group(units=("ssh",))]))
+    failed, _ = as_owner(config_=config(groups=[group(units=("ssh",))]))
     failed.feed(Served("g", Serving.FAILED))
     assert not candidate(failed)
-    nowhere, _ = owner(lab=Lab(config(groups=[group(addresses=[Address("192.0.2.123", 24)])])))
+    nowhere, _ = as_standby(lab=Lab(config(groups=[group(addresses=[Address("192.0.2.123", 24)])])))
     assert not candidate(nowhere), "no interface was found for the address"
     lab.feed(Stopping())
     assert not lab.entry().candidate
@@ -221,7 +221,7 @@ def test_claim_uses_an_epoch_above_all_known_ones() -> None:
 
 @pytest.mark.rule("ELECT-10")
 def test_member_with_a_failed_service_takes_over_if_no_other_can() -> None:
-    lab, (peer,) = owning(config_=config(groups=[group(units=("ssh",))]))
+    lab, (peer,) = as_owner(config_=config(groups=[group(units=("ssh",))]))
     peer.set_state(State.STANDBY).send_frame()
     lab.feed(Served("g", Serving.FAILED))
     lab.run(20)
@@ -238,7 +238,7 @@ def test_member_with_a_failed_service_takes_over_if_no_other_can() -> None:
 @pytest.mark.rule("ELECT-11")
 @pytest.mark.parametrize("how", ["silence", "leaving", "release"])
 def test_no_takeover_before_the_owner_is_dead_or_has_released(how: str) -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     lab.run(1_000)
     peer.stop_sending()
     at = lab.now

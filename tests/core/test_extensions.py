@@ -6,8 +6,8 @@ import pytest
 
 from core import frames
 from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer
-from core.lab import KEY, SHARED, D, K, Lab, ScriptedPeer, config, group, owner, owning
-from core.scenes import V, answer, given, moving, targeted
+from core.lab import KEY, SHARED, D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group
+from core.scenes import V, answer, as_handover_target, owner_after_ask, owner_after_go
 from vyos_agent.core import wire
 from vyos_agent.core.events import LinkChanged
 from vyos_agent.core.model import Cause
@@ -51,7 +51,7 @@ def test_option_for_a_group_without_an_entry_is_ignored() -> None:
 
 @pytest.mark.rule("VERSION-4")
 def test_unknown_state_counts_as_a_claim() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     for _ in range(3 * D // K):
         send_unknown(peer, STATE)
         lab.run(K)
@@ -61,7 +61,7 @@ def test_unknown_state_counts_as_a_claim() -> None:
 
 @pytest.mark.rule("VERSION-5")
 def test_target_refuses_an_unknown_signal() -> None:
-    lab, peer = targeted(Handover.GO)
+    lab, peer = as_handover_target(Handover.GO)
     send_unknown(peer, HANDOVER)
     lab.run(K)
     entry = lab.entry()
@@ -74,7 +74,7 @@ def test_target_refuses_an_unknown_signal() -> None:
 
 @pytest.mark.rule("VERSION-5")
 def test_owner_refuses_an_unknown_request() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     send_unknown(answer(peer, Handover.WANT), HANDOVER)
     lab.run(K)
     assert (lab.state(), lab.entry().handover, lab.entry().target) == (State.OWNER, Handover.REFUSE, peer.id)
@@ -82,7 +82,7 @@ def test_owner_refuses_an_unknown_request() -> None:
 
 @pytest.mark.rule("VERSION-5")
 def test_unknown_answer_cancels_a_move() -> None:
-    lab, (peer,) = moving()
+    lab, (peer,) = owner_after_ask()
     lab.run(100)
     send_unknown(answer(peer, Handover.READY), HANDOVER)
     assert (lab.state(), lab.decided()[-1].reason, lab.holds()) == (State.OWNER, Reason.CANCELLED, {SHARED})
@@ -90,7 +90,7 @@ def test_unknown_answer_cancels_a_move() -> None:
 
 @pytest.mark.rule("VERSION-5")
 def test_unknown_answer_after_go_does_not_take_the_group_back_early() -> None:
-    lab, peer = given()
+    lab, peer = owner_after_go()
     send_unknown(peer, HANDOVER)
     assert lab.state() is State.GIVING, "the target may still claim the group"
     lab.run(V + 100)
@@ -100,7 +100,7 @@ def test_unknown_answer_after_go_does_not_take_the_group_back_early() -> None:
 
 @pytest.mark.rule("VERSION-6")
 def test_group_is_taken_for_an_unknown_cause() -> None:
-    lab, peer = targeted(Handover.GO)
+    lab, peer = as_handover_target(Handover.GO)
     send_unknown(peer, CAUSE)
     assert (lab.state(), lab.decided()[-1].reason) == (State.OWNER, Reason.PEER_RELEASED)
 
@@ -108,12 +108,12 @@ def test_group_is_taken_for_an_unknown_cause() -> None:
 @pytest.mark.rule("PORT-4")
 @pytest.mark.rule("PORT-10")
 def test_frames_have_the_constant_flags() -> None:
-    lab, _ = owner()
+    lab, _ = as_standby()
     assert all(frame.compares_ports and frame.knows_trust_order for _, frame in lab.sent_frames)
 
 
 @pytest.mark.rule("PORT-10")
 def test_damage_of_a_second_lan_is_minor() -> None:
-    lab, _ = owner(lab=Lab(config(groups=[group(addresses=(SHARED, Address("10.3.0.1", 24, "eth2")))])))
+    lab, _ = as_standby(lab=Lab(config(groups=[group(addresses=(SHARED, Address("10.3.0.1", 24, "eth2")))])))
     lab.feed(LinkChanged("eth2", up=False))
     assert (lab.entry().health.damage, lab.entry().health.minor_damage) == (4, 4)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from core.lab import INIT, SHARED, WAIT, D, K, Lab, config, group, owner
+from core.lab import INIT, SHARED, WAIT, D, K, Lab, as_standby, config, group
 from vyos_agent.core.events import LinkChanged, Occupied
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
@@ -84,7 +84,7 @@ def test_short_interruption_restarts_the_wait() -> None:
 
 @pytest.mark.rule("ELECT-15")
 def test_permanently_configured_address_is_reported() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     lab.run(K)
     assert not lab.entry().occupied
     sent_count = len(lab.sent_frames)

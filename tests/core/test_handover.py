@@ -1,4 +1,13 @@
-"""Rules of the handover (docs/protocol.md section 12)."""
+"""Rules of the handover (docs/protocol.md section 12).
+
+The owner sends ASK, the target replies READY, and the owner sends GO. The target then claims the group, and the old
+owner releases it. `lab` runs one real node, which has either role. The other members are scripted.
+
+Times are in milliseconds, and have the protocol's names: K is the keepalive interval, D the dead interval, and V the
+timeout of a handover, 4 K. V limits both the wait for a reply and the age of a GO on which the target may act.
+
+During a handover, addresses get a lifetime of 1_000. The normal one is the same, but 7_000 if D is 10_000 ([LEASE-2]).
+"""
 
 from __future__ import annotations
 
@@ -8,8 +17,19 @@ from typing import Any
 
 import pytest
 
-from core.lab import INCARNATION, SHARED, D, K, Lab, config, group, owning
-from core.scenes import UNITS, WAIT, V, answer, better, given, moving, push, takes, targeted
+from core.lab import INCARNATION, SHARED, D, K, Lab, as_owner, config, group
+from core.scenes import (
+    UNITS,
+    WAIT,
+    V,
+    answer,
+    as_handover_target,
+    owner_after_ask,
+    owner_after_go,
+    owner_with_better_peer,
+    takes,
+    trigger_move,
+)
 from vyos_agent.core.events import Configured, Forced, Served, Stopping
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
@@ -20,15 +40,15 @@ from vyos_api.states_and_reasons import Force, Reason, Serving, State
 @pytest.mark.parametrize("how", ["force", "cordon", "leaving", "maintenance", "service", "monitors", "failback"])
 def test_every_planned_move_is_a_handover(how: str) -> None:
     if how in ("monitors", "failback"):
-        lab, peer = better(how)
+        lab, peer = owner_with_better_peer(how)
         lab.run(WAIT[how] + K)
     else:
-        lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+        lab, (peer,) = as_owner(config_=config(groups=[group(units=UNITS)]))
         lab.run(500)
         if how == "force":
             lab.feed(Forced(Force.STANDBY))
         else:
-            push(lab, how)
+            trigger_move(lab, how)
     assert lab.entry().handover is Handover.ASK
     entry = next(iter(peer.groups.values()))
     kept: dict[str, Any] = {
@@ -58,28 +78,28 @@ def test_every_planned_move_is_a_handover(how: str) -> None:
 @pytest.mark.parametrize("then", ["maintenance", "leaving"])
 def test_target_is_asked_again_after_the_reason_has_changed(then: str) -> None:
     """Its answer to the first request was no longer awaited, so it has not refused."""
-    lab, _ = owning()
+    lab, _ = as_owner()
     before = lab.node.config
-    push(lab, "maintenance")
+    trigger_move(lab, "maintenance")
     lab.run(K)
     assert lab.state() is State.ASKING
     if then == "maintenance":
         lab.feed(Configured(before))
         lab.run(2 * K)
         assert lab.state() is State.OWNER
-    push(lab, then)
+    trigger_move(lab, then)
     lab.run(K)
     assert lab.state() is State.ASKING
 
 
 @pytest.mark.rule("HAND-2")
 def test_frames_are_sent_frequently_during_a_handover() -> None:
-    lab, _ = moving()
+    lab, _ = owner_after_ask()
     at = lab.now
     lab.run(1_000)
     times = [when for when, b in lab.sent_frames if when >= at and lab.entry(sender=b).handover is Handover.ASK]
     assert max(b - a for a, b in itertools.pairwise(times)) <= 50
-    standby, giver = targeted()
+    standby, giver = as_handover_target()
     giver.stop_sending()
     giver.send_frame()
     at = standby.now
@@ -93,7 +113,7 @@ def test_frames_are_sent_frequently_during_a_handover() -> None:
 @pytest.mark.parametrize("how", ["silence", "refusal"])
 def test_unanswered_or_refused_handover_is_cancelled(how: str) -> None:
     config_ = config(groups=[group(units=UNITS)])
-    lab, (peer,) = moving(config_=config_)
+    lab, (peer,) = owner_after_ask(config_=config_)
     at = lab.now
     if how == "refusal":
         lab.run(100)
@@ -113,7 +133,7 @@ def test_unanswered_or_refused_handover_is_cancelled(how: str) -> None:
 
 @pytest.mark.rule("HAND-4")
 def test_answer_must_acknowledge_the_request() -> None:
-    lab, (peer,) = moving()
+    lab, (peer,) = owner_after_ask()
     peer.stop_sending()
     heard = peer.heard
     assert heard is not None
@@ -131,7 +151,7 @@ def test_answer_must_acknowledge_the_request() -> None:
 @pytest.mark.rule("HAND-5")
 def test_services_stop_and_lifetimes_shrink_before_go() -> None:
     config_ = config(groups=[group(units=UNITS)], keepalive_ms=500, dead_ms=10_000)
-    lab, (peer,) = moving(config_=config_)
+    lab, (peer,) = owner_after_ask(config_=config_)
     lab.serves = lambda name, units: None
     at = lab.now
     assert {ms for _, ms in lab.lives_ms()} == {7_000}
@@ -155,7 +175,7 @@ def test_services_stop_and_lifetimes_shrink_before_go() -> None:
     "why_not", ["no go", "stale", "another owner is stronger", "not a candidate", "for another", "nothing"]
 )
 def test_conditions_for_the_target_to_act_on_go(why_not: str) -> None:
-    lab, peer = targeted(Handover.GO, groups=[group(members="abc")])
+    lab, peer = as_handover_target(Handover.GO, groups=[group(members="abc")])
     third = lab.scripted_peer("c").set_state(State.STANDBY)
     lab.meet(third)
     peer.stop_sending()
@@ -180,7 +200,7 @@ def test_conditions_for_the_target_to_act_on_go(why_not: str) -> None:
 
 
 def test_outdated_go_in_the_receive_queue_is_ignored() -> None:
-    lab, peer = targeted(Handover.GO)
+    lab, peer = as_handover_target(Handover.GO)
     peer.stop_sending()
     go = peer.sealed()
     peer.set_state(State.OWNER, epoch=7)
@@ -191,7 +211,7 @@ def test_outdated_go_in_the_receive_queue_is_ignored() -> None:
 
 @pytest.mark.rule("HAND-7")
 def test_target_claims_adds_announces_and_starts_services() -> None:
-    lab, peer = targeted(Handover.GO, groups=[group(units=UNITS)], keepalive_ms=500, dead_ms=10_000)
+    lab, peer = as_handover_target(Handover.GO, groups=[group(units=UNITS)], keepalive_ms=500, dead_ms=10_000)
     lab.netlink_ms = 75
     at = lab.now
     sent_count = len(lab.sent_frames)
@@ -212,7 +232,7 @@ def test_target_claims_adds_announces_and_starts_services() -> None:
 
 
 def test_target_with_a_slow_kernel_gives_up() -> None:
-    lab, peer = targeted(Handover.GO)
+    lab, peer = as_handover_target(Handover.GO)
     lab.netlink_ms = 10 * V
     peer.send_frame()
     lab.run(V - 5)
@@ -222,8 +242,8 @@ def test_target_with_a_slow_kernel_gives_up() -> None:
     assert lab.decided()[-1].reason is Reason.ADD_FAILED
 
 
-def test_target_of_an_earlier_release_reports_only_ready() -> None:
-    lab, peer = given()
+def test_ready_flag_of_the_target_counts_without_the_message_ready() -> None:
+    lab, peer = owner_after_go()
     peer.set_state(State.OWNER, epoch=2).send_frame()
     lab.run(50)
     assert lab.holds() == frozenset()
@@ -231,7 +251,7 @@ def test_target_of_an_earlier_release_reports_only_ready() -> None:
 
 @pytest.mark.rule("HAND-8")
 def test_old_owner_releases_only_after_the_target_is_ready() -> None:
-    lab, peer = given()
+    lab, peer = owner_after_go()
     lab.run(200)
     peer.stop_sending().set_state(State.OWNER, epoch=2, ready=False).keep_sending(K)
     lab.run(V)
@@ -240,11 +260,11 @@ def test_old_owner_releases_only_after_the_target_is_ready() -> None:
     at = lab.now
     takes(peer.stop_sending(), epoch=2).send_frame()
     lab.run(200)
-    assert lab.when("remove", at) == [at + 20 + 1]
+    assert lab.when("remove", at) == [at + 20 + 1]  # 20 ms of overlap, and 1 ms for the simulated kernel
     standby = [(when, lab.entry(sender=b)) for when, b in lab.sent_frames if lab.entry(sender=b).state is State.STANDBY]
     late = [(when, e.epoch) for when, e in standby if when >= at]
     assert late[0] == (at + 21, 2)
-    silent, peer = given()
+    silent, peer = owner_after_go()
     at = silent.now
     peer.stop_sending().set_state(State.OWNER, epoch=2, ready=False).keep_sending(K)
     silent.run(2 * V)
@@ -255,7 +275,7 @@ def test_old_owner_releases_only_after_the_target_is_ready() -> None:
 
 @pytest.mark.rule("HAND-9")
 def test_target_announces_again_after_the_release() -> None:
-    lab, peer = targeted(Handover.GO, keepalive_ms=500, dead_ms=10_000)
+    lab, peer = as_handover_target(Handover.GO, keepalive_ms=500, dead_ms=10_000)
     peer.send_frame()
     lab.run(700)
     assert lab.state() is State.OWNER
@@ -269,7 +289,7 @@ def test_target_announces_again_after_the_release() -> None:
 @pytest.mark.rule("HAND-10")
 @pytest.mark.parametrize("how", ["dead", "refusal", "release", "proof", "not yet"])
 def test_old_owner_takes_the_group_back(how: str) -> None:
-    lab, peer = given(config_=config(groups=[group(units=UNITS)]))
+    lab, peer = owner_after_go(config_=config(groups=[group(units=UNITS)]))
     peer.stop_sending()
     at = lab.now
     match how:
@@ -285,7 +305,7 @@ def test_old_owner_takes_the_group_back(how: str) -> None:
             assert lab.state() is State.GIVING
             peer.set_state(State.STANDBY, epoch=2, candidate=False, ready=False).send_frame()
             lab.run(1)
-        case "proof":
+        case "proof":  # the target acknowledges a frame sent after GO + V without claiming, so GO has expired for it
             answer(peer, Handover.READY).keep_sending()
             lab.run(V + K + 60)
         case _:
@@ -307,7 +327,7 @@ def test_old_owner_takes_the_group_back(how: str) -> None:
 
 @pytest.mark.rule("HAND-11")
 def test_one_handover_at_a_time() -> None:
-    lab, (b, c) = moving(names="bc")
+    lab, (b, c) = owner_after_ask(names="bc")
     lab.feed(Forced(Force.STANDBY))
     answer(c, Handover.WANT).send_frame()
     lab.run(100)
@@ -316,7 +336,7 @@ def test_one_handover_at_a_time() -> None:
     lab.run(100)
     assert (lab.state(), lab.entry().target) == (State.GIVING, b.id)
     # A new owner begins no other handover before the old owner has released the group.
-    target, giver = targeted(
+    target, giver = as_handover_target(
         Handover.GO, groups=[group(members="cab", auto_failback=True, failback_delay_ms=0)], keepalive_ms=500
     )
     best = target.scripted_peer("c").set_state(State.STANDBY, epoch=5, rank=0)
@@ -332,7 +352,7 @@ def test_one_handover_at_a_time() -> None:
 
 @pytest.mark.rule("HAND-12")
 def test_handover_requires_direct_contact() -> None:
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     b.stop_sending()
     for _ in range(10):  # only c's reports show that b is alive
         lab.run(K)
@@ -349,7 +369,7 @@ def test_handover_requires_direct_contact() -> None:
 
 @pytest.mark.rule("HAND-14")
 def test_leaving_owner_asks_the_next_member_after_a_refusal() -> None:
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     lab.feed(Stopping())
     assert lab.entry().target == b.id
     answer(b, Handover.REFUSE, cause=Cause.NOT_ABLE)
@@ -367,7 +387,7 @@ def test_leaving_owner_asks_the_next_member_after_a_refusal() -> None:
 @pytest.mark.rule("HAND-15")
 @pytest.mark.parametrize("cause", [Cause.REQUESTED, Cause.LEAVING])
 def test_answer_of_the_target(cause: Cause) -> None:
-    lab, peer = targeted(cause=cause)
+    lab, peer = as_handover_target(cause=cause)
     peer.send_frame()
     entry = lab.entry()
     assert (entry.handover, entry.target, entry.state) == (Handover.READY, peer.id, State.STANDBY)
@@ -383,7 +403,7 @@ def test_answer_of_the_target(cause: Cause) -> None:
     young.run(100)
     assert young.state() is State.LISTENING
     assert (young.entry().handover, young.entry().cause) == (Handover.REFUSE, Cause.NOT_STANDBY)
-    slept, peer = targeted(cause=cause)
+    slept, peer = as_handover_target(cause=cause)
     slept.stall(D + 600)
     peer.send_frame()
     slept.run(20)
@@ -392,7 +412,7 @@ def test_answer_of_the_target(cause: Cause) -> None:
 
 @pytest.mark.rule("HAND-16")
 def test_target_that_failed_refuses_the_same_handover() -> None:
-    lab, giver = targeted(Handover.GO, Cause.LEAVING)
+    lab, giver = as_handover_target(Handover.GO, Cause.LEAVING)
     lab.refuses.add(SHARED)
     giver.keep_sending(50)
     lab.run(1_000)
@@ -412,7 +432,7 @@ def test_target_that_failed_refuses_the_same_handover() -> None:
 def test_second_stop_does_not_delay_the_end() -> None:
     ends_ms = []
     for again in (False, True):
-        lab, _ = owning()
+        lab, _ = as_owner()
         lab.feed(Stopping())
         lab.run(100)
         if again:

@@ -8,8 +8,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from core.lab import D, K, Lab, ScriptedPeer, config, group, owner, owning
-from core.scenes import targeted
+from core.lab import D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group
+from core.scenes import as_handover_target
 from sim.build import check
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Checked, Monitored
@@ -49,7 +49,7 @@ def passing(check: Check, **fields: Any) -> tuple[Lab, ScriptedPeer]:
 
 @pytest.mark.rule("CHECK-1")
 def test_checks_and_monitors_are_counted_separately() -> None:
-    lab, _ = owning(config_=checked(WEB, DNS))
+    lab, _ = as_owner(config_=checked(WEB, DNS))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, False)))
     assert (lab.entry().health.checks, lab.entry().health.monitors, lab.entry().list_hash) == (2, 0, LIST)
     report(lab, web=True, dns=False)
@@ -59,7 +59,7 @@ def test_checks_and_monitors_are_counted_separately() -> None:
 
 @pytest.mark.rule("CHECK-2")
 def test_check_without_a_result_counts_as_passed_but_not_ready() -> None:
-    lab, _ = owner(lab=Lab(checked(WEB, DNS)))
+    lab, _ = as_standby(lab=Lab(checked(WEB, DNS)))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
     report(lab, web=True)
     assert lab.entry().health.checks == 2
@@ -71,7 +71,7 @@ def test_check_without_a_result_counts_as_passed_but_not_ready() -> None:
 
 @pytest.mark.rule("CHECK-3")
 def test_member_that_fails_a_required_check_claims_no_group() -> None:
-    lab, peer = owner(lab=Lab(config(groups=[group(checks=[NEEDED])])))
+    lab, peer = as_standby(lab=Lab(config(groups=[group(checks=[NEEDED])])))
     for passes, able in ((None, False), (True, True), (False, False)):
         if passes is not None:
             report(lab, web=passes)
@@ -107,7 +107,7 @@ def test_owner_that_fails_a_required_check_releases() -> None:
     ids=["more checks", "a tie", "fewer checks"],
 )
 def test_group_moves_to_a_member_that_passes_more_checks(passed: int, monitors: int, reason: Reason | None) -> None:
-    lab, (peer,) = owning(config_=checked(WEB, DNS))
+    lab, (peer,) = as_owner(config_=checked(WEB, DNS))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
     reaches(peer, passed, monitors).send_frame()
     report(lab, web=False, dns=True)
@@ -130,7 +130,7 @@ def test_failed_check_is_the_cause_of_the_move(check: Check, hard: bool) -> None
 
 @pytest.mark.rule("CHECK-5")
 def test_target_reports_the_failed_check_as_reason() -> None:
-    lab, peer = targeted(Handover.GO, Cause.CHECK_FAILED)
+    lab, peer = as_handover_target(Handover.GO, Cause.CHECK_FAILED)
     peer.send_frame()
     lab.run(10)
     assert lab.state() is State.OWNER
@@ -143,7 +143,7 @@ SERVICE = check("Service shop/web")
 @pytest.mark.rule("CHECK-9")
 @pytest.mark.parametrize(("checks", "monitors", "moves"), [(2, 2, True), (2, 1, False), (1, 2, False)])
 def test_service_moves_a_group_only_to_a_member_that_is_as_healthy(checks: int, monitors: int, moves: bool) -> None:
-    lab, (peer,) = owning(config_=checked(WEB, DNS, SERVICE))
+    lab, (peer,) = as_owner(config_=checked(WEB, DNS, SERVICE))
     lab.feed(Monitored(dict.fromkeys(ADDRESSES, True)))
     lab.feed(Checked({"g": {"web": True, "dns": True, SERVICE.name: False}}))
     assert (lab.entry().health.checks, lab.entry().health.unserved, lab.entry().list_hash) == (2, 1, LIST)
@@ -160,7 +160,7 @@ def test_service_moves_a_group_only_to_a_member_that_is_as_healthy(checks: int, 
 def test_group_moves_to_a_favored_member_that_is_as_healthy(favored: str, monitors: int, moves: bool) -> None:
     base = checked(WEB, DNS)
     groups = (msgspec.structs.replace(base.groups[0], favored=tuple(favored)),)
-    lab, (peer,) = owning(config_=dataclasses.replace(base, groups=groups))
+    lab, (peer,) = as_owner(config_=dataclasses.replace(base, groups=groups))
     report(lab, web=True, dns=True).feed(Monitored(dict.fromkeys(ADDRESSES, True)))
     assert (lab.entry().health.favored, lab.entry().list_hash) == ("a" in favored, LIST)
     peer.set_state(State.STANDBY, checks=2, monitors=monitors, list_hash=LIST, favored=True).send_frame()

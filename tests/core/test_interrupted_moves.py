@@ -7,7 +7,7 @@ import dataclasses
 import msgspec
 import pytest
 
-from core.lab import SHARED, K, Lab, config, group, owner, owning
+from core.lab import SHARED, K, Lab, as_owner, as_standby, config, group
 from core.scenes import (
     LIST,
     MONITORS,
@@ -15,12 +15,12 @@ from core.scenes import (
     WAIT,
     V,
     answer,
-    better,
+    as_handover_target,
     configure,
-    given,
-    moving,
-    push,
-    targeted,
+    owner_after_ask,
+    owner_after_go,
+    owner_with_better_peer,
+    trigger_move,
     watched,
 )
 from vyos_agent.core.events import Configured, Forced, LinkChanged, Monitored, Served, Stopping
@@ -31,7 +31,7 @@ from vyos_api.states_and_reasons import Force, Reason, Serving, State
 
 @pytest.mark.parametrize("how", ["dead", "leaving"])
 def test_loss_of_the_target_cancels_a_soft_move(how: str) -> None:
-    lab, (peer,) = moving()
+    lab, (peer,) = owner_after_ask()
     if how == "leaving":
         peer.leaving = True
         peer.set_state(State.STANDBY, candidate=False).send_frame()
@@ -44,7 +44,7 @@ def test_loss_of_the_target_cancels_a_soft_move(how: str) -> None:
 
 @pytest.mark.parametrize("how", ["asking", "ready", "go"])
 def test_stronger_claim_ends_a_move(how: str) -> None:
-    lab, (b, c) = moving(names="bc")
+    lab, (b, c) = owner_after_ask(names="bc")
     if how != "asking":
         answer(b, Handover.READY).send_frame()
         lab.run(100 if how == "go" else 1)
@@ -54,7 +54,7 @@ def test_stronger_claim_ends_a_move(how: str) -> None:
 
 
 def test_go_is_sent_20_ms_after_the_lifetimes_were_shortened() -> None:
-    lab, (peer,) = moving()
+    lab, (peer,) = owner_after_ask()
     peer.stop_sending()
     answer(peer, Handover.READY).send_frame()
     lab.run(19)
@@ -64,7 +64,7 @@ def test_go_is_sent_20_ms_after_the_lifetimes_were_shortened() -> None:
 
 
 def test_target_that_refuses_before_go_does_not_get_the_group() -> None:
-    lab, (peer,) = moving(config_=config(groups=[group(units=UNITS)]))
+    lab, (peer,) = owner_after_ask(config_=config(groups=[group(units=UNITS)]))
     lab.serves = lambda name, units: None
     answer(peer, Handover.READY).send_frame()
     assert lab.state() is State.GIVING
@@ -87,13 +87,13 @@ def test_lost_link_ends_a_move() -> None:
 
 
 def test_shutdown_turns_a_soft_move_into_a_hard_one() -> None:
-    lab, _ = moving()
+    lab, _ = owner_after_ask()
     lab.feed(Stopping())
     assert (lab.state(), lab.entry().cause) == (State.ASKING, Cause.LEAVING)
 
 
 def test_leaving_owner_asks_non_candidates_last() -> None:
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     b.set_state(State.STANDBY, candidate=False, ready=False).send_frame()
     lab.feed(Stopping())
     assert lab.entry().target == c.id
@@ -102,7 +102,7 @@ def test_leaving_owner_asks_non_candidates_last() -> None:
 
 
 def test_leaving_owner_releases_after_8_s_if_its_services_do_not_stop() -> None:
-    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    lab, (peer,) = as_owner(config_=config(groups=[group(units=UNITS)]))
     lab.serves = lambda name, units: None
     lab.feed(Stopping())
     answer(peer, Handover.READY).send_frame()
@@ -115,7 +115,7 @@ def test_leaving_owner_releases_after_8_s_if_its_services_do_not_stop() -> None:
 
 
 def test_command_without_a_target_is_cancelled() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     peer.set_state(State.STANDBY, ready=False).send_frame()
     lab.feed(Forced(Force.STANDBY))
     assert (lab.state(), lab.decided()[-1].reason) == (State.OWNER, Reason.CANCELLED)
@@ -125,15 +125,15 @@ def test_command_without_a_target_is_cancelled() -> None:
 
 
 def test_maintenance_releases_when_the_only_peer_still_listens() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     peer.set_state(State.LISTENING, candidate=False).send_frame()
-    push(lab, "maintenance")
+    trigger_move(lab, "maintenance")
     assert (lab.state(), lab.decided()[-1].reason) == (State.YIELDING, Reason.MAINTENANCE)
 
 
 def test_refused_move_of_a_cordoned_owner_is_retried_after_30_s() -> None:
-    lab, (peer,) = owning()
-    push(lab, "cordon")
+    lab, (peer,) = as_owner()
+    trigger_move(lab, "cordon")
     answer(peer, Handover.REFUSE).send_frame()
     peer.set_state(State.STANDBY).send_frame()
     lab.run(29_000)
@@ -145,10 +145,10 @@ def test_refused_move_of_a_cordoned_owner_is_retried_after_30_s() -> None:
 @pytest.mark.parametrize("how", ["cordon", "monitors", "failback"])
 def test_move_is_cancelled_when_its_reason_ends(how: str) -> None:
     if how == "cordon":
-        lab, _ = owning()
-        push(lab, "cordon")
+        lab, _ = as_owner()
+        trigger_move(lab, "cordon")
     else:
-        lab, _ = better(how)
+        lab, _ = owner_with_better_peer(how)
         lab.run(WAIT[how] + 60)
     assert lab.state() is State.ASKING
     if how == "cordon":
@@ -161,7 +161,7 @@ def test_move_is_cancelled_when_its_reason_ends(how: str) -> None:
 
 
 def test_target_is_the_member_that_reaches_more_monitors() -> None:
-    lab, (_, c) = owning(config_=config(groups=[group(members="abc", monitors=MONITORS)]), names="bc")
+    lab, (_, c) = as_owner(config_=config(groups=[group(members="abc", monitors=MONITORS)]), names="bc")
     lab.feed(Monitored({MONITORS[0]: True, MONITORS[1]: False}))
     c.set_state(State.STANDBY, monitors=2, list_hash=LIST).send_frame()
     lab.run(2 * K + 60)
@@ -169,13 +169,13 @@ def test_target_is_the_member_that_reaches_more_monitors() -> None:
 
 
 def test_member_that_requests_the_group_must_be_ready() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     answer(peer, Handover.WANT, ready=False).send_frame()
     assert lab.state() is State.OWNER
 
 
 def test_failed_service_is_reported_with_its_latest_message() -> None:
-    lab, _ = owning(config_=config(groups=[group(units=UNITS)]))
+    lab, _ = as_owner(config_=config(groups=[group(units=UNITS)]))
     lab.feed(Served("g", Serving.FAILED, "ssh ended"))
     assert (lab.state(), lab.entry().cause, lab.entry().candidate) == (State.ASKING, Cause.SERVICE, False)
     lab.feed(Served("g", Serving.FAILED, "ssh ended again"))
@@ -183,7 +183,7 @@ def test_failed_service_is_reported_with_its_latest_message() -> None:
 
 
 def test_target_waits_until_the_old_owners_services_have_stopped() -> None:
-    lab, peer = targeted(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
+    lab, peer = as_handover_target(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
     peer.set_state(
         State.GIVING,
         epoch=5,
@@ -200,27 +200,27 @@ def test_target_waits_until_the_old_owners_services_have_stopped() -> None:
 
 
 def test_commands_for_the_current_state_have_no_effect() -> None:
-    lab, _ = owner()
+    lab, _ = as_standby()
     lab.feed(Forced(Force.ACTIVE, "other"))
     assert lab.entry().handover is Handover.NONE
     before = len(lab.decided())
     lab.feed(Forced(Force.STANDBY))
     assert len(lab.decided()) == before
-    owns, _ = owning()
+    owns, _ = as_owner()
     owns.feed(Forced(Force.ACTIVE))
     assert (owns.state(), owns.entry().handover) == (State.OWNER, Handover.NONE)
 
 
 def test_both_sides_report_the_move() -> None:
-    lab, _ = moving()
+    lab, _ = owner_after_ask()
     seen = lab.node.report().groups[0].handover
     assert seen is not None
     assert (seen.target, seen.reason, seen.given) == ("b", Reason.HANDOVER_REQUESTED, False)
-    lab, _ = given()
+    lab, _ = owner_after_go()
     seen = lab.node.report().groups[0].handover
     assert seen is not None
     assert seen.given
-    target, peer = targeted(cause=Cause.MONITORS)
+    target, peer = as_handover_target(cause=Cause.MONITORS)
     peer.send_frame()
     seen = target.node.report().groups[0].handover
     assert seen is not None

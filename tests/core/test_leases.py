@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from core.lab import INCARNATION, INIT, SHARED, D, K, Lab, config, group, owner, owning
-from core.scenes import given
+from core.lab import INCARNATION, INIT, SHARED, D, K, Lab, as_owner, as_standby, config, group
+from core.scenes import owner_after_go
 from vyos_agent.core.effects import Announce, Hold, RenewFence, Send
 from vyos_agent.core.events import Configured, Held, Stopping
 from vyos_api import lease_timing
@@ -46,7 +46,7 @@ def test_all_addresses_are_renewed_together() -> None:
     ],
 )
 def test_address_lifetime_follows_the_intervals(keepalive_ms: int, dead_ms: int, life_ms: int) -> None:
-    lab, _ = owning(config_=config(keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=30_000))
+    lab, _ = as_owner(config_=config(keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=30_000))
     lab.run(3 * keepalive_ms)
     assert {ms for _, ms in lab.lives_ms()} == {life_ms}
     # A longer dead interval counts after three frames in a row with it, a shorter one immediately.
@@ -65,7 +65,7 @@ def test_address_lifetime_follows_the_intervals(keepalive_ms: int, dead_ms: int,
 
 @pytest.mark.rule("LEASE-3")
 def test_lifetimes_are_renewed_only_after_an_accepted_frame() -> None:
-    lab, _ = owning(config_=config(**SLOW))
+    lab, _ = as_owner(config_=config(**SLOW))
     lab.run(60_000)
     effects = [(at, type(e)) for at, e in lab.did if isinstance(e, Send | Hold)]
     renewed = [i for i, (_, e) in enumerate(lab.did) if isinstance(e, Hold) and any(e.lifetimes_ms.values())]
@@ -82,7 +82,7 @@ def test_lifetimes_are_renewed_only_after_an_accepted_frame() -> None:
 
 @pytest.mark.rule("LEASE-4")
 def test_lifetimes_are_renewed_between_frames_if_needed() -> None:
-    lab, _ = owning(config_=config(keepalive_ms=1_500, dead_ms=5_000))
+    lab, _ = as_owner(config_=config(keepalive_ms=1_500, dead_ms=5_000))
     lab.run(9_000)
     frames = {at for at, _ in lab.sent_frames}
     renewals = [at for at, _ in lab.lives_ms()]
@@ -103,7 +103,7 @@ def test_lifetimes_are_renewed_between_frames_if_needed() -> None:
 
 def _resting(dead_ms: int = 30, *, fence: Fence = Fence.LIFETIME) -> Lab:
     """Return an owner with a keepalive interval of 10 ms that has just renewed its address."""
-    lab, _ = owning(config_=config(keepalive_ms=10, dead_ms=dead_ms, fence=fence))
+    lab, _ = as_owner(config_=config(keepalive_ms=10, dead_ms=dead_ms, fence=fence))
     lab.run(1_000)
     while lab.lives_ms()[-1][0] != lab.now:
         lab.run(1)
@@ -159,12 +159,12 @@ def test_renewal_is_repeated_until_the_kernel_holds_the_address() -> None:
 
 @pytest.mark.rule("LEASE-5")
 def test_authority_to_hold_addresses_ends_with_the_lease() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     assert lab.node.may_hold(lab.now)
     last = max(at for at, _ in lab.lives_ms())
     assert lab.node.may_hold(last + 999)
     assert not lab.node.may_hold(last + 1_000)
-    standby, _ = owner()
+    standby, _ = as_standby()
     assert not standby.node.may_hold(standby.now)
     lab.stall(D)
     assert not lab.node.may_hold(lab.now), "the node is late"
@@ -174,18 +174,18 @@ def test_authority_to_hold_addresses_ends_with_the_lease() -> None:
 @pytest.mark.rule("LEASE-8")
 def test_address_stays_no_longer_than_its_lifetime() -> None:
     for keepalive_ms, dead_ms in ((10, 30), (300, 1_000), (5_000, 20_000)):
-        lab, _ = owning(config_=config(keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=30_000))
+        lab, _ = as_owner(config_=config(keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=30_000))
         lab.run(3 * keepalive_ms)
         longest = max(end_ms for end_ms in lab.kernel.values())
         assert longest <= lab.now + lease_timing.lifetime_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms), "killed now"
-    lab, _ = given()
+    lab, _ = owner_after_go()
     lab.run(500)
     assert max(lab.kernel.values()) <= lab.now + 1_000, "killed now, during a handover"
 
 
 @pytest.mark.rule("LEASE-9")
 def test_owner_that_cannot_send_loses_its_addresses() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     lab.run(100)
     lab.accepts = False
     at = lab.now

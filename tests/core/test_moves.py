@@ -8,8 +8,21 @@ import pytest
 from msgspec import structs
 
 from api import objects
-from core.lab import SHARED, D, K, Lab, config, group, owner, owning
-from core.scenes import LIST, MONITORS, UNITS, WAIT, V, answer, better, moving, push, takes, targeted, watched
+from core.lab import SHARED, D, K, Lab, as_owner, as_standby, config, group
+from core.scenes import (
+    LIST,
+    MONITORS,
+    UNITS,
+    WAIT,
+    V,
+    answer,
+    as_handover_target,
+    owner_after_ask,
+    owner_with_better_peer,
+    takes,
+    trigger_move,
+    watched,
+)
 from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stopping
 from vyos_agent.core.model import Cause
 from vyos_agent.core.ownership import handover
@@ -22,7 +35,7 @@ from vyos_api.states_and_reasons import Force, Reason, Serving, State
 @pytest.mark.rule("MOVE-1")
 @pytest.mark.parametrize("how", WAIT)
 def test_conditions_for_a_move_to_a_better_member(how: str) -> None:
-    lab, _ = better(how)
+    lab, _ = owner_with_better_peer(how)
     lab.run(WAIT[how] - 60)
     assert lab.state() is State.OWNER
     lab.run(120)
@@ -31,10 +44,10 @@ def test_conditions_for_a_move_to_a_better_member(how: str) -> None:
     assert lab.decided()[-1].reason is reason
     not_better = {"monitors": {"monitors": 0}, "failback": {"rank": 1}}[how]
     for fields in (not_better, {"ready": False}, {"candidate": False}):
-        lab, _ = better(how, **fields)
+        lab, _ = owner_with_better_peer(how, **fields)
         lab.run(4 * D)
         assert lab.state() is State.OWNER, fields
-    lab, peer = better(how)
+    lab, peer = owner_with_better_peer(how)
     peer.generation = 2
     lab.run(4 * D)
     has_asked = any(decided.after is State.ASKING for decided in lab.decided())
@@ -43,7 +56,7 @@ def test_conditions_for_a_move_to_a_better_member(how: str) -> None:
 
 @pytest.mark.parametrize("how", WAIT)
 def test_interruption_restarts_the_wait_before_a_move(how: str) -> None:
-    lab, peer = better(how)
+    lab, peer = owner_with_better_peer(how)
     for _ in range(10):
         lab.run(WAIT[how] - 200)
         entry = next(iter(peer.groups.values()))
@@ -58,7 +71,7 @@ def test_interruption_restarts_the_wait_before_a_move(how: str) -> None:
 
 
 def test_wait_before_a_move_uses_the_longer_keepalive_interval() -> None:
-    lab, peer = better("monitors")
+    lab, peer = owner_with_better_peer("monitors")
     peer.stop_sending()
     peer.keepalive_ms = 1_000
     peer.keep_sending(K)
@@ -72,13 +85,13 @@ def test_wait_before_a_move_uses_the_longer_keepalive_interval() -> None:
 @pytest.mark.parametrize("reached", [0, 1, 2])
 @pytest.mark.parametrize("auto_failback", [False, True])
 def test_tie_moves_no_group(reached: int, auto_failback: bool) -> None:
-    lab, (peer,) = owning(config_=watched(auto_failback=auto_failback))
+    lab, (peer,) = as_owner(config_=watched(auto_failback=auto_failback))
     peer.set_state(State.STANDBY, monitors=reached, list_hash=LIST).send_frame()
     lab.feed(Monitored({address: i < reached for i, address in enumerate(MONITORS)}))
     lab.run(20 * D)
     assert lab.state() is State.OWNER
     assert [d.after for d in lab.decided()].count(State.ASKING) == 0
-    other, (peer,) = owning(config_=watched())
+    other, (peer,) = as_owner(config_=watched())
     peer.set_state(State.STANDBY, monitors=2, list_hash=LIST + 1).send_frame()
     other.feed(Monitored(dict.fromkeys(MONITORS, False)))
     other.run(20 * D)
@@ -92,7 +105,7 @@ def test_conditions_for_being_ready() -> None:
         lab.run(K + 1)
         return lab.entry().ready
 
-    lab, _ = owner(lab=Lab(watched(units=UNITS)))
+    lab, _ = as_standby(lab=Lab(watched(units=UNITS)))
     assert not ready(lab), "the monitors have no result yet"
     lab.feed(Monitored({MONITORS[0]: False}))
     assert not ready(lab)
@@ -104,7 +117,7 @@ def test_conditions_for_being_ready() -> None:
     assert ready(lab)
     lab.feed(Configured(dataclasses.replace(lab.node.config, standby=True)))
     assert not ready(lab), "the peer is not a candidate"
-    slept, peer = owner()
+    slept, peer = as_standby()
     assert ready(slept)
     peer.stop_sending()
     slept.stall(D + 600)
@@ -120,10 +133,10 @@ def test_only_hard_motives_release_a_group_without_a_target(how: str) -> None:
     lab = Lab(config(groups=[group(units=UNITS)]))
     lab.run(3 * D)
     assert lab.state() is State.OWNER
-    push(lab, how)
+    trigger_move(lab, how)
     lab.run(50)
     assert lab.holds() == frozenset()
-    for soft in (lambda x: x.feed(Forced(Force.STANDBY)), lambda x: push(x, "cordon")):
+    for soft in (lambda x: x.feed(Forced(Force.STANDBY)), lambda x: trigger_move(x, "cordon")):
         alone = Lab(config(groups=[group(units=UNITS)]))
         alone.run(3 * D)
         soft(alone)
@@ -159,7 +172,7 @@ def test_backoff_doubles_after_each_service_failure() -> None:
         lab.serves = lambda name, units: Serving.RUNNING if units else Serving.STOPPED
         lab.run(30)
     assert waits == [min(30_000 * 2**n, 3_600_000) for n in range(9)]
-    damped, _ = owner(lab=Lab(config("a", [group(units=UNITS)])))
+    damped, _ = as_standby(lab=Lab(config("a", [group(units=UNITS)])))
     assert damped.entry().ready
 
 
@@ -202,7 +215,7 @@ def test_backoff_is_reset_after_an_hour() -> None:
 
 @pytest.mark.rule("MOVE-6")
 def test_requested_takeover() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     lab.run(600)
     lab.feed(Forced(Force.ACTIVE))
     entry = lab.entry()
@@ -211,7 +224,7 @@ def test_requested_takeover() -> None:
     assert lab.state() is State.STANDBY, "the owner did not decide that"
     assert lab.entry().handover is Handover.NONE, "a request expires"
     assert lab.decided()[-1].reason is Reason.CANCELLED
-    owns, (peer,) = owning()
+    owns, (peer,) = as_owner()
     answer(peer, Handover.WANT).send_frame()
     assert (owns.state(), owns.entry().handover) == (State.ASKING, Handover.ASK)
     assert owns.decided()[-1].reason is Reason.HANDOVER_REQUESTED
@@ -260,7 +273,7 @@ def test_services_run_only_while_the_addresses_are_held() -> None:
 
 @pytest.mark.rule("SERVICE-2")
 def test_services_that_are_removed_and_added_again_count_as_stopped() -> None:
-    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    lab, (peer,) = as_owner(config_=config(groups=[group(units=UNITS)]))
     lab.feed(Configured(dataclasses.replace(lab.node.config, groups=(group(),))))
     lab.run(K)
     peer.set_state(State.OWNER, epoch=9).send_frame()
@@ -274,7 +287,7 @@ def test_services_that_are_removed_and_added_again_count_as_stopped() -> None:
 @pytest.mark.rule("SERVICE-3")
 @pytest.mark.parametrize("hard", [False, True])
 def test_failed_stop_of_services_cancels_only_soft_moves(hard: bool) -> None:
-    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    lab, (peer,) = as_owner(config_=config(groups=[group(units=UNITS)]))
     lab.run(500)
     lab.serves = lambda name, units: Serving.RUNNING if units else Serving.FAILED
     lab.feed(Stopping() if hard else Forced(Force.STANDBY))
@@ -288,7 +301,7 @@ def test_failed_stop_of_services_cancels_only_soft_moves(hard: bool) -> None:
     # The target adds the addresses at once. It starts services only when the old
     # owner has stopped them or is dead.
     for dies in (False, True):
-        target, giver = targeted(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
+        target, giver = as_handover_target(Handover.GO, Cause.LEAVING, groups=[group(units=UNITS)])
         giver.set_state(
             State.GIVING,
             epoch=5,
@@ -316,7 +329,7 @@ def test_handover_timeout_uses_the_longer_keepalive_interval() -> None:
 
 @pytest.mark.rule("HAND-17")
 def test_leaving_owner_waits_for_a_target_that_is_still_releasing() -> None:
-    lab, (b,) = owning(names="b")
+    lab, (b,) = as_owner(names="b")
     b.set_state(State.YIELDING).keep_sending(100)
     lab.run(100)
     lab.feed(Stopping())
@@ -325,7 +338,7 @@ def test_leaving_owner_waits_for_a_target_that_is_still_releasing() -> None:
     b.set_state(State.STANDBY).send_frame()
     lab.run(10)
     assert (lab.state(), lab.entry().target) == (State.ASKING, b.id)
-    lab, (b,) = owning(names="b")
+    lab, (b,) = as_owner(names="b")
     b.set_state(State.YIELDING).keep_sending(100)
     lab.run(100)
     lab.feed(Stopping())
@@ -339,7 +352,7 @@ def test_leaving_owner_waits_for_a_target_that_is_still_releasing() -> None:
 def test_removed_member_is_not_a_target(ready: bool, newer_there: bool) -> None:
     """A member with the same or a newer configuration reports its own rank in the group."""
     groups = [group(members="abc", units=UNITS)]
-    lab, (b, _) = moving(config_=config(groups=groups), names="bc")
+    lab, (b, _) = owner_after_ask(config_=config(groups=groups), names="bc")
     lab.serves = lambda name, units: None
     assert lab.entry().target == b.id
     if ready:

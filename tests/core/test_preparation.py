@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from core.lab import SHARED, D, Lab, config, group, owner, owning
-from core.scenes import UNITS, V, answer, moving, push, targeted
+from core.lab import SHARED, D, Lab, as_owner, as_standby, config, group
+from core.scenes import UNITS, V, answer, as_handover_target, owner_after_ask, trigger_move
 from vyos_agent.core.effects import Offer, Prepare
 from vyos_agent.core.events import Unprepared
 from vyos_agent.core.wire import Handover
@@ -21,7 +21,7 @@ def offers(lab: Lab) -> list[dict[str, Offer]]:
 
 @pytest.mark.rule("HAND-19")
 def test_target_answers_ready_only_when_it_is_prepared() -> None:
-    lab, peer = targeted()
+    lab, peer = as_handover_target()
     lab.feed(UNPREPARED)
     peer.send_frame()
     assert lab.entry().handover is Handover.PREPARING
@@ -35,7 +35,7 @@ def test_target_answers_ready_only_when_it_is_prepared() -> None:
 
 @pytest.mark.rule("HAND-19")
 def test_unprepared_target_does_not_wait_after_go() -> None:
-    lab, peer = targeted(Handover.GO)
+    lab, peer = as_handover_target(Handover.GO)
     lab.feed(UNPREPARED)
     peer.send_frame()
     assert lab.run(20).holds() == {SHARED}
@@ -44,9 +44,9 @@ def test_unprepared_target_does_not_wait_after_go() -> None:
 @pytest.mark.rule("HAND-20")
 @pytest.mark.parametrize(("how", "then"), [("cordon", State.OWNER), ("leaving", State.GIVING)])
 def test_owner_serves_while_the_target_prepares_until_the_limit(how: str, then: State) -> None:
-    lab, (peer,) = owning(config_=config(groups=[group(units=UNITS)]))
+    lab, (peer,) = as_owner(config_=config(groups=[group(units=UNITS)]))
     since = lab.run(1_000).now
-    push(lab, how)
+    trigger_move(lab, how)
     answer(peer.stop_sending(), Handover.PREPARING).keep_sending(50)
     lab.run(LIMIT_MS - 1)
     assert (lab.state(), lab.holds(), lab.when("stop g", since)) == (State.ASKING, {SHARED}, [])
@@ -55,7 +55,7 @@ def test_owner_serves_while_the_target_prepares_until_the_limit(how: str, then: 
 
 @pytest.mark.rule("HAND-20")
 def test_move_is_cancelled_if_the_target_stops_answering_while_it_prepares() -> None:
-    lab, (peer,) = moving()
+    lab, (peer,) = owner_after_ask()
     lab.run(300)
     answer(peer.stop_sending(), Handover.PREPARING).send_frame()
     assert lab.run(V - 10).state() is State.ASKING
@@ -65,7 +65,7 @@ def test_move_is_cancelled_if_the_target_stops_answering_while_it_prepares() -> 
 @pytest.mark.rule("HAND-21")
 @pytest.mark.parametrize("finishes", [True, False])
 def test_takeover_claims_at_once_and_adds_the_addresses_after_the_preparation(finishes: bool) -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     lab.feed(UNPREPARED)
     peer.stop_sending()
     lab.run(D + 1_000)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from core.lab import INCARNATION, INIT, SHARED, D, K, Lab, config, owning
+from core.lab import INCARNATION, INIT, SHARED, D, K, Lab, as_owner, config
 from vyos_agent.core.effects import Acquired
 from vyos_agent.core.events import Configured, Forced, Held, LinkChanged
 from vyos_agent.core.model import UNICAST
@@ -21,7 +21,7 @@ LIMIT_MS = D // 2 + 40
 
 def quiet(**fields: Any) -> Lab:
     """Return an owner whose address is quiet, and that has just sent a frame."""
-    lab, _ = owning(config_=config(**{"fence": Fence.NONE, **fields}))
+    lab, _ = as_owner(config_=config(**{"fence": Fence.NONE, **fields}))
     while lab.sent_frames[-1][0] != lab.now:
         lab.run(1)
     return lab
@@ -31,7 +31,7 @@ def quiet(**fields: Any) -> Lab:
 @pytest.mark.parametrize("fence", [Fence.NONE, Fence.NFTABLES])
 @pytest.mark.parametrize(("keepalive_ms", "dead_ms"), [(100, 300), (1_000, 5_000), (7_000, 29_000)])
 def test_quiet_addresses_are_renewed_at_fixed_moments(fence: Fence, keepalive_ms: int, dead_ms: int) -> None:
-    lab, _ = owning(config_=config(fence=fence, keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=dead_ms))
+    lab, _ = as_owner(config_=config(fence=fence, keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=dead_ms))
     at = lab.now
     lab.run(60_000)
     assert [life for life in lab.lives_ms() if life[0] > at] == [(ms, 30_000) for ms in range(108_000, lab.now, 12_000)]
@@ -44,7 +44,7 @@ def test_addresses_are_not_quiet_with_a_quorum() -> None:
 
 @pytest.mark.rule("LEASE-11")
 def test_handover_shortens_the_lifetime_of_quiet_addresses() -> None:
-    lab, (peer,) = owning(config_=config(fence=Fence.NONE))
+    lab, (peer,) = as_owner(config_=config(fence=Fence.NONE))
     lab.feed(Forced(Force.STANDBY))
     peer.set_state(State.STANDBY, handover=Handover.READY, target=lab.me).send_frame()
     lab.run(100)
@@ -117,7 +117,7 @@ def test_quiet_address_is_adopted_or_removed_at_once(deaf_peer: bool, state: Sta
 @pytest.mark.rule("LINK-6")
 def test_owner_without_any_carrier_removes_quiet_addresses() -> None:
     """Its addresses on other interfaces would otherwise compete with those of the new owner for 30 s."""
-    lab, (peer,) = owning(config_=config(fence=Fence.NONE))
+    lab, (peer,) = as_owner(config_=config(fence=Fence.NONE))
     peer.stop_sending()
     lab.feed(LinkChanged("eth0", up=False))
     assert lab.run(D - 10).holds() == {SHARED}
@@ -129,7 +129,7 @@ def test_owner_without_any_carrier_removes_quiet_addresses() -> None:
 @pytest.mark.rule("LINK-6")
 def test_unicast_does_not_delay_the_removal() -> None:
     """The unicast link counts as up for a dead interval after its last frame, because that may use any interface."""
-    lab, (peer,) = owning(config_=config(fence=Fence.NONE, interfaces=("eth0", UNICAST)))
+    lab, (peer,) = as_owner(config_=config(fence=Fence.NONE, interfaces=("eth0", UNICAST)))
     peer.stop_sending()
     lab.feed(LinkChanged("eth0", up=False))
     assert lab.run(D + K).holds() == {SHARED}

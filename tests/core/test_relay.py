@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec import structs
 
-from core.lab import KEY, D, K, Lab, ScriptedPeer, config, group, member, owner, owning
+from core.lab import KEY, D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group, member
 from vyos_agent.core import wire
 from vyos_agent.core.membership.peers import GROUPS_MAX, Peers
 from vyos_agent.core.model import Drop, GroupId, Keyring, MemberId
@@ -19,7 +19,7 @@ def abc() -> Lab:
 
 
 def test_peer_that_does_not_hear_this_node_stays_alive() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     peer.deaf = True  # the peer receives nothing, but lives: the age of what it acknowledges grows
     lab.run(20 * D)
     assert lab.peer("b") == "Alive"
@@ -29,7 +29,7 @@ def test_peer_that_does_not_hear_this_node_stays_alive() -> None:
 
 
 def test_frame_part_without_an_acknowledgement_is_no_sign_of_life() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     peer.stop_sending()
     at = lab.now
     for _ in range(8):
@@ -41,7 +41,7 @@ def test_frame_part_without_an_acknowledgement_is_no_sign_of_life() -> None:
 
 
 def test_withheld_frame_is_answered_and_listed() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     peer.stop_sending()
     witness = lab.sent_frames[-1][1].sequence
     for _ in range(7):
@@ -151,11 +151,11 @@ def test_report_about_another_incarnation_is_no_sign_of_life() -> None:
 @pytest.mark.rule("LIFE-3")
 @pytest.mark.parametrize(("ahead", "counts"), [(0, False), (1, True)])
 def test_reports_count_only_while_they_are_newer(ahead: int, counts: bool) -> None:
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     c.lists[b.id] = structs.replace(b.entry(), sequence=b.sequence + ahead)
     c.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=50, claim_rank=1).send_frame()
     assert (lab.state() is not State.OWNER) is counts
-    other, (b, c) = owning(names="bc")
+    other, (b, c) = as_owner(names="bc")
     c.lists[b.id] = structs.replace(b.entry(), sequence=b.sequence + 1)
     b.send_frame()  # now this node has an equally new frame, in which b itself says that it owns nothing
     c.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=50, claim_rank=1).send_frame()
@@ -164,7 +164,7 @@ def test_reports_count_only_while_they_are_newer(ahead: int, counts: bool) -> No
 
 @pytest.mark.rule("LIFE-3")
 def test_claim_reported_for_another_incarnation_counts() -> None:
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     c.lists[b.id] = structs.replace(b.entry(), incarnation=0x77, sequence=1)
     c.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=50, claim_rank=1).send_frame()
     assert lab.state() is not State.OWNER
@@ -302,7 +302,7 @@ def test_report_about_another_incarnation_does_not_override_direct_frames() -> N
     """Seed 15001/1250/fast: an owner gave its group away, and then did not see the new claim. A third member, which had
     died, had reported about an earlier incarnation of the target.
     """
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     lab.run(1_000)
     c.stop_sending()
     old = wire.PeerEntry(b.id, b.incarnation + 1, 9, 5, wire.PeerState.ALIVE)
@@ -311,7 +311,7 @@ def test_report_about_another_incarnation_does_not_override_direct_frames() -> N
     assert lab.state() is State.OWNER, "a weaker claim does not count, whoever makes it"
     b.set_state(State.OWNER, epoch=5).send_frame()
     assert lab.state() is State.YIELDING
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     lab.run(1_000)
     c.stop_sending()
     c.lists[b.id] = structs.replace(old, incarnation=b.incarnation + 1)
@@ -396,7 +396,7 @@ def _links(lab: Lab) -> tuple[str, ...]:
 
 @pytest.mark.rule("LIFE-6")
 def test_owner_outside_the_configuration_is_respected() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     removed = lab.scripted_peer("x").set_state(State.OWNER, epoch=99)
     lab.meet(removed).run(20)
     assert lab.state() is State.STANDBY, "it settles with a sender that is not in the configuration"
@@ -404,7 +404,7 @@ def test_owner_outside_the_configuration_is_respected() -> None:
     removed.send_frame()
     lab.run(20)
     assert lab.state() is State.OWNER, "it claims at once, because that sender is not a candidate"
-    other, _ = owner(me="c", lab=Lab(config("c", [group(members="bc")])))
+    other, _ = as_standby(me="c", lab=Lab(config("c", [group(members="bc")])))
     assert other.peer("b") == "Alive"
 
 
@@ -439,7 +439,7 @@ def test_number_of_incarnations_per_peer_is_limited() -> None:
 
 @pytest.mark.rule("BOUND-4")
 def test_deadline_is_in_the_future_after_every_step() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.node.deadline = lab.now
     for _ in range(300):
         lab.run(1)
@@ -451,7 +451,7 @@ def test_deadline_is_in_the_future_after_every_step() -> None:
 
 @pytest.mark.rule("BOUND-5")
 def test_number_of_unknown_groups_per_peer_is_limited() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     strange = [structs.replace(lab.entry(), group=GroupId(10_000 + i), state=State.OWNER) for i in range(200)]
     for i in range(0, 200, 20):
         peer.send_frame(groups=tuple(strange[i : i + 20]))
@@ -463,7 +463,7 @@ def test_number_of_unknown_groups_per_peer_is_limited() -> None:
 
 @pytest.mark.rule("BOUND-5")
 def test_stored_unknown_group_is_updated_at_the_limit() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     unknown = [structs.replace(lab.entry(), group=GroupId(10_000 + i), state=State.STANDBY) for i in range(GROUPS_MAX)]
     peer.send_frame(groups=(structs.replace(unknown[0], state=State.LISTENING),))
     for entry in unknown[1:]:

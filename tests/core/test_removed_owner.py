@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 
 from core.lab import D, K, Lab, ScriptedPeer, config, group
-from core.scenes import push
+from core.scenes import trigger_move
 from vyos_agent.core.events import Configured
 from vyos_api.states_and_reasons import Reason, State
 
@@ -53,6 +53,6 @@ def test_heir_with_a_newer_generation_takes_over(knows: str) -> None:
     newer = {"b": b, "c": c}[knows]
     newer.generation = 2
     newer.send_frame()
-    push(lab, "leaving")
+    trigger_move(lab, "leaving")
     lab.run(2)
     assert (lab.state(), lab.entry().target) == (State.ASKING, b.id)

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from core.lab import INCARNATION, KEY, D, K, Lab, config, group, member, owner, owning
+from core.lab import INCARNATION, KEY, D, K, Lab, as_owner, as_standby, config, group, member
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Hold, Serve, Stopped
 from vyos_agent.core.events import Configured
@@ -41,7 +41,7 @@ def test_peer_list_acknowledges_received_frames() -> None:
 
 
 def test_age_is_rounded_up_and_has_a_maximum() -> None:
-    lab, _ = owner()
+    lab, _ = as_standby()
     table = lab.peer_table()
     (heard,) = [p for p in table.entries(lab.now, D) if p.member == member("b")]
     at_ms = next(p.last_ms for p in table.table.values())
@@ -80,7 +80,7 @@ def test_peer_is_believed_if_it_acknowledges_a_recent_frame(after_ms: int) -> No
 
 
 def test_new_incarnation_must_acknowledge_a_frame_sent_after_the_change() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     acked = lab.sent_frames[-1][1].sequence
     second = lab.scripted_peer("b", 0xB9).set_state(State.LISTENING)
     peer.stop_sending()
@@ -100,7 +100,7 @@ def test_new_incarnation_must_acknowledge_a_frame_sent_after_the_change() -> Non
 
 @pytest.mark.rule("BELIEF-3")
 def test_only_frames_with_higher_sequence_numbers_count() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     first = peer.send_frame()
     second = peer.send_frame()
     old = lab.drops().get(Drop.OLD, 0)
@@ -114,7 +114,7 @@ def test_only_frames_with_higher_sequence_numbers_count() -> None:
 
 @pytest.mark.rule("BELIEF-4")
 def test_unproved_frame_changes_no_state() -> None:
-    lab, peers = owning()
+    lab, peers = as_owner()
     stranger = lab.scripted_peer("b", 0xB9).set_state(State.OWNER, epoch=999)
     stranger.deaf = True
     before = (lab.state(), lab.entry(), lab.peer("b"), len(lab.decided()), lab.node.revision)
@@ -132,7 +132,7 @@ def _next_list(lab: Lab) -> tuple[wire.PeerEntry, ...]:
 
 @pytest.mark.rule("BELIEF-5")
 def test_unproved_frames_are_answered_immediately_with_a_rate_limit() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     lab.run(100)
     stranger = lab.scripted_peer("b", 0xB9)
     stranger.deaf = True
@@ -149,7 +149,7 @@ def test_unproved_frames_are_answered_immediately_with_a_rate_limit() -> None:
 
 @pytest.mark.rule("BELIEF-6")
 def test_all_recent_incarnations_are_listed() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     recordings = [lab.scripted_peer("b", 0xB100 + i, deaf=True) for i in range(6)]
     for recording in recordings:
         recording.send_frame()
@@ -183,7 +183,7 @@ def test_number_of_listed_incarnations_is_limited() -> None:
 @pytest.mark.rule("BELIEF-7")
 @pytest.mark.parametrize("how", ["acknowledged", "used"])
 def test_acknowledgement_of_an_unsent_frame_restarts_the_node(how: str) -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     newest = lab.sent_frames[-1][1].sequence
     peer.deaf = True
     if how == "acknowledged":
@@ -200,7 +200,7 @@ def test_acknowledgement_of_an_unsent_frame_restarts_the_node(how: str) -> None:
 def test_two_nodes_with_the_same_name(late: bool) -> None:
     lab = Lab()
     if not late:
-        lab, _ = owner()
+        lab, _ = as_standby()
     twin = lab.scripted_peer("a", INCARNATION + 1)
     twin.set_state(State.STANDBY if late else State.LISTENING)
     twin.deaf = True
@@ -230,7 +230,7 @@ def test_own_frame_is_ignored() -> None:
 
 
 def test_new_incarnation_starts_without_peers() -> None:
-    first, _ = owner()
+    first, _ = as_standby()
     second = Lab(incarnation=INCARNATION + 1, epochs={"g": 5})
     for lab in (first, second):
         assert (lab.sent_frames[0][1].sequence, lab.sent_frames[0][1].peers) == (1, ())
@@ -312,7 +312,7 @@ def test_report_of_an_ended_node_after_a_new_group() -> None:
 
 
 def test_deadline_stays_in_the_future_after_the_node_stops() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     peer.heard = (INCARNATION, lab.sent_frames[-1][1].sequence + 9, lab.now)
     lab.now = lab.node.deadline
     peer.send_frame()
@@ -334,7 +334,7 @@ def test_newest_frame_of_an_unproved_incarnation_is_acknowledged() -> None:
 
 @pytest.mark.rule("BELIEF-12")
 def test_very_old_acknowledgement_proves_nothing() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     old = lab.sent_frames[-1][1].sequence
     lab.run(300_000)
     peer.stop_sending()

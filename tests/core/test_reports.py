@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from core.lab import SHARED, D, K, Lab, config, group, owning
+from core.lab import SHARED, D, K, Lab, as_owner, config, group
 from core.scenes import LIST, MONITORS, UNITS
 from vyos_agent.core.events import Monitored, Served
 from vyos_api.agent.control_protocol import CandidateReport
@@ -45,7 +45,7 @@ def test_peer_states(state: str) -> None:
 
 
 def test_service_state_and_message() -> None:
-    plain, _ = owning()
+    plain, _ = as_owner()
     assert (plain.node.report().groups[0].services, plain.node.report().groups[0].message) == (None, "")
     lab = Lab(config(groups=[group(units=UNITS)]))
     lab.feed(Served("g", Serving.ABSENT, "no ssh"))
@@ -93,13 +93,13 @@ def test_services_on_another_member_raise_the_revision() -> None:
 
 
 def test_frame_on_an_unconfigured_interface_counts_for_no_link() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.hear(peer.sealed(), "eth9")
     assert lab.node.report().peers[0].links == ("eth0",)
 
 
 def test_time_of_the_last_frame() -> None:
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     b.stop_sending().send_frame()
     at = lab.now
     assert not lab.node.members.alone

@@ -8,7 +8,7 @@ import itertools
 import pytest
 from msgspec import structs
 
-from core.lab import CLUSTER_ID, KEY, D, K, Lab, config, group, owner, owning
+from core.lab import CLUSTER_ID, KEY, D, K, Lab, as_owner, as_standby, config, group
 from vyos_agent.core import wire
 from vyos_agent.core.effects import Stopped
 from vyos_agent.core.events import Configured, Stopping
@@ -21,7 +21,7 @@ RING = Keyring(1, {1: KEY})
 @pytest.mark.rule("KEY-1")
 def test_key_rotation_without_interruption() -> None:
     new = bytes(32)
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     rings = [Keyring(1, {1: KEY, 2: new}), Keyring(2, {1: KEY, 2: new}), Keyring(2, {2: new})]
     spoken = RING
     for mine in rings:
@@ -41,7 +41,7 @@ def test_key_rotation_without_interruption() -> None:
 
 @pytest.mark.rule("KEY-2")
 def test_frames_with_a_removed_key_are_dropped() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.feed(Configured(dataclasses.replace(lab.node.config, keyring=Keyring(2, {2: bytes(32)}))))
     peer.ring = RING
     before = lab.drops().get(Drop.UNKNOWN_KEY, 0)
@@ -62,13 +62,13 @@ def test_frame_is_sent_every_keepalive_interval() -> None:
 
 @pytest.mark.rule("SEND-2")
 def test_state_changes_are_sent_immediately() -> None:
-    lab, peer = owner(epoch=5)
+    lab, peer = as_standby(epoch=5)
     sent_count, at = len(lab.sent_frames), lab.now
     peer.stop_sending().set_state(State.STANDBY, epoch=5).send_frame()
     assert lab.sent_frames[sent_count:], "it claims, and sends a frame in the same turn"
     assert lab.sent_frames[-1][0] == at
     assert lab.entry().state is State.OWNER
-    other, peer = owner(lab=Lab(config(groups=[group(members="abc")])))
+    other, peer = as_standby(lab=Lab(config(groups=[group(members="abc")])))
     third = other.scripted_peer("c").set_state(State.STANDBY, epoch=5)
     other.meet(third).run(1)
     sent_count = len(other.sent_frames)
@@ -79,7 +79,7 @@ def test_state_changes_are_sent_immediately() -> None:
 
 @pytest.mark.rule("SEND-3")
 def test_new_claim_is_relayed_immediately() -> None:
-    lab, peer = owner(lab=Lab(config(groups=[group(members="abc")])))
+    lab, peer = as_standby(lab=Lab(config(groups=[group(members="abc")])))
     third = lab.scripted_peer("c").set_state(State.STANDBY, epoch=5)
     lab.meet(third).run(100)
     at = lab.now
@@ -95,7 +95,7 @@ def test_new_claim_is_relayed_immediately() -> None:
 
 @pytest.mark.rule("SEND-5")
 def test_leaving_member_sends_three_final_frames() -> None:
-    lab, _ = owner()
+    lab, _ = as_standby()
     lab.run(100)
     at = lab.now
     lab.feed(Stopping())
@@ -104,7 +104,7 @@ def test_leaving_member_sends_three_final_frames() -> None:
     assert final[-3:] == [(0, True), (20, True), (40, True)]
     assert all(leaving for _, leaving in final)
     assert lab.over == Stopped(Ending.LEFT)
-    busy, _ = owning()
+    busy, _ = as_owner()
     busy.feed(Stopping())
     busy.run(300)
     assert busy.holds(), "it has not released everything yet"
@@ -133,7 +133,7 @@ def test_receivers_use_the_intervals_of_the_sender() -> None:
 @pytest.mark.rule("SEND-6")
 @pytest.mark.parametrize("offset_ms", [K // 2 + 1, K - 1])
 def test_member_of_a_pair_sends_together_with_its_peer(offset_ms: int) -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     peer.keepalive_ms = 3 * K - 1  # so that it is never late, which would cause frames of its own
     peer.stop_sending().send_frame()
     lab.run(K)
@@ -147,7 +147,7 @@ def test_member_of_a_pair_sends_together_with_its_peer(offset_ms: int) -> None:
 @pytest.mark.rule("SEND-6")
 @pytest.mark.parametrize(("peers", "gap_ms"), [("b", K // 2 + 10), ("bc", K)])
 def test_peer_that_sends_often_at_most_doubles_the_frames(peers: str, gap_ms: int) -> None:
-    lab, (peer, *_) = owning(names=peers)
+    lab, (peer, *_) = as_owner(names=peers)
     peer.keep_sending(every_ms=10)
     since_ms = lab.run(K).now
     sent_ms = [at_ms for at_ms in lab.run(6 * K).when("frame") if at_ms > since_ms]
@@ -157,7 +157,7 @@ def test_peer_that_sends_often_at_most_doubles_the_frames(peers: str, gap_ms: in
 @pytest.mark.rule("SEND-6")
 @pytest.mark.parametrize("case", ["late reply", "late copy", "former link", "quorum"])
 def test_frames_that_do_not_shorten_the_interval(case: str) -> None:
-    lab, (peer,) = owning(config_=config(interfaces=("eth0", "eth1")))
+    lab, (peer,) = as_owner(config_=config(interfaces=("eth0", "eth1")))
     peer.keepalive_ms = 3 * K - 1  # so that it is never late, which would cause frames of its own
     peer.stop_sending().send_frame()
     if case == "former link":

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from core.lab import REPEATS_MS, SHARED, D, K, Lab, config, group, member, owner, owning
+from core.lab import REPEATS_MS, SHARED, D, K, Lab, as_owner, as_standby, config, group, member
 from vyos_agent.core.effects import Announce, AnnounceAgain, Persist, Send
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.ranking import Claim
@@ -51,14 +51,14 @@ def test_claims_have_a_total_order() -> None:
 @pytest.mark.parametrize("auto_failback", [False, True])
 @pytest.mark.parametrize("monitors", [0, 2])
 def test_settlement_depends_only_on_epoch_rank_and_id(auto_failback: bool, monitors: int) -> None:
-    lab, peers = owning(
+    lab, peers = as_owner(
         config_=config(groups=[group(auto_failback=auto_failback, monitors=("192.0.2.1", "192.0.2.2"))])
     )
     (peer,) = peers
     list_hash = lab.entry().list_hash
     peer.set_state(State.OWNER, epoch=7, monitors=monitors, list_hash=list_hash, rank=200, candidate=False).send_frame()
     assert lab.state() is State.YIELDING, "the higher epoch wins, whatever else the frames say"
-    lab, (peer,) = owning(config_=lab.node.config)
+    lab, (peer,) = as_owner(config_=lab.node.config)
     peer.set_state(State.OWNER, epoch=0, monitors=2, list_hash=list_hash, rank=0).send_frame()
     lab.feed(Monitored({"192.0.2.1": False, "192.0.2.2": False}))
     assert lab.state() is State.OWNER
@@ -66,7 +66,7 @@ def test_settlement_depends_only_on_epoch_rank_and_id(auto_failback: bool, monit
 
 @pytest.mark.rule("SETTLE-3")
 def test_winner_raises_its_epoch() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     assert lab.entry().epoch == 1
     peer.set_state(State.OWNER, epoch=1, rank=1).send_frame()
     lab.run(15)
@@ -78,7 +78,7 @@ def test_winner_raises_its_epoch() -> None:
 
 @pytest.mark.rule("SETTLE-4")
 def test_loser_removes_its_addresses_before_it_reports_standby() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.run(20)
     lab.netlink_ms = 30
     lab.feed(LinkChanged("eth0", True))
@@ -103,7 +103,7 @@ def announcements(lab: Lab, since: int) -> list[int]:
 @pytest.mark.rule("SETTLE-5")
 @pytest.mark.parametrize("end", ["released", "dead", "2 K"])
 def test_winner_announces_its_addresses(end: str) -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.run(REPEATS_MS)
     assert announcements(lab, lab.now) == []
     at = lab.now
@@ -141,7 +141,7 @@ def test_groups_settle_independently() -> None:
 
 @pytest.mark.rule("SETTLE-7")
 def test_owner_announces_when_a_peer_returns() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.run(1_000)
     peer.stop_sending()
     lab.run(REPEATS_MS)
@@ -158,14 +158,14 @@ def test_owner_announces_when_a_peer_returns() -> None:
 
 @pytest.mark.rule("EPOCH-1")
 def test_epochs_are_stored_and_reported() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     order = [type(e) for _, e in lab.did if isinstance(e, Persist | Send)]
     claim = next(i for i, (_, e) in enumerate(lab.did) if isinstance(e, Persist))
     assert Persist in order
     assert lab.did[claim][1] == Persist({"g": 1})
     claimed = next(at for at, b in lab.sent_frames if lab.entry(sender=b).state is State.OWNER)
     assert claimed == lab.did[claim][0], "the claim is sent in the turn that writes it to the disk, without waiting"
-    standby, peer = owner(epoch=41)
+    standby, peer = as_standby(epoch=41)
     assert standby.entry().epoch == 41, "a standby reports it too"
     assert Persist({"g": 41}) in [e for _, e in standby.did]
     peer.set_state(State.OWNER, epoch=42).send_frame()
@@ -176,7 +176,7 @@ def test_epochs_are_stored_and_reported() -> None:
 @pytest.mark.rule("EPOCH-2")
 @pytest.mark.parametrize("how", ["hint", "claim", "frame"])
 def test_owner_raises_its_epoch_without_a_move(how: str) -> None:
-    lab, (peer,) = owning(names="b")
+    lab, (peer,) = as_owner(names="b")
     lab.run(1_000)
     before = len(lab.decided())
     expected = 58
@@ -216,7 +216,7 @@ def _read_in_the_status(*, silent: bool, aware: bool, epoch: int = 57) -> tuple[
 
     `silent`: b is not heard. `aware`: b knew the owner's claim.
     """
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     peer.set_state(State.STANDBY, epoch=1 if aware else 0).send_frame()
     lab.run(K)
     if silent:
@@ -259,13 +259,13 @@ def test_epoch_is_raised_later_above_a_living_second_owner() -> None:
 
 @pytest.mark.rule("EPOCH-5")
 def test_claim_in_the_status_is_settled_when_its_owner_is_heard() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.feed(Hinted({"g": Hint(57, "b")}))
     lab.run(K // 2)
     peer.set_state(State.OWNER, epoch=57).send_frame()
     lab.run(K)
     assert lab.state() is not State.OWNER
-    weaker, (peer,) = owning()
+    weaker, (peer,) = as_owner()
     weaker.feed(Hinted({"g": Hint(1, "b")}))
     peer.set_state(State.OWNER, epoch=0, rank=1).send_frame()
     weaker.run(3 * K)
@@ -274,7 +274,7 @@ def test_claim_in_the_status_is_settled_when_its_owner_is_heard() -> None:
 
 @pytest.mark.rule("EPOCH-3")
 def test_epochs_never_decrease() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     epochs = []
     for epoch in (5, 3, 0, 9, 2):
         peer.set_state(State.STANDBY, epoch=epoch).send_frame()

@@ -1,4 +1,11 @@
-"""Rules of configurations that differ, and of announcements (docs/protocol.md sections 19 and 20)."""
+"""Rules of configurations that differ, and of announcements (docs/protocol.md sections 19 and 20).
+
+Members get an edit at different times, and no address may have two holders meanwhile. For example, an owner adds a new
+address as soon as its peer reports the new generation, and otherwise only after INIT.
+
+`lab` runs one real node, and the other members are scripted. Times are in milliseconds: K is `keepaliveInterval`, D is
+`deadInterval`, and INIT is `initDeadInterval`.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from core.lab import INIT, REPEATS_MS, SHARED, D, K, Lab, config, group, owner, owning
+from core.lab import INIT, REPEATS_MS, SHARED, D, K, Lab, as_owner, as_standby, config, group
 from vyos_agent.core.effects import AnnounceAgain, Decided
 from vyos_agent.core.events import Configured, LinkChanged
 from vyos_agent.core.model import Config
@@ -26,7 +33,7 @@ def newer(old: Config, *groups: Any, **fields: Any) -> Configured:
 @pytest.mark.rule("SKEW-1")
 @pytest.mark.parametrize("informed", [False, True])
 def test_new_group_is_claimed_when_all_members_know_it(informed: bool) -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.feed(newer(lab.node.config, group(), group("h", addresses=(TWO,))))
     if informed:
         peer.generation = 2
@@ -41,7 +48,7 @@ def test_new_group_is_claimed_when_all_members_know_it(informed: bool) -> None:
 @pytest.mark.rule("SKEW-2")
 @pytest.mark.parametrize("informed", [False, True])
 def test_new_address_is_added_when_all_members_know_it(informed: bool) -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.feed(newer(lab.node.config, group(addresses=(SHARED, TWO))))
     if informed:
         peer.generation = 2
@@ -54,7 +61,7 @@ def test_new_address_is_added_when_all_members_know_it(informed: bool) -> None:
 
 @pytest.mark.rule("SKEW-2")
 def test_second_edit_while_an_address_waits_for_a_member() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     for addresses in ((SHARED, TWO), (SHARED, TWO, THREE)):
         lab.feed(newer(lab.node.config, group(addresses=addresses)))
         lab.run(K)
@@ -104,7 +111,7 @@ def test_moved_address_waits_for_the_owner_of_its_former_group(removed: bool) ->
 @pytest.mark.rule("SKEW-2")
 def test_address_of_a_renamed_group_waits_for_the_owner_of_the_former_name() -> None:
     """Seed 2/41/fast: the owner did not get the new configuration within initDeadInterval."""
-    lab, peer = owner()
+    lab, peer = as_standby()
     lab.feed(newer(lab.node.config, group("renamed")))
     assert lab.run(3 * INIT).holds() == frozenset()
     peer.generation = 2
@@ -179,7 +186,7 @@ def test_no_claim_before_the_peer_reports_the_group() -> None:
 @pytest.mark.parametrize("generation", [1, 3])
 def test_group_that_is_removed_and_added_again_stays_with_its_owner(generation: int) -> None:
     """The owner gets both changes later than this member (1), or as one change (3)."""
-    lab, peer = owner()
+    lab, peer = as_standby()
     lab.run(2 * K)
     peer.generation = generation
     peer.send_frame()
@@ -196,6 +203,7 @@ def test_claim_does_not_wait_forever_for_a_better_member() -> None:
     lab = Lab(config("b"))
     lab.meet(lab.scripted_peer("a"))
     believed = lab.now - 1
+    # The role of a is unknown for 2 K. Then this member, as the second candidate, waits for K + 50 ms ([ELECT-6]).
     lab.run(believed + 2 * K + K + 40 - lab.now)
     assert lab.state() is State.STANDBY, "a has rank 0"
     lab.run(15)
@@ -220,7 +228,7 @@ def test_member_without_the_group_releases_it() -> None:
     "change", [{"dead_ms": 10_000}, {"dead_ms": 1_500}, {"keepalive_ms": 1_400}, {"keepalive_ms": 50}]
 )
 def test_changed_intervals_and_new_groups_move_nothing(change: dict[str, int]) -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     lab.run(1_000)
     before = len(lab.decided())
     lab.feed(newer(lab.node.config, **change))
@@ -259,11 +267,11 @@ def test_moved_address_is_kept_until_the_new_owner_is_ready(how: str) -> None:
         case "ready" | "late":
             lab.run(0 if how == "ready" else D)
             peer.set_state(State.OWNER, "h", epoch=3).send_frame()
-            lab.run(19)
+            lab.run(19)  # the address is kept for 20 ms more
             assert lab.holds() == {SHARED, TWO}
             lab.run(5)
             assert lab.holds() == {SHARED}
-        case "relayed":
+        case "relayed":  # the new owner is no longer heard directly
             lab.feed(LinkChanged("eth0", False))
             lab.run(5)
             assert lab.holds() == {SHARED}
@@ -292,7 +300,10 @@ def test_moved_address_that_the_kernel_refuses_is_given_up(removed: bool) -> Non
 @pytest.mark.rule("SKEW-12")
 @pytest.mark.parametrize("named", [False, True])
 def test_removed_group_ends_when_no_member_names_it(named: bool) -> None:
-    """This member holds the group's address for another group, so the kernel never removes it."""
+    """This member holds the group's address for another group, so the kernel never removes it.
+
+    The removed group "g" therefore stays Yielding for a dead interval, and after that while the peer's frames name it.
+    """
     lab = Lab(config(groups=[group(), group("h", addresses=(TWO,))]))
     peer = lab.scripted_peer("b").set_state(State.STANDBY).set_state(State.STANDBY, "h")
     lab.meet(peer).run(2 * K)
@@ -339,7 +350,7 @@ def test_standby_can_keep_an_address_that_moved_to_the_group(heard: bool) -> Non
 @pytest.mark.rule("SKEW-11")
 @pytest.mark.parametrize("change", [{"prefix": 16}, {"broadcast": "192.0.2.254"}, {"interface": "eth1"}])
 def test_changed_form_of_an_address_applies_immediately(change: dict[str, Any]) -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     new = dataclasses.replace(SHARED, **change)
     lab.feed(newer(lab.node.config, group(addresses=(new,))))
     lab.run(K + 5)
@@ -362,7 +373,7 @@ def test_link_local_address_on_another_interface_is_another_address() -> None:
 
 @pytest.mark.rule("ARP-1")
 def test_announcements_after_a_claim_and_periodic_refresh() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     lab.run(180_000)
     came = lab.when("add")[0]
     assert [at - came for at in lab.when("announce")] == [0, 100, 200]
@@ -371,7 +382,7 @@ def test_announcements_after_a_claim_and_periodic_refresh() -> None:
 
 @pytest.mark.rule("ARP-2")
 def test_missed_announcement_is_made_later() -> None:
-    lab, _ = owning(config_=config(announce_interval_ms=800))
+    lab, _ = as_owner(config_=config(announce_interval_ms=800))
     came = lab.when("add")[0]
     lab.run(came + 900 - lab.now)
     assert [at - came for at in lab.when("announce")] == [0, 800]
@@ -387,7 +398,7 @@ def test_missed_announcement_is_made_later() -> None:
 
 @pytest.mark.rule("ARP-1")
 def test_resumed_owner_announces() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.run(2_000)
     peer.stop_sending()
     lab.kernel[SHARED] += 1_100  # the kernel is late, so the address is not removed in between
@@ -418,10 +429,10 @@ def test_only_a_holder_with_authority_announces() -> None:
     peer = lab.scripted_peer("b").set_state(State.STANDBY)
     lab.meet(peer).run(2 * K)
     assert lab.when("announce") == [], "the kernel refused the address"
-    standby, _ = owner()
+    standby, _ = as_standby()
     standby.run(10_000)
     assert standby.when("announce") == standby.when("repeat") == []
-    slow, (peer,) = owning()
+    slow, (peer,) = as_owner()
     slow.run(59_990)
     peer.stop_sending()
     slow.stall(2_000)
@@ -432,7 +443,10 @@ def test_only_a_holder_with_authority_announces() -> None:
 
 @pytest.mark.rule("ARP-3")
 def test_unauthenticated_replies_enter_the_core_only_by_known_events() -> None:
-    """`LanAnswered` concerns addresses that no member has held (`test_first_use.py`)."""
+    """A new event fails this test, so that its author checks whether a false ARP or NDP reply can cause it.
+
+    `LanAnswered` concerns addresses that no member has held (`test_first_use.py`).
+    """
     import typing
 
     from vyos_agent.core import events

@@ -7,7 +7,7 @@ import itertools
 
 import pytest
 
-from core.lab import D, K, Lab, ScriptedPeer, config, group, owning
+from core.lab import D, K, Lab, ScriptedPeer, as_owner, config, group
 from vyos_agent.core.effects import Hold
 from vyos_agent.core.events import Configured
 from vyos_agent.core.membership.path_change import PROOF_GAP_MS
@@ -24,7 +24,7 @@ def staged(old: Config) -> Config:
 
 def late() -> tuple[Lab, ScriptedPeer]:
     """Return an owner that has the new configuration, and a member that does not."""
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     peer.hears, peer.link = FORMER, 1
     lab.feed(Configured(staged(lab.node.config)))
     return lab, peer

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from core.lab import INCARNATION, SHARED, WAIT, D, K, Lab, ScriptedPeer, config, owner, owning
-from core.scenes import given
+from core.lab import INCARNATION, SHARED, WAIT, D, K, Lab, ScriptedPeer, as_owner, as_standby, config
+from core.scenes import owner_after_go
 from vyos_agent.core.effects import Announce, Decided, Hold, Send
 from vyos_agent.core.events import Datagram, Held, LinkChanged, Stopping, Woke
 from vyos_api.states_and_reasons import Reason, State
@@ -13,7 +13,7 @@ from vyos_api.states_and_reasons import Reason, State
 
 def sleeper() -> tuple[Lab, ScriptedPeer]:
     """Return an owner that was just stopped for longer than its lease."""
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.run(100)
     peer.stop_sending()
     lab.stall(D)
@@ -22,7 +22,7 @@ def sleeper() -> tuple[Lab, ScriptedPeer]:
 
 @pytest.mark.rule("SLEEP-1")
 def test_late_node_reads_its_frames_before_it_acts() -> None:
-    lab, (peer,) = owning()
+    lab, (peer,) = as_owner()
     lab.run(100)
     peer.stop_sending().set_state(State.OWNER, epoch=9)
     before = len(lab.did)
@@ -49,14 +49,14 @@ def test_lateness_limits(
 ) -> None:
     plain = config(keepalive_ms=keepalive_ms, dead_ms=dead_ms, init_dead_ms=30_000)
     # an owner is late after the rest of its lease
-    lab, _ = owning(config_=plain)
+    lab, _ = as_owner(config_=plain)
     lab.run(3 * keepalive_ms)
     end_ms = max(at for at, _ in lab.lives_ms()) + lease_ms
     slipped_ms = min(end_ms, lab.node.deadline + limit_ms) if how == "loop" else min(end_ms, lab.now + limit_ms)
     _slip(lab, slipped_ms + beyond_ms - lab.now, how)
     assert (lab.state() is State.SUSPENDED) is (beyond_ms > 0)
     # a member that owns nothing is late after the dead interval, or half of it
-    standby, peer = owner(lab=Lab(plain))
+    standby, peer = as_standby(lab=Lab(plain))
     peer.stop_sending()
     overdue_ms = standby.node.deadline - standby.now if how == "loop" else 0
     _slip(standby, overdue_ms + limit_ms + beyond_ms, how)
@@ -72,7 +72,7 @@ def _slip(lab: Lab, for_ms: int, how: str) -> None:
 
 @pytest.mark.rule("SLEEP-4")
 def test_late_owner_is_suspended() -> None:
-    lab, (b, c) = owning(names="bc")
+    lab, (b, c) = as_owner(names="bc")
     c.stop_sending()
     c.dead_ms = 8_000
     c.keep_sending()
@@ -92,7 +92,7 @@ def test_late_owner_is_suspended() -> None:
     assert (lab.peer("b"), lab.peer("c")) == ("Alive", "Alive"), "the largest dead interval of any member is 8 s"
     lab.run(2)
     assert (lab.peer("b"), lab.peer("c")) == ("Dead", "Dead")
-    standby, peer = owner()
+    standby, peer = as_standby()
     peer.stop_sending()
     standby.stall(D + 600)
     standby.run(D - 1)
@@ -152,7 +152,7 @@ def test_late_owner_leaves_immediately() -> None:
 
 
 def test_owner_that_was_late_after_go_claims_a_higher_epoch() -> None:
-    lab, peer = given()
+    lab, peer = owner_after_go()
     peer.stop_sending()
     lab.stall(D)
     assert lab.state() is State.SUSPENDED
@@ -162,7 +162,7 @@ def test_owner_that_was_late_after_go_claims_a_higher_epoch() -> None:
 
 
 def test_answer_does_not_request_an_answer() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     peer.stop_sending()
     lab.stall(D + 600)
     lab.run(20)
@@ -174,7 +174,7 @@ def test_answer_does_not_request_an_answer() -> None:
 
 @pytest.mark.rule("SLEEP-7")
 def test_flood_of_invalid_frames_does_not_affect_the_owner() -> None:
-    lab, _ = owning()
+    lab, _ = as_owner()
     lab.run(100)
     junk = tuple(Datagram(bytes(200), "eth0", lab.now) for _ in range(256))
     for _ in range(400):
@@ -214,7 +214,7 @@ def test_owner_releases_when_its_address_interface_fails(heard: bool) -> None:
 
 @pytest.mark.rule("LINK-2")
 def test_member_listens_after_all_its_links_were_down() -> None:
-    lab, peer = owner()
+    lab, peer = as_standby()
     peer.stop_sending()
     lab.feed(LinkChanged("eth0", False))
     lab.run(5 * D)
@@ -225,7 +225,7 @@ def test_member_listens_after_all_its_links_were_down() -> None:
     assert lab.when("add", at) == []
     lab.run(WAIT - D + 1)
     assert lab.state() is State.OWNER
-    held, (peer,) = owning()
+    held, (peer,) = as_owner()
     peer.stop_sending()
     held.feed(LinkChanged("eth0", False))
     held.run(2 * D)
@@ -248,7 +248,7 @@ def test_owner_without_heartbeat_links_keeps_addresses_on_another_link() -> None
 
 
 def test_short_loss_of_all_links_has_no_effect() -> None:
-    lab, _ = owner()
+    lab, _ = as_standby()
     lab.feed(LinkChanged("eth0", False))
     lab.run(D // 3)
     lab.feed(LinkChanged("eth0", True))

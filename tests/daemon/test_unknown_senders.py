@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 import virtual_time
-from core.lab import D, K, Lab, ScriptedPeer, config, group, owning
+from core.lab import D, K, Lab, ScriptedPeer, as_owner, config, group
 from daemon.support import values
 from vyos_agent.core import events
 from vyos_agent.core.membership.peers import STRANGERS_MAX
@@ -29,7 +29,7 @@ class Cluster:
 
     def __init__(self, uid: str = FILE_UID, standbys: str = "b") -> None:
         self.desired = values.desired(uid=uid)
-        self.lab: Lab = owning(names=standbys)[0]
+        self.lab: Lab = as_owner(names=standbys)[0]
         self.node = self.lab.node
         self.component = UnknownSenderComponent(self)  # type: ignore[arg-type]
         self.senders: dict[ScriptedPeer, str] = {}
