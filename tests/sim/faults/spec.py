@@ -27,6 +27,8 @@ from vyos_api.lease_timing import min_quorum_dead_ms
 from vyos_api.states_and_reasons import Fence, Quorum
 
 Change = Callable[[Spec], Spec]
+ALL_GROUPS = None
+"""The value of `may_move` for an edit that may move any group."""
 
 
 @kind("no-config", lambda rng, shape: (host(rng, shape), str(4 * shape.draw_ms(rng))), weight=5)
@@ -62,8 +64,8 @@ def maintenance(driver: Driver, group: str, name: str, for_ms: str) -> bool:
     def leave(g: Group) -> Group:
         return structs.replace(g, maintenance=tuple(m for m in g.maintenance if m != name))
 
-    _publish(driver, driver.with_group(group, enter), [group])
-    driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, leave), [group]))
+    _publish(driver, driver.with_group(group, enter), may_move=[group])
+    driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, leave), may_move=[group]))
     return True
 
 
@@ -72,9 +74,10 @@ def cordon(driver: Driver, name: str, for_ms: str) -> bool:
     """Cordon a node in a cluster with onCordon: Standby."""
     if name in driver.spec.standby:
         return False
-    _publish(driver, lambda s: dataclasses.replace(s, standby=s.standby | {name}), None)
+    _publish(driver, lambda s: dataclasses.replace(s, standby=s.standby | {name}), may_move=ALL_GROUPS)
     driver.end_later(
-        int(for_ms), lambda: _publish(driver, lambda s: dataclasses.replace(s, standby=s.standby - {name}), None)
+        int(for_ms),
+        lambda: _publish(driver, lambda s: dataclasses.replace(s, standby=s.standby - {name}), may_move=ALL_GROUPS),
     )
     return True
 
@@ -89,7 +92,7 @@ def reorder_members(driver: Driver, group: str, seed: str) -> bool:
 
     if group not in driver.world.groups:
         return False
-    _publish(driver, driver.with_group(group, shuffle), [group])
+    _publish(driver, driver.with_group(group, shuffle), may_move=[group])
     return True
 
 
@@ -100,7 +103,7 @@ def toggle_failback(driver: Driver, group: str) -> bool:
     _publish(
         driver,
         driver.with_group(group, lambda g: structs.replace(g, auto_failback=not g.auto_failback)),
-        [group],
+        may_move=[group],
     )
     return True
 
@@ -113,10 +116,10 @@ def extra_group(driver: Driver, for_ms: str) -> bool:
     members = tuple(driver.world.hosts)
     new = Group("extra", members, False, 1000, (Address("192.168.9.9", 24, driver.spec.interfaces[0]),))
     driver.may_move(["extra"])
-    _publish(driver, lambda s: dataclasses.replace(s, groups=(*s.groups, new)), ["extra"])
+    _publish(driver, lambda s: dataclasses.replace(s, groups=(*s.groups, new)), may_move=["extra"])
 
     def remove() -> None:
-        _publish(driver, _without_extra_group, ["extra"])
+        _publish(driver, _without_extra_group, may_move=["extra"])
 
     driver.end_later(int(for_ms), remove)
     return True
@@ -142,8 +145,8 @@ def remove_member(driver: Driver, group: str, name: str, for_ms: str) -> bool:
     def back(g: Group) -> Group:
         return g if name in g.members else structs.replace(g, members=(*g.members, name))
 
-    _publish(driver, driver.with_group(group, leave), [group])
-    driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, back), [group]))
+    _publish(driver, driver.with_group(group, leave), may_move=[group])
+    driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, back), may_move=[group]))
     return True
 
 
@@ -190,8 +193,8 @@ def edit(driver: Driver, field: str, seed: str, for_ms: str) -> bool:
     key = "-", "intervals" if "interval" in field or field == "quorum" else field
     if not _is_valid(dataclasses.replace(driver.spec, **changes)):
         return False
-    groups: list[str] | None = None if field == "quorum" else []
-    return _for_a_while(driver, key, int(for_ms), groups, *(_with(fields) for fields in (changes, before)))
+    may_move: list[str] | None = ALL_GROUPS if field == "quorum" else []
+    return _for_a_while(driver, key, int(for_ms), may_move, *(_with(fields) for fields in (changes, before)))
 
 
 @kind("edit-group", lambda rng, shape: (rng.choice(shape.groups), *_edit(rng, shape, GROUP_EDITS)), weight=10)
@@ -219,7 +222,7 @@ def _with(changes: dict[str, Any]) -> Change:
 
 
 def _for_a_while(
-    driver: Driver, field: tuple[str, str], for_ms: int, groups: list[str] | None, change: Change, undo: Change
+    driver: Driver, field: tuple[str, str], for_ms: int, may_move: list[str] | None, change: Change, undo: Change
 ) -> bool:
     """Publish `change` now and `undo` later, unless `field`, a group and a field name, is already being edited."""
     if field in driver.edited:
@@ -227,10 +230,10 @@ def _for_a_while(
 
     def over() -> None:
         driver.edited.discard(field)
-        _publish(driver, undo, groups)
+        _publish(driver, undo, may_move=may_move)
 
     driver.edited.add(field)
-    _publish(driver, change, groups)
+    _publish(driver, change, may_move=may_move)
     driver.end_later(for_ms, over)
     return True
 
@@ -283,7 +286,7 @@ def move_address(driver: Driver, source: str, target: str) -> bool:
             groups=tuple(structs.replace(g, addresses=addresses.get(g.name, g.addresses)) for g in spec.groups),
         )
 
-    _publish(driver, move, [source, target])
+    _publish(driver, move, may_move=[source, target])
     return True
 
 
@@ -303,7 +306,9 @@ def add_address(driver: Driver, group: str, for_ms: str, interface: str) -> bool
     if driver.spec.asks_first and number % 2:
         driver.world.strangers.add(new)
         driver.end_later(int(for_ms) // 2, lambda: driver.world.strangers.discard(new))
-    _publish(driver, driver.with_group(group, lambda g: structs.replace(g, addresses=(*g.addresses, new))), [group])
+    _publish(
+        driver, driver.with_group(group, lambda g: structs.replace(g, addresses=(*g.addresses, new))), may_move=[group]
+    )
 
     def remove(g: Group) -> Group:
         return structs.replace(g, addresses=tuple(kept for kept in g.addresses if kept != new) or g.addresses)
@@ -311,7 +316,7 @@ def add_address(driver: Driver, group: str, for_ms: str, interface: str) -> bool
     def over() -> None:
         groups = tuple(remove(g) for g in driver.spec.groups)
         changed = [g.name for g, old in zip(groups, driver.spec.groups, strict=True) if g != old]
-        _publish(driver, lambda s: dataclasses.replace(s, groups=groups), changed)
+        _publish(driver, lambda s: dataclasses.replace(s, groups=groups), may_move=changed)
 
     driver.end_later(int(for_ms), over)
     return True
@@ -323,12 +328,12 @@ def remove_address(driver: Driver, group: str, for_ms: str) -> bool:
     *others, last = next(g.addresses for g in driver.spec.groups if g.name == group)
     if not others:
         return False
-    _publish(driver, driver.with_group(group, lambda g: structs.replace(g, addresses=tuple(others))), [group])
+    _publish(driver, driver.with_group(group, lambda g: structs.replace(g, addresses=tuple(others))), may_move=[group])
 
     def back(g: Group) -> Group:
         return structs.replace(g, addresses=(*g.addresses, last))
 
-    driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, back), [group]))
+    driver.end_later(int(for_ms), lambda: _publish(driver, driver.with_group(group, back), may_move=[group]))
     return True
 
 
@@ -338,9 +343,10 @@ def remove_group(driver: Driver, group: str, for_ms: str) -> bool:
     others = {m for g in driver.spec.present if g.name not in (group, "extra") for m in g.members}
     if group in driver.spec.removed or not others.issuperset(driver.world.hosts):
         return False
-    _publish(driver, lambda s: dataclasses.replace(s, removed=s.removed | {group}), [group])
+    _publish(driver, lambda s: dataclasses.replace(s, removed=s.removed | {group}), may_move=[group])
     driver.end_later(
-        int(for_ms), lambda: _publish(driver, lambda s: dataclasses.replace(s, removed=s.removed - {group}), [group])
+        int(for_ms),
+        lambda: _publish(driver, lambda s: dataclasses.replace(s, removed=s.removed - {group}), may_move=[group]),
     )
     return True
 
@@ -380,8 +386,9 @@ def new_secret(driver: Driver, seed: str, name: str, late_ms: str) -> bool:
     return driver.publish_transport_change(lambda s: dataclasses.replace(s, keyring=keyring), {name: int(late_ms)})
 
 
-def _publish(driver: Driver, change: Change, groups: list[str] | None) -> None:
-    driver.may_move(groups)
+def _publish(driver: Driver, change: Change, *, may_move: list[str] | None) -> None:
+    """Publish an edit, and permit moves of the groups in `may_move` until the cluster has settled."""
+    driver.may_move(may_move)
     driver.publish(change)
     # The edit reaches the last member a little later, so the time to settle begins again then.
-    driver.end_later(driver.latest_ms + 100, lambda: driver.may_move(groups))
+    driver.end_later(driver.latest_ms + 100, lambda: driver.may_move(may_move))
