@@ -145,10 +145,12 @@ class FastTakeover:
             self._backoff.fail(now)
             presumption.wrong = True
             presumption.until_ms = now + peer.dead_ms
+        # `sent_ms` is the earliest time, on this node's clock, at which the peer can have sent its newest frame.
         if peer.sent_ms >= presumption.at_ms + CLAIM_GAP_MS and not presumption.should_know:
             presumption.should_know = True
             presumption.until_ms = now + ACK_WAIT_MS
 
+        # The peer has restarted, or has acknowledged the takeover: frames above `ack_floor` were sent after it.
         if peer.life.incarnation != presumption.incarnation or peer.life.complete_ack > peer.life.ack_floor:
             self._presumption = None  # the ordinary rules settle the two claims
             return True

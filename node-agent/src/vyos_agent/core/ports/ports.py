@@ -242,7 +242,8 @@ class Ports:
         if port.has_heartbeats and counts_frames:
             port.set_owner_address(None, now)
         else:
-            # The kernel of a dead owner would still reply, and draw a virtual MAC address to its port.
+            # Replies for an owner's address replace the heartbeats. Probe only an owner that is heard: if its daemon
+            # has died, its kernel would still reply, and draw a virtual MAC address to its port.
             held = (groups.held_by_peers.get((port.name, peer.id)) for peer in self.heard if is_up)
             port.set_owner_address(next(filter(None, held), None), now)
 
