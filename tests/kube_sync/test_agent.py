@@ -458,9 +458,7 @@ class TestReady:
             await until(lambda: len(daemon.waiting[-1]["clusters"]) == 2)
             assert not shared.ready, "the agent must not be ready before the daemon runs the new cluster, too"
 
-    async def test_refused_configurations_and_unreachable_daemons_do_not_block_an_upgrade(
-        self, api: FakeApi, daemon: Daemon
-    ) -> None:
+    async def test_rejected_configuration_does_not_block_an_upgrade(self, api: FakeApi, daemon: Daemon) -> None:
         daemon.refuse["edge"] = "groups[0]: no"
         api.add(config())
         async with daemon.life(), running(api, daemon) as agent:

@@ -84,9 +84,9 @@ def test_addresses_wait_two_seconds_even_if_before_acquire_is_still_queued(scrip
         scripts.call(HookEvent.RELEASE)
         cluster.decided(State.STANDBY, State.OWNER)
         await asyncio.sleep(1.9)
-        assert not cluster.live
+        assert not cluster.may_add_addresses
         await asyncio.sleep(0.2)
-        assert cluster.live
+        assert cluster.may_add_addresses
 
     scripts.install(HookEvent.RELEASE)
     scripts.install(HookEvent.BEFORE_ACQUIRE)

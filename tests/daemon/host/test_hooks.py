@@ -274,7 +274,7 @@ async def test_slow_disk_does_not_block_the_event_loop(
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
-    await until(lambda: cluster.live)
+    await until(lambda: cluster.may_add_addresses)
     assert readers
     assert threading.current_thread() not in readers
     assert desk.events() == ["before-acquire"]
@@ -298,8 +298,8 @@ async def test_addresses_wait_for_the_before_acquire_hook(desk: Desk, hooks: Hoo
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
-    assert not cluster.live
-    await until(lambda: cluster.live)
+    assert not cluster.may_add_addresses
+    await until(lambda: cluster.may_add_addresses)
     assert desk.events() == ["before-acquire"]
     cluster.moves.perform(Acquired("cluster"), 0)
     await until(lambda: desk.events() == ["before-acquire", "acquire"])
@@ -317,7 +317,7 @@ async def test_addresses_wait_only_until_the_hooks_time_limit(
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
-    await until(lambda: cluster.live)
+    await until(lambda: cluster.may_add_addresses)
 
 
 async def test_addresses_do_not_wait_longer_for_a_queued_hook(
@@ -331,7 +331,7 @@ async def test_addresses_do_not_wait_longer_for_a_queued_hook(
     cluster = Cluster(hooks)
     cluster.decided(State.OWNER, State.YIELDING)
     cluster.decided(State.STANDBY, State.OWNER)
-    await until(lambda: cluster.live)
+    await until(lambda: cluster.may_add_addresses)
     assert desk.events() == [], "the hook of the claim must still wait"
     monkeypatch.setattr(module, "BEFORE_S", 30.0)
     end.touch()
@@ -347,13 +347,13 @@ async def test_before_acquire_of_a_planned_move_is_followed_by_acquire_or_releas
     await hooks.scan()
     cluster = Cluster(hooks)
     cluster.moves.perform(Prepare({"cluster": Offer(7, Reason.FAILBACK, "r2")}), 0)
-    await until(lambda: cluster.live)
+    await until(lambda: cluster.may_add_addresses)
     if claimed:
         cluster.decided(State.STANDBY, State.OWNER, reason=Reason.FAILBACK)
     cluster.moves.perform(Prepare({}), 0)
     if claimed:
         cluster.moves.perform(Acquired("cluster"), 0)
-    assert cluster.live is claimed, "the next move must run the hook again"
+    assert cluster.may_add_addresses is claimed, "the next move must run the hook again"
     await until(lambda: desk.events() == ["before-acquire", "acquire" if claimed else "release"])
     assert desk.calls()[1][1]["VYOS_CLUSTER_REASON"] == ("Failback" if claimed else "Cancelled")
 
@@ -362,11 +362,11 @@ async def test_addresses_do_not_wait_without_a_before_acquire_hook(desk: Desk, h
     desk.write(HookEvent.ACQUIRE, "#!/bin/sh\nsleep 0.2\n")
     cluster = Cluster(hooks)
     cluster.decided(State.STANDBY, State.OWNER)
-    assert cluster.live
+    assert cluster.may_add_addresses
 
 
 async def test_release_kills_a_slow_acquire(desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(acquire_repeats, "PROMPT_S", 0)
+    monkeypatch.setattr(acquire_repeats, "PROMPT_S", 0)  # the age at which acquire is killed after a release
     monkeypatch.setattr(module, "HOOK_S", 600)
     desk.write(HookEvent.ACQUIRE, RECORD + "import time; time.sleep(100)\n")
     desk.write(HookEvent.RELEASE)
@@ -430,8 +430,8 @@ async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hook
 
 @pytest.fixture(scope="module")
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    if reason := hosts.possible():
-        pytest.skip(reason)
+    if why_impossible := hosts.possible():
+        pytest.skip(why_impossible)
     with hosts.host(tmp_path_factory.mktemp("host")) as machine:
         yield machine
 
@@ -666,6 +666,7 @@ async def test_waiting_conflicts_are_dropped_when_the_group_is_lost(
 async def test_slow_reacquire_is_left_alone_because_no_hook_waits_for_it(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The daemon starts reacquire with `Hooks.run`, which bypasses the group's queue that `Hooks.call` uses."""
     monkeypatch.setattr(module, "CONTENDED_S", 0.05)
     desk.write(HookEvent.REACQUIRE, SLOW)
     desk.write(HookEvent.CONFLICT, "#!/bin/sh\nsleep 0.2\ntouch {log}.go\n")
@@ -722,6 +723,6 @@ async def test_slow_hook_outlasts_a_restart_of_systemd(desk: Desk, by_host: Hook
     desk.write(HookEvent.ACQUIRE, f"{SLOW}exit 7\n")
     slow = by_host.call(call())
     await until(desk.log.with_suffix(".began").exists)
-    await asyncio.to_thread(host.slowly, "daemon-reexec", 0.6)
+    await asyncio.to_thread(host.slowly, "daemon-reexec", 0.6)  # the restart takes at least 0.6 s
     desk.log.with_suffix(".go").touch()
     assert await slow == "exit code 7"

@@ -28,7 +28,7 @@ class Cluster:
         self.preparation_changed()
 
     def preparation_changed(self) -> None:
-        self.live = "cluster" not in self.moves.unprepared()
+        self.may_add_addresses = "cluster" not in self.moves.unprepared()
 
     def problems_changed(self) -> None:
         pass

@@ -91,7 +91,7 @@ class ReportedGroup:
 
     @property
     def living(self) -> tuple[str, ...]:
-        """The members that have reported, and that no other member reports as absent."""
+        """The members that have reported, and that are alive according to `node`, or else to all members."""
         return tuple(m for m in self.spec.members if self.presence(m) is Presence.HEARD and m in self.entries)
 
     @property

@@ -44,7 +44,7 @@ class Damping:
         self._change(passed, at_ms)
         return True
 
-    def relent(self, at_ms: int) -> bool:
+    def waive_doubling(self, at_ms: int) -> bool:
         """Pass now if only the doubling of `rise` prevents that. Returns whether the state has changed."""
         if self.passes is not False or self._streak < self.rise:
             return False

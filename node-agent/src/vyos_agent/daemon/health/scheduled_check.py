@@ -1,7 +1,13 @@
 """Run one health check periodically, and keep its verdict. Everything here runs in the thread of the checks.
 
-One failed run must not move a group. So the *verdict* changes only after `fall` failed or `rise` passed runs in a row,
-and `Damping` doubles `rise` for a check that flaps. A check with `when: Owner` runs only on the owner.
+One failed run must not move a group. So the *verdict* changes only after `fall` failed or `rise` passed runs in a row.
+A check that fails again soon after a recovery gets a *penalty*: `Damping` doubles its `rise`. With both set to 2:
+
+    run                pass  fail  fail  pass  pass  fail  fail  pass  pass  pass  pass
+    verdict            pass  pass  FAIL  FAIL  pass  pass  FAIL  FAIL  FAIL  FAIL  pass
+    without penalty    pass  pass  FAIL  FAIL  pass  pass  FAIL  FAIL  pass  pass  pass
+
+A check with `when: Owner` runs only on the owner. On a standby, `Damping.assume` sets its verdict to passed.
 """
 
 from __future__ import annotations
@@ -37,14 +43,14 @@ class ScheduledCheck:
         self.spec = spec
         self.problem = ""
         """Why the check fails; "" if it does not."""
-        self._latest_result = ""
+        self._last_run_problem = ""
+        """What went wrong in the last run; "" if it has passed."""
         self._runs_since_failure = math.inf
         self._log = ClusterLogger(logger, name)
         self._on_change = on_change
         self._is_systemd_busy = is_systemd_busy
         self._verdict = Damping(spec.fall, spec.rise)
-        self._undoubled = Damping(spec.fall, spec.rise, doubles=False)
-        """The verdict as it would be if the check had never flapped."""
+        self._verdict_without_penalty = Damping(spec.fall, spec.rise, doubles=False)
         self._owned = asyncio.Event()
         self._is_ownerless = False
         self._is_due = asyncio.Event()
@@ -63,8 +69,8 @@ class ScheduledCheck:
 
     @property
     def is_recovering(self) -> bool:
-        """Whether the check counts as failed, although its last run has passed, or only because `rise` is doubled."""
-        return self.passes is False and (not self._latest_result or bool(self._undoubled.passes))
+        """Whether the check counts as failed, although its last run has passed, or only because of its penalty."""
+        return self.passes is False and (not self._last_run_problem or bool(self._verdict_without_penalty.passes))
 
     @property
     def has_failed_recently(self) -> bool:
@@ -75,7 +81,7 @@ class ScheduledCheck:
         """Run the check periodically, first after `first_s`. A check that has run before keeps its verdict."""
         self.stop()
         self.spec = spec
-        for damping in (self._verdict, self._undoubled):
+        for damping in (self._verdict, self._verdict_without_penalty):
             damping.fall = spec.fall
             damping.rise = spec.rise
         if spec.when == "Owner" and not self._owned.is_set() and self.passes is None:
@@ -96,9 +102,9 @@ class ScheduledCheck:
             self._owned.clear()
 
     def set_ownerless(self, *, is_ownerless: bool) -> None:
-        """Record whether the group has no owner. A flapping owner is better than none, so `rise` is not doubled."""
+        """Record whether the group has no owner, which may end the penalty."""
         self._is_ownerless = is_ownerless
-        if self._relent():
+        if self._waive_penalty_if_ownerless():
             self._set_problem("")
 
     async def recheck(self) -> bool:
@@ -108,11 +114,14 @@ class ScheduledCheck:
         self._is_due.set()
         return await asyncio.shield(self._next_run)
 
-    def _relent(self) -> bool:
-        """Let a flapping check pass if it keeps the group without an owner. Returns whether the verdict has changed."""
+    def _waive_penalty_if_ownerless(self) -> bool:
+        """End the penalty if it keeps the group without an owner, because a flapping owner is better than none.
+
+        Only a check with `onFailure: Release` can have that effect. Returns whether the verdict has changed.
+        """
         if not self._is_ownerless or self.spec.on_failure != "Release":
             return False
-        return self._verdict.relent(now())
+        return self._verdict.waive_doubling(now())
 
     async def _repeat(self, probe: Probe, first_s: float) -> None:
         loop = asyncio.get_running_loop()
@@ -161,7 +170,8 @@ class ScheduledCheck:
                 done, _ = await asyncio.wait({running}, timeout=limit_s + GRACE_S)
                 if done:
                     break
-                if not self._is_systemd_busy():  # in a pod, systemd runs the executables
+                # A delay does not count while systemd is busy, as in a reload: in a pod, it runs the executables.
+                if not self._is_systemd_busy():
                     self._record(f"no result in {limit_s:g} s")
             self._record(running.result())
             return running.result() == ""
@@ -178,16 +188,16 @@ class ScheduledCheck:
         if problem is None:
             return
         was_recovering = self.is_recovering
-        repeated = problem == self._latest_result
-        self._latest_result = problem
+        repeated = problem == self._last_run_problem
+        self._last_run_problem = problem
         self._runs_since_failure = 0 if problem else self._runs_since_failure + 1
         # A cause that differs in each run is not reported, because each report is a write to the status.
         new_cause = repeated and self.passes is False and problem not in ("", self.problem)
 
-        self._undoubled.record(not problem, now())
+        self._verdict_without_penalty.record(not problem, now())
         has_changed = self._verdict.record(not problem, now())
         if not has_changed:
-            has_changed = self._relent()
+            has_changed = self._waive_penalty_if_ownerless()
         if has_changed or new_cause:
             self._set_problem(problem)
         elif self.is_recovering != was_recovering:

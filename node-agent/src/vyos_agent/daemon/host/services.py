@@ -200,7 +200,7 @@ class ClusterServices:
     def _lists(self, unit: str) -> bool:
         return unit in self._services.restorer.ledger.listed.get(self.name, ())
 
-    async def examine(self, unit: str) -> None:
+    async def record_original_state(self, unit: str) -> None:
         """Record a unit's state in the ledger, before it is first started or stopped."""
         if unit not in self._services.restorer.ledger.records:
             await self._services.restorer.examine(unit)

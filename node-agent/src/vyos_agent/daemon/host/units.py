@@ -3,9 +3,9 @@
     pass:    stop unwanted units in reverse order, start wanted ones in order, report the state
     repeat:  when the wanted units change, when systemd signals a change, and periodically
 
-Passes are idempotent, so a restart needs no special treatment. A wanted unit that ran and has stopped is a failure: it
-is not restarted, because another member can take over the group. Units that run where the group is not owned, for
-example since boot, are stopped.
+Passes are idempotent, so a restart needs no special treatment. A wanted unit that ran and has stopped is reported as a
+failure. It is started again only after a backoff, so that another member can take over the group first. Units that run
+where the group is not owned, for example since boot, are stopped.
 
 A unit that systemd restarts by itself has failed while it is in a crash loop. The passes continue meanwhile, because it
 can recover at any time.
@@ -102,11 +102,11 @@ class StoppedByLease(Exception):
     """The lease has stopped a wanted unit. The argument is that unit."""
 
 
-class GroupPorts(Protocol):
+class ClusterCallbacks(Protocol):
     """What a group needs from its cluster. The coroutines raise SystemdUnreachable or SystemdError."""
 
-    async def examine(self, unit: str) -> None:
-        """Record a unit's state, before it is first started or stopped."""
+    async def record_original_state(self, unit: str) -> None:
+        """Record a unit's state before it is first started or stopped, to restore it when it is no longer listed."""
 
     async def spares(self, unit: str) -> bool:
         """Return whether the cluster no longer lists a unit, and must leave it running."""
@@ -129,7 +129,7 @@ class UnitGroup:
         on_state: Callable[[Serving, str], None],
         times: UnitTimeouts,
         allowed: HostUnits,
-        cluster: GroupPorts,
+        cluster: ClusterCallbacks,
     ) -> None:
         self._log = ClusterLogger(logger, name)
         self._allowed = allowed
@@ -144,7 +144,7 @@ class UnitGroup:
         """The wanted units that are in a crash loop, with a message."""
         self._histories: dict[str, RestartHistory] = {}
         """The history of each wanted unit."""
-        self._swept = False
+        self._has_ended_old_leases = False
         """Whether a previous run's leases were ended, so that they cannot stop a forbidden unit."""
         self.times = times
         self._systemd = systemd
@@ -160,7 +160,7 @@ class UnitGroup:
         self._life_ms = 0
         self._revision = 0
         """How often the wanted units have changed."""
-        self._round_revision = 0
+        self._pass_revision = 0
         """The revision at which the current pass began."""
         self._changed = asyncio.Event()
         """Set to begin a new pass at once, as when `serve` has changed anything. That also ends a backoff."""
@@ -171,12 +171,12 @@ class UnitGroup:
         self.idle = asyncio.Event()
         """Set while no unit is wanted or running."""
         self._reported: tuple[Serving, str] | None = None
-        self._begun: set[str] = set()
-        """Units that this group has started, or found starting, since the wanted units last changed."""
-        self._ran: dict[str, float] = {}
-        """Units that ran since they became wanted, and when they were first seen running."""
+        self._start_requested: set[str] = set()
+        """Units whose start was requested, or needed no request, since the last failure or change of `_wanted`."""
+        self._seen_running_s: dict[str, float] = {}
+        """When each wanted unit was first seen running, since the last failure."""
         self.started: set[str] = set()
-        """Those of them that were still running at `_started_at_s`."""
+        """The wanted units that have run long enough to count as started (`_started_at_s`)."""
         self._finished_oneshots: set[str] = set()
         """The wanted oneshot services that have finished successfully."""
         self._acted = False
@@ -205,8 +205,8 @@ class UnitGroup:
             self._reported = None
             self.idle.clear()
             self._backoff.worked()
-            self._begun.clear()
-            self._ran = {unit: since_s for unit, since_s in self._ran.items() if unit in wanted}
+            self._start_requested.clear()
+            self._seen_running_s = {unit: since_s for unit, since_s in self._seen_running_s.items() if unit in wanted}
             self.delayed = {unit: text for unit, text in self.delayed.items() if unit in wanted}
             self.started.intersection_update(wanted)
             self._finished_oneshots.intersection_update(wanted)
@@ -267,25 +267,25 @@ class UnitGroup:
             if self._wanted is None:
                 await self._changed.wait()
             self._changed.clear()
-            self._round_revision = self._revision
+            self._pass_revision = self._revision
             try:
-                await self._round()
+                await self._pass_and_wait()
             except Superseded:
                 continue
             except StoppedByLease as unit:
                 self._is_stopped_by_lease = True
-                await self._failed(
+                await self._report_and_back_off(
                     Serving.FAILED, f"{unit} was stopped, because this daemon renewed its lease too late"
                 )
                 self._is_stopped_by_lease = False  # the backoff is over, so there is nothing left to shorten
             except UnitError as problem:
-                await self._failed(problem.state, str(problem))
+                await self._report_and_back_off(problem.state, str(problem))
             except SystemdError as error:
-                await self._failed(Serving.FAILED, f"systemd rejected the request: {error}")
+                await self._report_and_back_off(Serving.FAILED, f"systemd rejected the request: {error}")
             except SystemdUnreachable as error:
                 await self._unreachable(str(error))
 
-    async def _round(self) -> None:
+    async def _pass_and_wait(self) -> None:
         """Apply the wanted state once, and then wait for a change, a signal or the next periodic check."""
         assert self._wanted is not None
         seen = self._signals
@@ -299,15 +299,15 @@ class UnitGroup:
             await self._wait(self._changed, self.times.pause_s)
         if self._signals == seen:
             self._signaled.clear()
-            starting = (self._ran.keys() & self._histories.keys()).difference(self.started, self.forbidden)
+            starting = (self._seen_running_s.keys() & self._histories.keys()).difference(self.started, self.forbidden)
             waits_s = [self._started_at_s(unit) - self._clock() for unit in starting]
             await self._wait(self._signaled, min(waits_s, default=CHECK_S))
 
-    async def _failed(self, state: Serving, text: str) -> None:
+    async def _report_and_back_off(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
         self._report(state, text)
-        self._begun.clear()
-        self._ran.clear()
+        self._start_requested.clear()
+        self._seen_running_s.clear()
         self.started.clear()
         self._finished_oneshots.clear()
         self.delayed.clear()
@@ -335,7 +335,7 @@ class UnitGroup:
                 await event.wait()
 
     def _report(self, state: Serving, text: str = "") -> None:
-        if self._round_revision == self._revision and self._reported != (state, text):
+        if self._pass_revision == self._revision and self._reported != (state, text):
             self._reported = (state, text)
             if not self._wanted and state in (Serving.STOPPED, Serving.ABSENT):
                 self.idle.set()
@@ -349,10 +349,10 @@ class UnitGroup:
         await self._find_forbidden(affected)
         managed = {unit: affected[unit] for unit in affected if unit not in self.forbidden}
         for unit in managed:  # before the first stop, which may also stop the others
-            await self._cluster.examine(unit)
+            await self._cluster.record_original_state(unit)
         await self._find_triggered(managed)
         if self._changed.is_set():
-            raise Superseded  # a unit that was added meanwhile has not been examined
+            raise Superseded  # a unit that was added meanwhile has no recorded state yet
 
         owned = bool(wanted)
         wanted = tuple(unit for unit in wanted if unit not in self.forbidden)
@@ -389,7 +389,7 @@ class UnitGroup:
         for unit in wanted:
             state = await self._state(unit)
             self._histories[unit] = self._systemd.history(state)
-            if state.at_rest and unit not in self._ran:
+            if state.at_rest and unit not in self._seen_running_s:
                 self._histories[unit].reset()
             if text := _unusable(unit, state):
                 missing.append(text)
@@ -410,7 +410,7 @@ class UnitGroup:
 
     def _started_at_s(self, unit: str) -> float:
         """Return when a running unit will count as started. Short runs that fail do not add up."""
-        since_s = max(self._ran[unit], self._histories[unit].retried_s)
+        since_s = max(self._seen_running_s[unit], self._histories[unit].retried_s)
         return since_s + (STABLE_S if unit in self._loops else self.times.started_s)
 
     def _check_restarts(self) -> None:
@@ -434,6 +434,7 @@ class UnitGroup:
         return Serving.FAILED, "; ".join(self._loops.values())
 
     async def _affected(self, unit: str) -> AffectedUnits:
+        """Return what a start or stop of a unit affects. If no unit at all is allowed, systemd is not asked."""
         return AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
 
     async def _find_triggered(self, managed: Mapping[str, AffectedUnits]) -> None:
@@ -470,13 +471,13 @@ class UnitGroup:
         if forbidden != self.forbidden:
             self.forbidden = forbidden
             self._cluster.on_change()
-        if forbidden and not self._swept and not self._allowed.none:
+        if forbidden and not self._has_ended_old_leases and not self._allowed.none:
             await self.lease.sweep()
-            self._swept = True
+            self._has_ended_old_leases = True
 
     async def _state(self, unit: str) -> UnitState:
         state = await self._systemd.state(unit)
-        if self._round_revision != self._revision:
+        if self._pass_revision != self._revision:
             raise Superseded
         return state
 
@@ -520,7 +521,7 @@ class UnitGroup:
         state = await self._state(unit)
         if unit in self._finished_oneshots:
             return
-        if state.at_rest and unit in self._ran:
+        if state.at_rest and unit in self._seen_running_s:
             state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
             if state.at_rest:
                 await self._raise_if_lease_expired(unit)
@@ -532,7 +533,7 @@ class UnitGroup:
 
         # If the group was just released, the unit may still be stopping. systemd then starts it after the stop.
         # Later, the same states belong to a restart by systemd, which needs no request.
-        is_new = unit not in self._begun and unit not in self._ran
+        is_new = unit not in self._start_requested and unit not in self._seen_running_s
         may_be_stopping = bool(state.job) or state.active == "deactivating"
         if state.at_rest or (is_new and may_be_stopping):
             self._report(Serving.STARTING)
@@ -541,7 +542,7 @@ class UnitGroup:
                 await self._systemd.reset_failed(unit)
             self.lease.has_expired = False
             await self._systemd.start_unit(unit)
-        self._begun.add(unit)
+        self._start_requested.add(unit)
 
         state = await self._await_start(unit)
         if state.at_rest:  # a unit that is slow to stop was not yet at rest above
@@ -551,9 +552,9 @@ class UnitGroup:
             failure = await self._how_it_started(unit, state)
             self._cluster.record_run(unit, failure)
             raise UnitError(Serving.FAILED, failure)
-        if unit not in self._ran:
+        if unit not in self._seen_running_s:
             self._log.info("%s runs", unit)
-            self._ran[unit] = self._clock()
+            self._seen_running_s[unit] = self._clock()
 
     async def _raise_if_lease_expired(self, unit: str) -> None:
         """Blame the lease for a stopped unit, even for a failed one: many programs exit with an error on SIGTERM."""

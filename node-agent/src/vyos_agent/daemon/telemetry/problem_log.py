@@ -3,10 +3,14 @@
     WARNING edge/lan: InterfaceDown: eth1 is down on r2: connect it and set it up, or correct the spec
     INFO    edge/lan: InterfaceDown cleared after 41 s (was: eth1 is down on r2)
 
+A problem's *kind* is the type of the affected object, and its *state* is what is wrong with that. Its lines begin with
+its *reason*, which is the state by default. A problem that lasts is logged again only if its *cause* changes: a detail
+such as the kernel's error.
+
 A flapping trunk changes a hundred problems each second. So problems of the same kind and state, a *family*, share a
-budget of lines. When that is used up, one line a minute counts the changes and names the problems that remain. The
-last state is therefore always logged, and no family can silence another one. Problems that recur have a budget of
-their own, so that one flapping check does not hide the first failure of another.
+budget of lines: for example, all monitors that are Unreachable. When that is used up, one line a minute counts the
+changes and names the problems that remain. The last state is therefore always logged, and no family can silence another
+one. Problems that recur have their own budget, so that one flapping check does not hide the first failure of another.
 """
 
 from __future__ import annotations
@@ -56,7 +60,7 @@ class _Family(NamedTuple):
     kind: str
     state: str
     endangers_failover: bool
-    """This keeps the checks of tenants' Services from using up the lines of the administrator's checks."""
+    """This keeps checks of tenants' Kubernetes Services from using up the lines of the administrator's checks."""
     recurs: bool
 
     @classmethod
@@ -112,6 +116,7 @@ class ProblemLog:
 
     def update(self, problems: Iterable[Problem], owned: Collection[str] = ()) -> None:
         """Log the changes since the last call. A problem that cuts off clients of an `owned` group is an error."""
+        # `complete` fills in the defaults of empty fields, such as `reason` and `message`.
         reported = causes_first(complete(problem, self._me) for problem in problems)
         # One interface is reported for each group that uses it, and a forwarding check also as a health check.
         distinct: dict[tuple[str, str], Problem] = {}

@@ -50,7 +50,7 @@ class _Written:
 
     wanted: Mapping[str, Any]
     shown: Mapping[str, Any] | None
-    """The entry as the API server stored it, without the fields that its schema does not know."""
+    """The entry as the API server stored it, including the fields of other field managers."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -173,7 +173,8 @@ class Publisher:
         shown = entry.shown(view)
         if shown == entry.value:
             return False
-        # The API server drops the fields that its schema lacks. Repeating the same write would not change that.
+        # Do not repeat a write while its result is unchanged. The stored entry may always differ from the written
+        # one, because server-side apply keeps the fields that another field manager has added.
         written = self._written.get(Key(cluster, entry.manager))
         return written is None or written.wanted != entry.value or written.shown != shown
 
