@@ -328,18 +328,19 @@ class TestPublish:
             await until(lambda: len(api.entries(NODE_MANAGER)) == 3)
 
     @pytest.mark.slow
-    async def test_field_pruned_by_the_schema_is_not_written_again(
+    async def test_field_of_another_manager_causes_no_repeated_write(
         self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
     ) -> None:
+        """Server-side apply keeps such a field, so the stored entry never equals the written one."""
         apply = api.apply_status
 
-        async def prune(name: str, manager: str, document: Any) -> Any:
+        async def apply_and_keep_field(name: str, manager: str, document: Any) -> Any:
             await apply(name, manager, document)
             for entry in api.status(name)["nodes"]:
-                entry.pop("agentVersion")
+                entry.setdefault("checks", "set by another field manager")
             return await api.cluster(name)
 
-        monkeypatch.setattr(api, "apply_status", prune)
+        monkeypatch.setattr(api, "apply_status", apply_and_keep_field)
         api.add(config())
         async with daemon.life(), running(api, daemon, relist_s=1):
             await until(lambda: len(api.entries(NODE_MANAGER)) == 2, what="the public key, and the report")
