@@ -56,6 +56,10 @@ GRACE_MS = {
 """How long a problem with one of these states must last to be logged. Healthy starts, moves and edits cause them."""
 
 
+_Fault = tuple[str, str]
+_Identity = tuple[str, ...]
+
+
 class _Family(NamedTuple):
     kind: str
     state: str
@@ -86,15 +90,32 @@ class _Present:
     logged_cause: str | None = None
     """The `cause` in the problem's last line; None before its first."""
 
+    @property
+    def was_logged(self) -> bool:
+        return self.logged_cause is not None
 
-def _fault(problem: Problem) -> tuple[str, str]:
+
+def _fault(problem: Problem) -> _Fault:
     """Return what all reports of one fault have in common, whatever their group or kind."""
     return problem.name or problem.group, problem.message
 
 
-def _identity(problem: Problem) -> tuple[str, ...]:
+def _identity(problem: Problem) -> _Identity:
     """Return what stays the same when the message of a problem changes. Several problems may share it."""
     return problem.kind, problem.state, problem.group, problem.name
+
+
+def _pop_continued(
+    previous: dict[tuple[_Identity, _Fault], _Present], current: dict[_Fault, Problem]
+) -> dict[_Fault, _Present | None]:
+    """Remove and return the previous entry of each current problem: an unchanged one, or one with another message."""
+    continued = {fault: previous.pop((_identity(problem), fault), None) for fault, problem in current.items()}
+    for fault, problem in current.items():
+        if continued[fault] is None:
+            identity = _identity(problem)
+            old_faults = [old_fault for old_identity, old_fault in previous if old_identity == identity]
+            continued[fault] = previous.pop((identity, old_faults[0])) if old_faults else None
+    return continued
 
 
 def _hides(successor: Problem, problem: Problem) -> bool:
@@ -109,7 +130,7 @@ class ProblemLog:
         self._name = name
         self._me = me
         self._present: list[_Present] = []
-        self._ended_ms: dict[tuple[str, ...], int] = {}
+        self._ended_ms: dict[_Identity, int] = {}
         """When each logged problem has ended, for RECURS_MS."""
         self._budgets: dict[_Family, _Budget] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -119,7 +140,7 @@ class ProblemLog:
         # `complete` fills in the defaults of empty fields, such as `reason` and `message`.
         reported = causes_first(complete(problem, self._me) for problem in problems)
         # One interface is reported for each group that uses it, and a forwarding check also as a health check.
-        distinct: dict[tuple[str, str], Problem] = {}
+        distinct: dict[_Fault, Problem] = {}
         outages = set()
         for problem in reported:
             distinct.setdefault(_fault(problem), problem)
@@ -130,25 +151,21 @@ class ProblemLog:
         self._ended_ms = {identity: at_ms for identity, at_ms in self._ended_ms.items() if at_ms > recent_ms}
         began_ms = {_fault(present.problem): present.since_ms for present in self._present}
         previous = {(_identity(present.problem), _fault(present.problem)): present for present in self._present}
-        unchanged = {fault: previous.pop((_identity(problem), fault), None) for fault, problem in distinct.items()}
+        continued = _pop_continued(previous, distinct)
         self._present = []
         for fault, problem in distinct.items():
-            identity = _identity(problem)
-            present = unchanged[fault]
-            if present is None:  # only its message may have changed
-                old_faults = [old_fault for old_identity, old_fault in previous if old_identity == identity]
-                present = previous.pop((identity, old_faults[0])) if old_faults else None
+            present = continued[fault]
             if present is None:
-                present = _Present(problem, began_ms.get(fault, now()), recurs=identity in self._ended_ms)
+                present = _Present(problem, began_ms.get(fault, now()), recurs=_identity(problem) in self._ended_ms)
             present.problem = problem
             present.level = logging.ERROR if fault in outages else logging.WARNING
             if problem.cause == STOPPED:
                 present.level = logging.INFO
             self._present.append(present)
 
-        for (identity, fault), present in previous.items():
+        for (identity, fault), present in previous.items():  # the problems that are no longer reported
             successor = distinct.get(fault)
-            if present.logged_cause is None:
+            if not present.was_logged:
                 continue
             if successor is not None and _hides(successor, present.problem):
                 self._present.append(present)  # it ends with its fault
@@ -162,7 +179,7 @@ class ProblemLog:
         if self._timer is not None:
             self._timer.cancel()
         for present in self._present:
-            if present.logged_cause is not None:
+            if present.was_logged:
                 self._log_end(present, "is no longer monitored")  # it may well continue
         for family, budget in self._budgets.items():
             if budget.omitted:
@@ -177,7 +194,7 @@ class ProblemLog:
             due_ms = present.since_ms + GRACE_MS.get(problem.state, 0)
             if now() < due_ms:
                 later_ms.append(due_ms)
-            elif present.logged_cause != problem.cause:
+            elif not present.was_logged or present.logged_cause != problem.cause:
                 present.logged_cause = problem.cause
                 self._log(present, present.level, f"{problem.reason}: {problem.message}")
 
