@@ -1,4 +1,8 @@
-"""`vyos-cluster drill` on real routers, judged by a client. `-s` shows the results."""
+"""`vyos-cluster drill` on real routers, judged by a client. `-s` shows the results.
+
+A drill moves the group to a standby, waits for its checks, and moves it back. Here it uses one router's socket, so it
+can exchange the group only between that router and the best other member. It skips all other standbys.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +24,11 @@ from testbed.lan.waiting import wait
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long
 on_either_router = pytest.mark.parametrize("name", ["r1", "r2"])
-DROPS = MISTAKES["iptables-legacy drops"]
-COUNT = 1_000
+DROP_FORWARDING = MISTAKES["iptables-legacy drops"]
+CONNECTIONS = 1_000
+EXIT_PASSED = 0
+EXIT_FAILED = 3
+EXIT_INTERRUPTED = 130
 
 
 def begin(router: Router) -> subprocess.Popen[bytes]:
@@ -30,13 +37,18 @@ def begin(router: Router) -> subprocess.Popen[bytes]:
     return subprocess.Popen(["env", "--default-signal", *command], stdout=subprocess.PIPE)
 
 
-def results(drill: subprocess.Popen[bytes], code: int, **expected: str) -> list[dict[str, Any]]:
-    """Wait for the end of a drill, compare its exit code and the result of each member, and return its output."""
+def assert_outcome(drill: subprocess.Popen[bytes], *, exit_code: int, results: dict[str, str]) -> list[dict[str, Any]]:
+    """Wait for a drill's end, and check its exit code and each standby's result. Returns one trial for each standby."""
     trials: list[dict[str, Any]] = json.loads(drill.communicate()[0])
     print(trials)
-    assert (drill.returncode, {trial["member"]: trial["result"] for trial in trials}) == (code, expected)
+    assert (drill.returncode, {trial["member"]: trial["result"] for trial in trials}) == (exit_code, results)
     assert all(trial["returned"] for trial in trials)
     return trials
+
+
+def assert_drill(*, on: Router, exit_code: int, results: dict[str, str]) -> list[dict[str, Any]]:
+    """Run a whole drill on a router, and check it as `assert_outcome` does."""
+    return assert_outcome(begin(on), exit_code=exit_code, results=results)
 
 
 @long
@@ -45,17 +57,17 @@ def results(drill: subprocess.Popen[bytes], code: int, **expected: str) -> list[
 def test_broken_standby_fails_until_it_is_repaired(tmp_path: Path, name: str) -> None:
     with example(tmp_path) as routers:
         r1, r2 = routers.routers
-        connections = routers.connect(COUNT)
-        shell(routers, r2, DROPS.make)
+        connections = routers.connect(CONNECTIONS)
+        shell(routers, r2, DROP_FORWARDING.make)
         since_s = time.monotonic()
-        (trial,) = results(begin(routers.lan[name]), 3, r2="Failed")
+        (trial,) = assert_drill(on=routers.lan[name], exit_code=EXIT_FAILED, results={"r2": "Failed"})
         assert trial["checks"]["internet"] is False
         routers.settle(r1)
         print(f"clients waited {routers.traffic.outage_s(since_s):.1f} s")
         assert 0 < routers.traffic.outage_s(since_s) <= 15
-        assert connections.check().survived == COUNT
-        shell(routers, r2, DROPS.undo)
-        (trial,) = results(begin(routers.lan[name]), 0, r2="Passed")
+        assert connections.check().survived == CONNECTIONS
+        shell(routers, r2, DROP_FORWARDING.undo)
+        (trial,) = assert_drill(on=routers.lan[name], exit_code=EXIT_PASSED, results={"r2": "Passed"})
         assert trial["checks"]["internet"] is True
         assert not trial["messages"], "the drill has disproved the earlier failure"
         await_green(routers)
@@ -64,11 +76,12 @@ def test_broken_standby_fails_until_it_is_repaired(tmp_path: Path, name: str) ->
 @long
 @on_either_router
 def test_failback_is_neither_a_failure_nor_a_proof(tmp_path: Path, name: str) -> None:
+    """The group returns to r1 by itself during the drill. The result must still depend on the checks of r2."""
     with example(tmp_path, autoFailback=True, failbackDelay="2s") as routers:
         r1, r2 = routers.routers
-        results(begin(routers.lan[name]), 0, r2="Passed")
-        shell(routers, r2, DROPS.make)
-        results(begin(routers.lan[name]), 3, r2="Failed")
+        assert_drill(on=routers.lan[name], exit_code=EXIT_PASSED, results={"r2": "Passed"})
+        shell(routers, r2, DROP_FORWARDING.make)
+        assert_drill(on=routers.lan[name], exit_code=EXIT_FAILED, results={"r2": "Failed"})
         routers.settle(r1)
 
 
@@ -77,7 +90,7 @@ def test_check_that_only_an_owner_runs_gets_the_time_to_fail(tmp_path: Path) -> 
     check = {"name": "web", "tcp": {"port": 1}, "when": "Owner", "members": ["r2"]}
     with gateway(tmp_path, group={"checks": [check]}) as routers:
         routers.start_all()
-        (trial,) = results(begin(routers.routers[1]), 3, r2="Failed")
+        (trial,) = assert_drill(on=routers.routers[1], exit_code=EXIT_FAILED, results={"r2": "Failed"})
         assert trial["checks"] == {"web": False}
 
 
@@ -86,15 +99,19 @@ def test_socket_tests_one_of_two_standbys_and_only_if_the_group_can_return(tmp_p
     with gateway(tmp_path, ("r1", "r2", "r3")) as routers:
         r1, r2, r3 = routers.routers
         routers.start_all()
-        results(begin(r1), 0, r2="Passed", r3="Skipped")
-        results(begin(r3), 0, r2="Skipped", r3="Passed")
+        assert_drill(on=r1, exit_code=EXIT_PASSED, results={"r2": "Passed", "r3": "Skipped"})
+        assert_drill(on=r3, exit_code=EXIT_PASSED, results={"r2": "Skipped", "r3": "Passed"})
         assert r1.owner() == "r1"
+
+        # r3 would hand the group to r1, and not back to the owner r2. So no standby is tested, which fails the drill.
         routers.move_to(r2)
-        results(begin(r3), 3, r1="Skipped", r3="Skipped")
+        assert_drill(on=r3, exit_code=EXIT_FAILED, results={"r1": "Skipped", "r3": "Skipped"})
+
+        # Without r1, r3 can be tested. But it is not ready while its WAN port is down, so it fails without a move.
         routers.edit(maintenance=["r1"])
-        routers.port(r3, "down", 1)
-        results(begin(r3), 3, r1="Skipped", r3="Failed")
-        assert len(routers.claims(r3)) == 1
+        routers.port(r3, "down", link=1)
+        assert_drill(on=r3, exit_code=EXIT_FAILED, results={"r1": "Skipped", "r3": "Failed"})
+        assert len(routers.claims(r3)) == 1  # from the drill that it has passed
 
 
 def test_group_moves_back_after_ctrl_c_a_lost_terminal_and_kill(tmp_path: Path) -> None:
@@ -106,7 +123,7 @@ def test_group_moves_back_after_ctrl_c_a_lost_terminal_and_kill(tmp_path: Path) 
         wait(lambda: r2.state() == "Owner", "the move")
         for number in (signal.SIGINT, signal.SIGHUP, signal.SIGTERM):
             drill.send_signal(number)
-        results(drill, 130, r2="Interrupted")
+        assert_outcome(drill, exit_code=EXIT_INTERRUPTED, results={"r2": "Interrupted"})
         assert r1.state() == "Owner"
 
 
@@ -116,7 +133,7 @@ def test_difference_that_spares_pings_is_named(tmp_path: Path) -> None:
         r1, r2 = routers.routers
         shell(routers, r2, MISTAKES["no port forward"].make)
         await_report(routers, "RulesetDiffers")
-        (trial,) = results(begin(r1), 3, r2="Failed")
+        (trial,) = assert_drill(on=r1, exit_code=EXIT_FAILED, results={"r2": "Failed"})
         assert any("port_forwards" in message for message in trial["messages"])
 
 
