@@ -10,6 +10,7 @@ its encrypted keys. They are encrypted again, for a restarted agent, only while 
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import NamedTuple
 
 from vyos_api import names
 from vyos_api.keys import sealed_keys
@@ -20,6 +21,14 @@ from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.kube.resources import Body
 
 
+class Sealed(NamedTuple):
+    """A ConfigMap with its encrypted keys."""
+
+    config_map: Body
+    unusable_keys: tuple[str, ...] = ()
+    """The ConfigMap's member if its public key cannot be used. It then keeps the heartbeat keys that it has."""
+
+
 class Sealing:
     """The keys for the members of one cluster."""
 
@@ -28,10 +37,8 @@ class Sealing:
         self._keys = key_rotation.running(world, world.cluster["metadata"].get("uid", ""))
         self._version: str = (world.key_secret or {}).get("metadata", {}).get("resourceVersion", "")
         self._public_keys = {entry.name: entry.public_key for entry in status.nodes if entry.public_key}
-        self.unusable: list[str] = []
-        """Members whose public key cannot be used. They keep the heartbeat keys that they have."""
 
-    def add(self, config_map: Body, existing: Body | None) -> Body:
+    def add(self, config_map: Body, existing: Body | None) -> Sealed:
         """Return a ConfigMap with its member's keys, encrypted again only if necessary."""
         text = ((existing or {}).get("data") or {}).get(names.SEALED_KEYS_KEY)
         node = (config_map["metadata"].get("annotations") or {}).get(names.ANNOTATION_NODE, "")
@@ -39,10 +46,11 @@ class Sealing:
         is_member = node in self._members
         may_have_keys = is_member or sealed_keys.secret_version_of(text) == self._version
         is_current = sealed_keys.is_current(text, public_key, self._version)
+        unusable_keys: tuple[str, ...] = ()
         if self._keys is not None and public_key and may_have_keys and not is_current:
             try:
                 text = sealed_keys.seal(self._keys, node, public_key, self._version)
             except SealedKeysError:
                 if is_member:
-                    self.unusable.append(node)
-        return config_map if text is None else manifests.with_sealed_keys(config_map, text)
+                    unusable_keys = (node,)
+        return Sealed(config_map if text is None else manifests.with_sealed_keys(config_map, text), unusable_keys)

@@ -98,14 +98,15 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     handovers_s = departures.seconds_left(world, members, status)
     pending_handovers_s = {node: left_s for node, left_s in handovers_s.items() if left_s > 0}
     overdue = [departures.overdue(node) for node in handovers_s if node not in pending_handovers_s]
-    sealing = Sealing(world, status, members)
     rotation = _rotation(assessment, pending_handovers_s)
-    children = _children(assessment, rotation, sealing, pending_handovers_s)
+    config_maps = _rendered_config_maps(assessment) if verdict.applied else _kept_config_maps(assessment)
+    sealed_maps, unusable_keys = _with_keys(config_maps, Sealing(world, status, members))
+    children = [*_witness_and_secret(assessment, rotation, pending_handovers_s), *sealed_maps]
     fields = conditions.fields(
         generation=meta.get("generation", 0),
         verdict=verdict,
         rotation=rotation,
-        unusable_keys=sealing.unusable,
+        unusable_keys=unusable_keys,
         running=assessment.running,
         health=assessment.health,
         status=status,
@@ -270,27 +271,32 @@ class _Child(NamedTuple):
     existing: Body | None
 
 
-def _children(
-    assessment: Assessment, rotation: Rotation | None, sealing: Sealing, handing_over: Collection[str]
-) -> list[_Child]:
-    """Return pairs of desired and existing object, in the order in which the objects must be written.
+def _witness_and_secret(
+    assessment: Assessment, rotation: Rotation | None, handing_over: Collection[str]
+) -> Iterator[_Child]:
+    """Yield the witness Lease and the key Secret, if they are needed; neither while the spec is not applied.
 
     The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it.
     """
     world = assessment.world
-    verdict = assessment.verdict
-    if verdict.rendering is None:
-        return _kept_config_maps(assessment, sealing)
-    assert verdict.rendering.spec is not None, "only a valid spec is applied"
+    configs = assessment.verdict.configs
+    if configs and configs[0].quorum == "Witness":
+        lease = manifests.witness_lease(configs[0], world.agent_namespace)
+        yield _Child(manifests.inherit(lease, world.cluster), world.witness)
 
-    children = []
-    if verdict.configs and verdict.configs[0].quorum == "Witness":
-        children.append(_Child(manifests.witness_lease(verdict.configs[0], world.agent_namespace), world.witness))
     # Even a new label would give the Secret a version that a restarted agent on a departing node does not get.
     keeps_secret = handing_over and key_rotation.running(world, world.cluster["metadata"]["uid"]) is not None
     if rotation is not None and not keeps_secret:
         secret = manifests.key_secret(assessment.name, rotation.keys, world.agent_namespace)
-        children.append(_Child(secret, world.key_secret))
+        yield _Child(manifests.inherit(secret, world.cluster), world.key_secret)
+
+
+def _rendered_config_maps(assessment: Assessment) -> Iterator[_Child]:
+    """Yield the ConfigMaps of an applied spec, for the members and the departing nodes, without keys."""
+    world = assessment.world
+    verdict = assessment.verdict
+    assert verdict.rendering is not None, "an applied spec is rendered"
+    assert verdict.rendering.spec is not None, "only a valid spec is applied"
 
     existing_maps = {body["metadata"]["name"]: body for body in world.config_maps}
     cached_maps = verdict.rendering.config_maps
@@ -301,12 +307,11 @@ def _children(
         existing = existing_maps.get(body["metadata"]["name"])
         if config.node not in verdict.rendering.members:
             body = manifests.with_removed_at(body, manifests.removed_at(existing) or conditions.timestamp(world.now))
-        children.append(_Child(sealing.add(body, existing), existing))
-    return [_Child(manifests.inherit(child.wanted, world.cluster), child.existing) for child in children]
+        yield _Child(manifests.inherit(body, world.cluster), existing)
 
 
-def _kept_config_maps(assessment: Assessment, sealing: Sealing) -> list[_Child]:
-    """Return the ConfigMaps while the spec is not applied. Only `last_known.updated` and new keys change them."""
+def _kept_config_maps(assessment: Assessment) -> Iterator[_Child]:
+    """Yield the ConfigMaps while the spec is not applied. They follow only maintenance, cordons and Node addresses."""
     world = assessment.world
     on_cordon = last_known.on_cordon(world)
     updated: dict[str, Body] = {}
@@ -315,14 +320,23 @@ def _kept_config_maps(assessment: Assessment, sealing: Sealing) -> list[_Child]:
         body = manifests.with_spec_facts(body, assessment.labeled, on_cordon)
         updated[body["metadata"]["name"]] = manifests.inherit(body, world.cluster)
 
-    children = []
     for existing in world.config_maps:
         if _is_managed(existing):
             wanted = updated.get(existing["metadata"]["name"], existing)
             if removed_at := manifests.removed_at(existing):
                 wanted = manifests.with_removed_at(wanted, removed_at)
-            children.append(_Child(sealing.add(wanted, existing), existing))
-    return children
+            yield _Child(wanted, existing)
+
+
+def _with_keys(config_maps: Iterable[_Child], sealing: Sealing) -> tuple[list[_Child], list[str]]:
+    """Return the ConfigMaps with their encrypted heartbeat keys, and the members whose public key is unusable."""
+    sealed_maps = []
+    unusable_keys: list[str] = []
+    for wanted, existing in config_maps:
+        sealed = sealing.add(wanted, existing)
+        sealed_maps.append(_Child(sealed.config_map, existing))
+        unusable_keys += sealed.unusable_keys
+    return sealed_maps, unusable_keys
 
 
 def _to_apply(children: Iterable[_Child]) -> tuple[Body, ...]:
