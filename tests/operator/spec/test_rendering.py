@@ -3,7 +3,7 @@
 import dataclasses
 from typing import Any
 
-from vyos_operator.controllers.cluster import manifests
+from vyos_operator.controllers.cluster import manifests, plan
 from vyos_operator.controllers.cluster.spec.render_cache import Rendering
 
 from ..worlds import carried_out, cluster, group, plan_for, world
@@ -45,3 +45,15 @@ def test_config_map_is_built_once_and_written_only_if_it_differs() -> None:
     broken: dict[str, Any] = {**done.config_maps[0], "data": {}}
     repaired = plan_for(dataclasses.replace(done, config_maps=(broken, done.config_maps[1])))
     assert list(map(manifests.config_of, repaired.apply)) == [config]
+
+
+def test_plan_does_not_depend_on_other_plans_that_share_its_cache() -> None:
+    body = cluster(onCordon="Standby")
+    rendering = Rendering(body)
+    assessments = [
+        plan.assess(world(body, rendering=rendering, cordoned=cordoned))
+        for cordoned in (frozenset[str](), frozenset({"node2"}))
+    ]
+    for assessment in assessments:
+        uncached = dataclasses.replace(assessment.world, rendering=None)
+        assert plan.plan_for(assessment).apply == plan_for(uncached).apply

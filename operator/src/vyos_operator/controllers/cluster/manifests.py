@@ -7,13 +7,15 @@ import datetime
 import hashlib
 import ipaddress
 from collections.abc import Collection, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from vyos_api import names
 from vyos_api.agent.node_config import KeySet, NodeConfig, from_json, to_json
-from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body
+
+if TYPE_CHECKING:  # `observed` imports `render_cache`, which imports this module
+    from vyos_operator.controllers.cluster.observed import World
 
 LABELED_GROUPS = f"{names.GROUP}/labeled-groups"
 """Annotation of a ConfigMap: the groups with labelOwner, separated by commas."""

@@ -299,13 +299,10 @@ def _rendered_config_maps(assessment: Assessment) -> Iterator[_Child]:
     assert verdict.rendering.spec is not None, "only a valid spec is applied"
 
     existing_maps = {body["metadata"]["name"]: body for body in world.config_maps}
-    cached_maps = verdict.rendering.config_maps
-    for config in verdict.configs:
-        if config.node not in cached_maps:
-            cached_maps[config.node] = manifests.config_map(config, world.agent_namespace)
-        body = manifests.with_spec_facts(cached_maps[config.node], assessment.labeled, verdict.rendering.spec.on_cordon)
+    for node, rendered in verdict.config_maps.items():
+        body = manifests.with_spec_facts(rendered, assessment.labeled, verdict.rendering.spec.on_cordon)
         existing = existing_maps.get(body["metadata"]["name"])
-        if config.node not in verdict.rendering.members:
+        if node not in verdict.rendering.members:
             body = manifests.with_removed_at(body, manifests.removed_at(existing) or conditions.timestamp(world.now))
         yield _Child(manifests.inherit(body, world.cluster), existing)
 

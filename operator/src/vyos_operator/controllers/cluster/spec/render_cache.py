@@ -18,9 +18,11 @@ from vyos_api.agent.node_config import NodeConfig
 from vyos_api.agent.node_config_render import render
 from vyos_api.models.v1alpha1 import Spec, VyosCluster, parse
 from vyos_api.schema.validation_errors import InvalidObject
+from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.spec import address_conflicts, service_checks
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode
 from vyos_operator.controllers.cluster.spec.service_checks import LocalServices
+from vyos_operator.kube.resources import Body
 
 
 class Rendering:
@@ -36,8 +38,10 @@ class Rendering:
         self._key: object = None
         """The inputs from which `_configs` were rendered."""
         self._configs: tuple[NodeConfig, ...] = ()
-        self.config_maps: dict[str, Mapping[str, Any]] = {}
-        """The ConfigMap built for each member of `configs`. `plan` fills this, and new configurations clear it."""
+        self.config_maps: Mapping[str, Body] = {}
+        """The last result of `config_maps_of`. It is replaced, never changed, because a caller may still use it."""
+        self._built_from: tuple[NodeConfig, ...] = ()
+        self._built_in_namespace = ""
 
     @property
     def spec(self) -> Spec | None:
@@ -109,5 +113,12 @@ class Rendering:
 
         self._configs = tuple(configs)
         self._key = key
-        self.config_maps.clear()
         return self._configs
+
+    def config_maps_of(self, configs: tuple[NodeConfig, ...], namespace: str) -> Mapping[str, Body]:
+        """Return the ConfigMap of each configuration, by node. They are cached until the arguments change."""
+        if configs is not self._built_from or namespace != self._built_in_namespace:
+            self.config_maps = {config.node: manifests.config_map(config, namespace) for config in configs}
+            self._built_from = configs
+            self._built_in_namespace = namespace
+        return self.config_maps

@@ -8,7 +8,7 @@ groups, and deleting a Node by mistake must not remove the configuration of a ru
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
@@ -19,6 +19,7 @@ from vyos_operator.controllers.cluster.observed import Objection, World
 from vyos_operator.controllers.cluster.spec import address_conflicts, last_known, node_addresses, spec_fields
 from vyos_operator.controllers.cluster.spec.render_cache import Rendering
 from vyos_operator.controllers.cluster.status import agent_pods, wording
+from vyos_operator.kube.resources import Body
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -34,6 +35,8 @@ class ValidationResult:
     paused: bool = False
     """Whether the spec is accepted, but not applied, because of `spec.paused`."""
     configs: tuple[NodeConfig, ...] = ()
+    config_maps: Mapping[str, Body] = dataclasses.field(default_factory=dict, repr=False)
+    """The ConfigMap for each of `configs`, by node, without keys."""
     secret: bytes = dataclasses.field(default=b"", repr=False)
     rendering: Rendering | None = dataclasses.field(default=None, repr=False)
     """The parsed spec from which `configs` were rendered."""
@@ -70,17 +73,19 @@ def validate(world: World, status: Status) -> ValidationResult:
     shared_node_addresses: tuple[str, ...] = ()
     if cluster.spec.unicast:
         addresses, shared_node_addresses = last_known.addresses(world, (*rendering.members, *departing))
+    configs = rendering.configs(
+        addresses,
+        last_known.cordoned(world, rendering.members),
+        departing,
+        world.local_services,
+        shared_node_addresses,
+        world.favored,
+    )
     return ValidationResult(
         rejection=None,
         note=note,
-        configs=rendering.configs(
-            addresses,
-            last_known.cordoned(world, rendering.members),
-            departing,
-            world.local_services,
-            shared_node_addresses,
-            world.favored,
-        ),
+        configs=configs,
+        config_maps=rendering.config_maps_of(configs, world.agent_namespace),
         rendering=rendering,
         secret=secret,
     )
