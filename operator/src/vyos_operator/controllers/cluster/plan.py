@@ -123,16 +123,7 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     wait_s = max(0.0, CONTRADICTION_S - world.contradicted_s) if contradicted else 0.0
     keeps_status = wait_s > 0 or conditions.same(fields, world.cluster.get("status") or {})
 
-    # No watch event marks the end of a grace period, so plan again after it.
     state = assessment.health
-    is_starting = state is not None and bool(state.starting)
-    requeue_s: float | None = None
-    if wait_s > 0:
-        requeue_s = wait_s
-    elif is_starting or _just_moved(world, status) or _just_left(world, status):
-        requeue_s = REPORTED_S
-    requeue_s = min(filter(None, (requeue_s, *pending_handovers_s.values())), default=None)
-
     returned = _returned(world, state, status)
     down = world.were_down.union(state.dead).intersection(state.members) if state is not None else frozenset()
     return Plan(
@@ -148,8 +139,21 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
         status=None if keeps_status else fields,
         holds=holds,
         contradicted=contradicted,
-        requeue_s=requeue_s,
+        requeue_s=_requeue_s(assessment, wait_s, pending_handovers_s.values()),
     )
+
+
+def _requeue_s(assessment: Assessment, wait_s: float, handovers_left_s: Iterable[float]) -> float | None:
+    """Return when to plan again while a grace period or a handover runs, because no watch event marks its timeout."""
+    world = assessment.world
+    status = assessment.status
+    is_starting = assessment.health is not None and bool(assessment.health.starting)
+    grace_s: float | None = None
+    if wait_s > 0:
+        grace_s = wait_s
+    elif is_starting or _just_moved(world, status) or _just_left(world, status):
+        grace_s = REPORTED_S
+    return min(filter(None, (grace_s, *handovers_left_s)), default=None)
 
 
 def _of_nodes(verdict: ValidationResult) -> Iterator[Problem]:
