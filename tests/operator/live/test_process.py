@@ -21,7 +21,7 @@ from testbed.instruments.refusing import NO_ANSWER, refusing
 from testbed.lan.proxy import Proxy, proxy
 from testbed.ports import reserve_port
 from vyos_operator.__main__ import POLL_S
-from vyos_operator.controllers.cluster.plan import REPORTED_S
+from vyos_operator.controllers.cluster.plan import REPORT_GRACE_S
 
 from .. import harness
 from ..conftest import ROOT, settled
@@ -75,8 +75,8 @@ def test_idle_operator_sends_no_writes(api: Api, run_operator: Run, make: Make) 
 def test_restart_writes_nothing_and_repeats_no_event(api: Api, run_operator: Run, make: Make) -> None:
     with run_operator() as operator:
         agents = create_working_cluster(api, make)
-        # The status may change REPORTED_S after a move. That time is over, so the speed of the restart has no effect.
-        agents.owns("node2", "cluster", 2, "PeerDead", since=ago(REPORTED_S))
+        # The status may change REPORT_GRACE_S after a move. That time is over, so the restart's speed has no effect.
+        agents.owns("node2", "cluster", 2, "PeerDead", since=ago(REPORT_GRACE_S))
         agents.says("node1", 1, {"cluster": ("Standby", "node2")})
         agents.says("node2", 1, {"cluster": ("Owner", "node2")})
         until(lambda: any(e["reason"] == "PeerDead" for e in api.events("edge")), "the Event")

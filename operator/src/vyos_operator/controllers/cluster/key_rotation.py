@@ -2,13 +2,16 @@
 
 A key is changed in three steps: all members accept the new key, then send with it, then drop the old one. The next step
 follows from the keys in use, the keys that members report, and the secret in the spec. A restarted operator therefore
-continues with the same step, and another change of the secret waits until the current rotation is complete.
+continues with the same step.
 
                 send with   also accept
     before      key 1
     step 1      key 1       key 2
     step 2      key 2       key 1           once all members report step 1
     step 3      key 2                       once all members report step 2
+
+If a third secret is set meanwhile, the members first drop the key that they do not send with. That abandons a rotation
+in step 1, and completes one in step 2.
 
 Two members that are one step apart accept each other's heartbeats. A node that was removed from the spec takes no
 further step, so the members take none either while it hands over its groups (`departures`).
@@ -63,7 +66,7 @@ def find(world: World, spec: Spec) -> bytes | Objection:
     return secret
 
 
-def running(world: World, uid: str) -> KeySet | None:
+def stored_keys(world: World, uid: str) -> KeySet | None:
     """Return the keys in the cluster's key Secret; None if it is missing, unreadable or of a deleted cluster."""
     data = (world.key_secret or {}).get("data") or {}
     try:

@@ -34,7 +34,7 @@ class Sealing:
 
     def __init__(self, world: World, status: Status, members: Collection[str]) -> None:
         self._members = members
-        self._keys = key_rotation.running(world, world.cluster["metadata"].get("uid", ""))
+        self._keys = key_rotation.stored_keys(world, world.cluster["metadata"].get("uid", ""))
         self._version: str = (world.key_secret or {}).get("metadata", {}).get("resourceVersion", "")
         self._public_keys = {entry.name: entry.public_key for entry in status.nodes if entry.public_key}
 

@@ -1,4 +1,4 @@
-"""Plans the changes that a cluster needs, from the observed state. Pure.
+"""Plans the changes that a cluster needs, from the observed state. Pure, except that encryption is randomized.
 
 The cluster controller calls this in two steps. `assess` validates the spec, and compares the members' reports. The
 other controllers read that assessment, and add their problems. `plan_for` then returns what to write: the cluster's
@@ -6,6 +6,9 @@ other controllers read that assessment, and add their problems. `plan_for` then 
 
 A spec is *applied* unless it is rejected or paused. Otherwise, the members keep the configuration in their ConfigMaps,
 and the status describes that one.
+
+A *departing* node was removed from the spec, but still owns a group. For example, if the owner r1 is removed, it keeps
+its ConfigMap until it has handed over. A key rotation waits for that, until the handover is overdue.
 """
 
 from __future__ import annotations
@@ -40,9 +43,9 @@ from vyos_operator.controllers.cluster.status.health import ClusterHealth
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body, Ref
 
-REPORTED_S = 10
-"""The time after a move in which all members report the new owner. This usually takes less than a second."""
-CONTRADICTION_S = 5
+REPORT_GRACE_S = 10
+"""How long reports may lag behind a move, an agent's restart or a first ConfigMap. A move usually needs under 1 s."""
+CONTRADICTION_GRACE_S = 5
 """For how long reports may contradict each other before Available changes. In a move, they arrive one by one."""
 CONTRADICTIONS = (AvailableReason.NO_OWNER, AvailableReason.SPLIT_BRAIN, AvailableReason.DISAGREEMENT)
 
@@ -54,6 +57,7 @@ class Assessment:
     world: World
     verdict: ValidationResult
     status: Status
+    """The status that is stored on the API server, with the members' reports."""
     labeled: Collection[str] = ()
     """The groups with labelOwner, in the last spec that was applied."""
     running: NodeConfig | None = None
@@ -74,11 +78,11 @@ def assess(world: World) -> Assessment:
     verdict = validation.validate(world, status)
     spec = verdict.rendering.spec if verdict.rendering is not None else None
     labeled = sorted(g.name for g in spec.groups if g.label_owner) if spec else last_known.labeled_groups(world)
-    running = verdict.configs[0] if verdict.configs else _running(world)
+    running = verdict.configs[0] if verdict.configs else _written_config(world)
     if running is None:
         return Assessment(world, verdict, status, labeled)
     return Assessment(
-        world, verdict, status, labeled, running=running, health=_health(world, running, status, unreadable)
+        world, verdict, status, labeled, running=running, health=_assess_health(world, running, status, unreadable)
     )
 
 
@@ -89,89 +93,99 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     """
     world = assessment.world
     verdict = assessment.verdict
-    status = assessment.status
-    meta = world.cluster["metadata"]
-    if "deletionTimestamp" in meta:
+    stored_status = assessment.status
+    metadata = world.cluster["metadata"]
+    if "deletionTimestamp" in metadata:
         return Plan()
-    holds = verdict.rendering.requested if verdict.rendering is not None else None
+    reserved_addresses = verdict.rendering.requested if verdict.rendering is not None else None
     members = assessment.running.members if assessment.running is not None else ()
-    handovers_s = departures.seconds_left(world, members, status)
+    handovers_s = departures.seconds_left(world, members, stored_status)
     pending_handovers_s = {node: left_s for node, left_s in handovers_s.items() if left_s > 0}
     overdue = [departures.overdue(node) for node in handovers_s if node not in pending_handovers_s]
     rotation = _rotation(assessment, pending_handovers_s)
+
     config_maps = _rendered_config_maps(assessment) if verdict.applied else _kept_config_maps(assessment)
-    sealed_maps, unusable_keys = _with_keys(config_maps, Sealing(world, status, members))
+    sealed_maps, unusable_keys = _with_keys(config_maps, Sealing(world, stored_status, members))
+    # Write the witness Lease first. Otherwise, a member with an outdated list of voters could get its vote.
     children = [*_witness_and_secret(assessment, rotation, pending_handovers_s), *sealed_maps]
-    fields = conditions.fields(
-        generation=meta.get("generation", 0),
+    new_status = conditions.fields(
+        generation=metadata.get("generation", 0),
         verdict=verdict,
         rotation=rotation,
         unusable_keys=unusable_keys,
         running=assessment.running,
         health=assessment.health,
-        status=status,
+        status=stored_status,
         spec=world.rendered().spec,
-        observed=[*observed, *_of_nodes(verdict), *overdue],
+        observed=[*observed, *_node_address_problems(verdict), *overdue],
         denials=denials,
         now=conditions.timestamp(world.now),
     )
-    was_reconciled = bool(status.observed_generation)
+
+    # Create a missing child again only if the cluster still exists: the watch may have missed its deletion.
+    was_reconciled = bool(stored_status.observed_generation)
     child_missing = was_reconciled and any(existing is None for _, existing in children)
 
-    # Keep the previous status while the reports of a move may still be arriving.
-    contradicted = _is_contradicted(status, fields)
-    wait_s = max(0.0, CONTRADICTION_S - world.contradicted_s) if contradicted else 0.0
-    keeps_status = wait_s > 0 or conditions.same(fields, world.cluster.get("status") or {})
+    # Hold back a status that says that the reports contradict each other. Those of a move may still be arriving.
+    contradicted = _is_contradicted(stored_status, new_status)
+    hold_back_s = max(0.0, CONTRADICTION_GRACE_S - world.contradicted_s) if contradicted else 0.0
+    keeps_status = hold_back_s > 0 or conditions.same(new_status, world.cluster.get("status") or {})
 
-    state = assessment.health
-    returned = _returned(world, state, status)
-    down = world.were_down.union(state.dead).intersection(state.members) if state is not None else frozenset()
+    # Remember a dead member from plan to plan until it returns, because its return gets an Event.
+    cluster_health = assessment.health
+    returned = _returned_members(world, cluster_health, stored_status)
+    down = (
+        world.were_down.union(cluster_health.dead).intersection(cluster_health.members)
+        if cluster_health is not None
+        else frozenset()
+    )
     return Plan(
-        verify_uid=meta.get("uid") if child_missing else None,
-        apply=(*_to_apply(children), *_missing_leases(world, status)),
+        verify_uid=metadata.get("uid") if child_missing else None,
+        apply=(*_to_apply(children), *_missing_agent_leases(world, stored_status)),
         delete=_to_delete(world, verdict),
-        prune=_to_prune(status, verdict),
+        prune=_to_prune(stored_status, verdict),
         events=(
-            *events.of_cluster(world, verdict, fields, assessment.running, status),
+            *events.of_cluster(world, verdict, new_status, assessment.running, stored_status),
             *events.of_returns(world, returned),
         ),
         down=down - returned,
-        status=None if keeps_status else fields,
-        holds=holds,
+        status=None if keeps_status else new_status,
+        holds=reserved_addresses,
         contradicted=contradicted,
-        requeue_s=_requeue_s(assessment, wait_s, pending_handovers_s.values()),
+        requeue_s=_requeue_s(assessment, hold_back_s, pending_handovers_s.values()),
     )
 
 
-def _requeue_s(assessment: Assessment, wait_s: float, handovers_left_s: Iterable[float]) -> float | None:
+def _requeue_s(assessment: Assessment, hold_back_s: float, handovers_left_s: Iterable[float]) -> float | None:
     """Return when to plan again while a grace period or a handover runs, because no watch event marks its timeout."""
     world = assessment.world
     status = assessment.status
     is_starting = assessment.health is not None and bool(assessment.health.starting)
     grace_s: float | None = None
-    if wait_s > 0:
-        grace_s = wait_s
+    if hold_back_s > 0:
+        grace_s = hold_back_s
     elif is_starting or _just_moved(world, status) or _just_left(world, status):
-        grace_s = REPORTED_S
+        grace_s = REPORT_GRACE_S
     return min(filter(None, (grace_s, *handovers_left_s)), default=None)
 
 
-def _of_nodes(verdict: ValidationResult) -> Iterator[Problem]:
+def _node_address_problems(verdict: ValidationResult) -> Iterator[Problem]:
     """Yield the problem that a move would take an address away from a Node or its pods."""
     if verdict.note is not None and verdict.note.reason is AcceptedReason.NODE_HAS_ADDRESS:
         yield problems.observed(FailoverReason.NODE_HAS_ADDRESS, verdict.note.message, FailoverEffect.RISKS_OUTAGE)
 
 
-def _is_contradicted(status: Status, fields: Body) -> bool:
+def _is_contradicted(stored: Status, new_status: Body) -> bool:
     """Return whether Available would turn False because members disagree on an owner, with the spec unchanged."""
-    if status.observed_generation != fields["observedGeneration"]:
+    if stored.observed_generation != new_status["observedGeneration"]:
         return False
-    was_available = any(old.type == ConditionType.AVAILABLE and old.status == "True" for old in status.conditions)
-    new_reasons = (new["reason"] for new in fields["conditions"] if new["type"] == ConditionType.AVAILABLE)
+    was_available = any(old.type == ConditionType.AVAILABLE and old.status == "True" for old in stored.conditions)
+    new_reasons = (new["reason"] for new in new_status["conditions"] if new["type"] == ConditionType.AVAILABLE)
     return was_available and any(reason in CONTRADICTIONS for reason in new_reasons)
 
 
-def _missing_leases(world: World, status: Status) -> list[Body]:
+def _missing_agent_leases(world: World, status: Status) -> list[Body]:
+    """Return the Leases to create for agents that say that they renew one. An expired Lease marks a stale report."""
     return [
         manifests.agent_lease(entry.name, world.node_uids[entry.name], world.agent_namespace)
         for entry in status.nodes
@@ -179,7 +193,7 @@ def _missing_leases(world: World, status: Status) -> list[Body]:
     ]
 
 
-def _expired(world: World, status: Status) -> set[str]:
+def _expired_members(world: World, status: Status) -> set[str]:
     """Return the members that have stopped renewing their Lease. While that is undecided, the status is believed."""
     states = {entry.name: world.leases.get(entry.name) for entry in status.nodes if entry.renews_lease}
     return {
@@ -191,21 +205,21 @@ def _expired(world: World, status: Status) -> set[str]:
 
 def _is_recent(world: World, since: str | None) -> bool:
     now_ms = world.now.timestamp() * 1000  # may be earlier than the member's clock
-    return abs(now_ms - milliseconds(since)) < REPORTED_S * 1000
+    return abs(now_ms - milliseconds(since)) < REPORT_GRACE_S * 1000
 
 
 def _just_moved(world: World, status: Status) -> set[str]:
-    """Return the groups whose owner has changed within REPORTED_S."""
+    """Return the groups whose owner has changed within REPORT_GRACE_S."""
     return {group.name for group in status.groups if _is_recent(world, group.since)}
 
 
 def _just_left(world: World, status: Status) -> set[str]:
-    """Return the members that have left within REPORTED_S. The DaemonSet controller may be replacing their pods."""
+    """Return the members that have left within REPORT_GRACE_S. The DaemonSet controller may be replacing their pods."""
     reported = (problem for entry in status.nodes for problem in entry.problems or ())
     return {problem.name for problem in reported if problem.state == Liveness.LEFT and _is_recent(world, problem.since)}
 
 
-def _health(world: World, running: NodeConfig, status: Status, unreadable: Collection[str]) -> ClusterHealth:
+def _assess_health(world: World, running: NodeConfig, status: Status, unreadable: Collection[str]) -> ClusterHealth:
     """Assess the members' reports, together with what Kubernetes knows of their Nodes, pods and Leases."""
     absent = agent_pods.absences(running.members, world)
     left = _just_left(world, status)
@@ -224,13 +238,13 @@ def _health(world: World, running: NodeConfig, status: Status, unreadable: Colle
         status,
         absent,
         moved=_just_moved(world, status),
-        expired=_expired(world, status).union(unreadable),
+        expired=_expired_members(world, status).union(unreadable),
         new=list(_just_configured(world, running)),
     )
 
 
 def _just_configured(world: World, running: NodeConfig) -> Iterator[str]:
-    """Yield the members whose ConfigMap is about to be created, or was created within REPORTED_S."""
+    """Yield the members whose ConfigMap is about to be created, or was created within REPORT_GRACE_S."""
     created = {body["metadata"]["name"]: body["metadata"].get("creationTimestamp") for body in world.config_maps}
     for member in running.members:
         name = names.config_map(running.cluster, member)
@@ -238,39 +252,45 @@ def _just_configured(world: World, running: NodeConfig) -> Iterator[str]:
             yield member
 
 
-def _returned(world: World, state: ClusterHealth | None, status: Status) -> frozenset[str]:
+def _returned_members(world: World, cluster_health: ClusterHealth | None, status: Status) -> frozenset[str]:
     """Return the members that were down, and are heard again.
 
-    A dead member's entry also seems alive while no peer can report it: if none runs, or the peer still listens.
+    Nobody counts as returned while fewer than two members are alive, or while one is Listening. A dead member's old
+    entry seems alive then, because no peer may be able to report its death.
     """
-    if state is None or len(state.living) < 2:
+    if cluster_health is None or len(cluster_health.living) < 2:
         return frozenset()
-    states = (group.state for entry in status.nodes if entry.name in state.living for group in entry.groups or ())
-    if State.LISTENING in states:
+    group_states = (
+        group.state for entry in status.nodes if entry.name in cluster_health.living for group in entry.groups or ()
+    )
+    if State.LISTENING in group_states:
         return frozenset()
-    return world.were_down.intersection(state.living).difference(state.stale, state.unheard)
+    return world.were_down.intersection(cluster_health.living).difference(cluster_health.stale, cluster_health.unheard)
 
 
 def _rotation(assessment: Assessment, handing_over: Collection[str]) -> Rotation | None:
     """Return the keys that the members should use now; None while the spec is not applied."""
     world = assessment.world
     verdict = assessment.verdict
-    state = assessment.health
-    if not verdict.applied or state is None:
+    cluster_health = assessment.health
+    if not verdict.applied or cluster_health is None:
         return None
     name = world.cluster["metadata"]["name"]
     uid = world.cluster["metadata"]["uid"]
     entries = {entry.name: entry for entry in assessment.status.nodes}
-    # Wait also for a member that only Kubernetes reports as missing: its peers may still receive its heartbeats
-    members = {member: entries.get(member) for member in state.members if member not in state.unheard}
-    # If the spec is paused or rejected later, the ConfigMaps say who gets keys. So they must show a removal first.
-    written = _running(world)
-    still_listed = set(written.members).difference(state.members) if written is not None else set()
+    # Wait for every member that no peer misses, even if Kubernetes reports it as absent: it may still send heartbeats.
+    awaited = {member: entries.get(member) for member in cluster_health.members if member not in cluster_health.unheard}
+    # Take no step while the ConfigMaps still list a removed node as a member. If the spec were paused or rejected
+    # next, they would decide who is a member, and that node would get the new key.
+    written = _written_config(world)
+    still_listed = set(written.members).difference(cluster_health.members) if written is not None else set()
     removed = still_listed.union(handing_over)
-    return rotate(verdict.secret, key_rotation.running(world, uid), name, uid, members, removed=removed)
+    return rotate(verdict.secret, key_rotation.stored_keys(world, uid), name, uid, awaited, removed=removed)
 
 
 class _Child(NamedTuple):
+    """An object as it should be, and as it is on the API server."""
+
     wanted: Body
     existing: Body | None
 
@@ -280,7 +300,7 @@ def _witness_and_secret(
 ) -> Iterator[_Child]:
     """Yield the witness Lease and the key Secret, if they are needed; neither while the spec is not applied.
 
-    The Lease is kept if `quorum` changes, because agents with the previous configuration may still need it.
+    The Lease is not deleted if `quorum` changes, because agents with the previous configuration may still need it.
     """
     world = assessment.world
     configs = assessment.verdict.configs
@@ -288,9 +308,11 @@ def _witness_and_secret(
         lease = manifests.witness_lease(configs[0], world.agent_namespace)
         yield _Child(manifests.inherit(lease, world.cluster), world.witness)
 
-    # Even a new label would give the Secret a version that a restarted agent on a departing node does not get.
-    keeps_secret = handing_over and key_rotation.running(world, world.cluster["metadata"]["uid"]) is not None
-    if rotation is not None and not keeps_secret:
+    # Leave a valid key Secret alone during a handover. If the agent of a departing node restarts, its keys must be
+    # encrypted again, and `Sealing` does that only while the Secret's resourceVersion is unchanged. Any write changes
+    # that version, even one that only adds a label.
+    is_secret_frozen = handing_over and key_rotation.stored_keys(world, world.cluster["metadata"]["uid"]) is not None
+    if rotation is not None and not is_secret_frozen:
         secret = manifests.key_secret(assessment.name, rotation.keys, world.agent_namespace)
         yield _Child(manifests.inherit(secret, world.cluster), world.key_secret)
 
@@ -373,7 +395,7 @@ def _to_prune(status: Status, verdict: ValidationResult) -> tuple[str, ...]:
     )
 
 
-def _running(world: World) -> NodeConfig | None:
+def _written_config(world: World) -> NodeConfig | None:
     """Return the newest configuration in the ConfigMaps of this cluster."""
     return max(last_known.configs(world), key=lambda config: (config.generation, config.node), default=None)
 
