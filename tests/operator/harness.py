@@ -89,7 +89,7 @@ items:
   roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: Role, name: {ACCOUNT}-events}}
   subjects: *who
 """
-"""Exactly the permissions that cluster.py names and that the chart grants."""
+"""The permissions that the operator needs for clusters. The tests of Services add their own."""
 
 
 class Api:
@@ -303,6 +303,7 @@ class Agents:
         self._apply(names.node_manager(node), {"nodes": [entry]})
 
     def owns(self, node: str, group: str, epoch: int, reason: str, since: str | None = None, **more: object) -> None:
+        """Write a group's record in status.groups, as its new owner would."""
         entry = {"name": group, "owner": node, "epoch": epoch, "since": since or ago(0), "reason": reason}
         self._apply(names.group_manager(group), {"groups": [entry | more]})
 

@@ -128,17 +128,18 @@ def missed_peer(name: str, state: str) -> tuple[str, ...]:
 def node_entry(
     node: str,
     generation: int = 3,
-    dead: dict[str, int] | None = None,
+    dead_for_s: dict[str, int] | None = None,
     problems: tuple[tuple[str, ...], ...] = (),
     **groups: tuple[str, str | None],
 ) -> Json:
-    """Return a node's status entry: its state and the owner it sees by group, and since when peers are dead.
+    """Return a node's status entry: its state and the owner it sees by group, and for how long peers have been dead.
 
     A problem is its kind, name and state, optionally followed by its group, message, cause, effect and reason.
     """
     fields = ("kind", "name", "state", "group", "message", "cause", "effect", "reason")
     entries = [
-        {"kind": "Peer", "name": n, "state": "Dead", "effect": "None", "since": at(s)} for n, s in (dead or {}).items()
+        {"kind": "Peer", "name": peer, "state": "Dead", "effect": "None", "since": at(seconds)}
+        for peer, seconds in (dead_for_s or {}).items()
     ]
     entries += [dict(zip(fields, values, strict=False), since=at(9)) for values in problems]
     return {
@@ -226,7 +227,7 @@ def names(bodies: tuple[Body, ...]) -> list[str]:
     return [f"{b['kind']}/{b['metadata']['name']}" for b in bodies]
 
 
-def says(observed: World, expected: str, golden: Golden) -> Plan:
+def assert_available_and_degraded(observed: World, expected: str, golden: Golden) -> Plan:
     """Check Available and Degraded, given as in `True Available, False Healthy`, and return the plan."""
     observed.cluster["status"].pop("conditions", None)  # so that each case's plan contains a status
     done = plan_for(observed)

@@ -44,7 +44,7 @@ def test_released_group_has_no_label() -> None:
 
 def test_split_brain_labels_the_recorded_owner() -> None:
     pairs = (("node1", "node2"), ("node2", "node1"))
-    entries = (node_entry(node, dead={peer: 60}, cluster=("Owner", node)) for node, peer in pairs)
+    entries = (node_entry(node, dead_for_s={peer: 60}, cluster=("Owner", node)) for node, peer in pairs)
     assert owner_labels.wanted(assess(reported(labeled(), *entries, groups=(owned("node2"),)))) == {KEY: "node2"}
 
 

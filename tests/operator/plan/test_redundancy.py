@@ -15,10 +15,10 @@ OWNER = node_entry("node1", cluster=("Owner", "node1"))
 STANDBY = node_entry("node2", cluster=("Standby", "node1"))
 NO_CARRIER = ("Interface", "eth1", "Down", "cluster", "eth1 of node2 is down", "", "RanksLower", "InterfaceDown")
 HEALTHY = [OWNER, STANDBY]
-DEAD = [node_entry("node1", dead={"node2": 0}, cluster=("Owner", "node1")), STANDBY]
+DEAD = [node_entry("node1", dead_for_s={"node2": 0}, cluster=("Owner", "node1")), STANDBY]
 LEFT = [node_entry("node1", problems=(missed_peer("node2", "Left"),), cluster=("Owner", "node1")), STANDBY]
 FAULTY = [OWNER, node_entry("node2", problems=(NO_CARRIER,), cluster=("Standby", "node1"))]
-FAULTY_SURVIVOR = node_entry("node1", dead={"node2": 0}, problems=(NO_CARRIER,), cluster=("Owner", "node1"))
+FAULTY_SURVIVOR = node_entry("node1", dead_for_s={"node2": 0}, problems=(NO_CARRIER,), cluster=("Owner", "node1"))
 LISTENING = [OWNER, node_entry("node2", cluster=("Listening", None))]
 MOVING = [node_entry("node1", cluster=("Standby", "node2")), STANDBY]
 NEW_LEADER = None

@@ -13,7 +13,7 @@ from vyos_operator.controllers.cluster.status import agent_pods
 from ..worlds import Golden, carried_out, cluster, edited, group, node_entry, owned, reported, stated, working, world
 
 OWNER = node_entry("node1", cluster=("Owner", "node1"))
-SURVIVOR = node_entry("node2", dead={"node1": 60}, cluster=("Owner", "node2"))
+SURVIVOR = node_entry("node2", dead_for_s={"node1": 60}, cluster=("Owner", "node2"))
 NO_LABEL = {"node1": ("router=true",), "node2": ("router=true",)}
 BROKEN_PORT = stated("Port", "eth0", "Failed", "cluster", "eth0 of node2 fails: REPLACE IT", effect="RanksLower")
 MONITOR = "fd00:0:0:7::"

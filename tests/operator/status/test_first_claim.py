@@ -8,6 +8,7 @@ import pytest
 
 from ..worlds import (
     Golden,
+    assert_available_and_degraded,
     carried_out,
     cluster,
     conditions,
@@ -18,7 +19,6 @@ from ..worlds import (
     owned,
     plan_for,
     reported,
-    says,
     stated,
     world,
 )
@@ -95,7 +95,7 @@ def test_obstacles_to_a_first_claim_set_conditions(
     entries: list[dict[str, Any]], groups: list[dict[str, Any]], expected: str, golden: Golden
 ) -> None:
     observed = reported(THREE, *entries, groups=tuple(groups))
-    says(observed, expected, golden)
+    assert_available_and_degraded(observed, expected, golden)
 
 
 def test_members_without_heartbeat_links_are_not_reported_as_dead(golden: Golden) -> None:

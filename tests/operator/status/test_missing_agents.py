@@ -102,7 +102,7 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             id="the owner is dead, and its peers have not reported it yet",
         ),
         pytest.param(
-            [OWNER, node_entry("node2", dead={"node1": 9}, cluster=("Owner", "node2"))],
+            [OWNER, node_entry("node2", dead_for_s={"node1": 9}, cluster=("Owner", "node2"))],
             {"node1": DEAD, "node2": None},
             ("False", "NoOwner"),
             "1/3",
@@ -116,21 +116,21 @@ def test_new_cluster_without_agents_reports_them_immediately() -> None:
             id="the owner is alive and cannot report",
         ),
         pytest.param(
-            [node_entry("node1", dead={"node3": 9}, cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", dead_for_s={"node3": 9}, cluster=("Owner", "node1")), *STANDBYS],
             {"node1": None, "node2": MUTE, "node3": DEAD},
             ("True", "Available"),
             "2/3",
             id="one is dead, and another cannot report",
         ),
         pytest.param(
-            [node_entry("node1", dead={"node3": 9}, cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", dead_for_s={"node3": 9}, cluster=("Owner", "node1")), *STANDBYS],
             {"node1": None, "node2": None, "node3": MUTE},
             ("True", "Available"),
             "2/3",
             id="its peers report it as dead, and it cannot report",
         ),
         pytest.param(
-            [node_entry("node1", dead={"node2": 9}, cluster=("Owner", "node1")), *STANDBYS],
+            [node_entry("node1", dead_for_s={"node2": 9}, cluster=("Owner", "node1")), *STANDBYS],
             {"node1": DEAD, "node2": None, "node3": None},
             ("False", "NoOwner"),
             "2/3",
@@ -266,7 +266,7 @@ SURVIVORS = (
         ),
         pytest.param(
             [
-                node_entry("node1", dead={"node2": 500, "node3": 500, "node4": 500}, cluster=("Owner", "node1")),
+                node_entry("node1", dead_for_s={"node2": 500, "node3": 500, "node4": 500}, cluster=("Owner", "node1")),
                 *SURVIVORS,
             ],
             "1",
@@ -275,7 +275,7 @@ SURVIVORS = (
         ),
         pytest.param(
             [
-                node_entry("node1", dead={"node2": 500, "node3": 500, "node4": 500}, cluster=("Owner", "node1")),
+                node_entry("node1", dead_for_s={"node2": 500, "node3": 500, "node4": 500}, cluster=("Owner", "node1")),
                 *SURVIVORS,
             ],
             "",
@@ -289,7 +289,10 @@ SURVIVORS = (
             id="a partition in which all members restarted",
         ),
         pytest.param(
-            [node_entry("node1", dead={"node2": 12, "node3": 12, "node4": 12}, cluster=("Owner", "node1")), *SURVIVORS],
+            [
+                node_entry("node1", dead_for_s={"node2": 12, "node3": 12, "node4": 12}, cluster=("Owner", "node1")),
+                *SURVIVORS,
+            ],
             "1",
             ("False", "SplitBrain"),
             id="a partition that also separates one Node from Kubernetes",

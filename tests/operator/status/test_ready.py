@@ -125,7 +125,7 @@ def test_members_of_a_new_cluster_are_not_down_at_first() -> None:
 def test_return_of_a_member_is_one_event() -> None:
     def step(were_down: frozenset[str], state: str, **dead: int) -> tuple[frozenset[str], bool]:
         observed = dataclasses.replace(working(), were_down=were_down)
-        observed.cluster["status"]["nodes"][0] = node_entry("node1", dead=dead, cluster=(state, "node1"))
+        observed.cluster["status"]["nodes"][0] = node_entry("node1", dead_for_s=dead, cluster=(state, "node1"))
         planned = plan_for(observed)
         return planned.down, any(event["reason"] == "MemberReturned" for event in planned.events)
 

@@ -1,4 +1,9 @@
-"""Conversion of the agents' reports to the cluster's conditions and their messages."""
+"""Conversion of the agents' reports to the cluster's conditions and their messages.
+
+A case has each member's *entry* in status.nodes, and the owner's *record* in status.groups. The usual group is named
+"cluster". For example, `node_entry("node2", dead_for_s={"node1": 9}, cluster=("Standby", None))` says that node2 is a
+standby of that group, sees no owner, and declared node1 dead 9 s ago. `owned("node1")` is a record that names node1.
+"""
 
 from typing import Any
 
@@ -9,6 +14,7 @@ from vyos_api.states_and_reasons import VerifiedReason
 
 from ..worlds import (
     Golden,
+    assert_available_and_degraded,
     carried_out,
     cluster,
     conditions,
@@ -19,13 +25,13 @@ from ..worlds import (
     owned,
     plan_for,
     reported,
-    says,
     stated,
     world,
 )
 
 Json = dict[str, Any]
 THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
+"""A cluster of three members whose ConfigMaps are written, before any member has reported."""
 OWNER = node_entry("node1", cluster=("Owner", "node1"))
 FEW_VOTES = stated("Quorum", "", "Missing", "", "1 of 2 votes", effect="BlocksTakeover", reason="NoQuorum")
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
@@ -36,7 +42,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
 
 
 @pytest.mark.parametrize(
-    ("entries", "groups", "expected", "members"),
+    ("entries", "records", "available_and_degraded", "ready_members"),
     [
         pytest.param([], [], "False Pending, True MemberDown", "0/3", id="no member has reported"),
         pytest.param(
@@ -53,8 +59,8 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         pytest.param(
             [
                 OWNER,
-                node_entry("node2", dead={"node1": 9}, cluster=("Owner", "node2")),
-                standby("node3", "node2", dead={"node1": 9}),
+                node_entry("node2", dead_for_s={"node1": 9}, cluster=("Owner", "node2")),
+                standby("node3", "node2", dead_for_s={"node1": 9}),
             ],
             [owned("node2")],
             "True Available, True MemberDown",
@@ -62,7 +68,7 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             id="taken over from a dead one",
         ),
         pytest.param(
-            [OWNER, standby("node2", None, dead={"node1": 9}), standby("node3", None, dead={"node1": 9})],
+            [OWNER, standby("node2", None, dead_for_s={"node1": 9}), standby("node3", None, dead_for_s={"node1": 9})],
             [owned("node1")],
             "False NoOwner, True MemberDown",
             "2/3",
@@ -108,10 +114,11 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             "2/3",
             id="one does not know the group yet",
         ),
+        # Two owners that declared each other dead at about the same time are both alive, in a partitioned network.
         pytest.param(
             [
-                node_entry("node1", dead={"node2": 9}, cluster=("Owner", "node1")),
-                node_entry("node2", dead={"node1": 8}, cluster=("Owner", "node2")),
+                node_entry("node1", dead_for_s={"node2": 9}, cluster=("Owner", "node1")),
+                node_entry("node2", dead_for_s={"node1": 8}, cluster=("Owner", "node2")),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -119,10 +126,11 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
             "3/3",
             id="split brain",
         ),
+        # If one report is much newer, only its author is alive. node2 has died since, and its entry stays behind.
         pytest.param(
             [
-                node_entry("node1", dead={"node2": 10}, cluster=("Owner", "node1")),
-                node_entry("node2", dead={"node1": 500}, cluster=("Owner", "node2")),
+                node_entry("node1", dead_for_s={"node2": 10}, cluster=("Owner", "node1")),
+                node_entry("node2", dead_for_s={"node1": 500}, cluster=("Owner", "node2")),
                 standby("node3"),
             ],
             [owned("node1")],
@@ -294,19 +302,23 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
     ],
 )
 def test_available_and_degraded_conditions(
-    entries: list[Json], groups: list[Json], expected: str, members: str, golden: Golden
+    entries: list[Json], records: list[Json], available_and_degraded: str, ready_members: str, golden: Golden
 ) -> None:
-    observed = reported(THREE, *entries, groups=tuple(groups))
-    done = says(observed, expected, golden)
+    """A member counts as ready if it is alive, is an owner or a standby, and lacks no interface.
+
+    Other problems, such as a missing quorum, do not change that count.
+    """
+    observed = reported(THREE, *entries, groups=tuple(records))
+    done = assert_available_and_degraded(observed, available_and_degraded, golden)
     assert done.status is not None
-    assert done.status["members"] == members
+    assert done.status["members"] == ready_members
 
 
 ADDRESS = "192.168.0.123"
 
 
 @pytest.mark.parametrize(
-    ("entries", "groups", "expected"),
+    ("entries", "records", "expected"),
     [
         pytest.param(
             [node_entry("node1", cluster=("Owner", "node1")), *STANDBYS],
@@ -348,15 +360,17 @@ ADDRESS = "192.168.0.123"
         ),
         pytest.param([*STANDBYS], [], ("Unknown", "NotChecked"), id="no owner"),
         pytest.param(
-            [node_entry("node1", dead={"node2": 9, "node3": 9}, cluster=("Owner", "node1"))],
+            [node_entry("node1", dead_for_s={"node2": 9, "node3": 9}, cluster=("Owner", "node1"))],
             [owned("node1")],
             ("Unknown", "NotChecked"),
             id="no other member",
         ),
     ],
 )
-def test_verified_condition(entries: list[Json], groups: list[Json], expected: tuple[str, str], golden: Golden) -> None:
-    observed = reported(THREE, *entries, groups=tuple(groups))
+def test_verified_condition(
+    entries: list[Json], records: list[Json], expected: tuple[str, str], golden: Golden
+) -> None:
+    observed = reported(THREE, *entries, groups=tuple(records))
     observed.cluster["status"].pop("conditions", None)
     done = plan_for(observed)
     (condition,) = (c for c in (done.status or {})["conditions"] if c["type"] == "Verified")
@@ -388,10 +402,10 @@ def test_programmed_condition(generations: tuple[int | None, ...], expected: tup
     golden(message(done, "Programmed"))
 
 
-@pytest.mark.parametrize(("seconds", "requeue_s"), [(-1, 10), (9, 10), (10, None), (-3600, None)])
-def test_members_have_a_limited_time_to_report_a_move(seconds: int, requeue_s: float | None) -> None:
+@pytest.mark.parametrize(("moved_ago_s", "requeue_s"), [(-1, 10), (9, 10), (10, None), (-3600, None)])
+def test_members_have_a_limited_time_to_report_a_move(moved_ago_s: int, requeue_s: float | None) -> None:
     """The clock of the new owner may differ from that of the operator."""
-    assert plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=seconds),))).requeue_s == requeue_s
+    assert plan_for(reported(THREE, OWNER, groups=(owned("node1", seconds=moved_ago_s),))).requeue_s == requeue_s
 
 
 @pytest.mark.parametrize(
