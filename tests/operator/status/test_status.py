@@ -33,7 +33,7 @@ Json = dict[str, Any]
 THREE = carried_out(world(cluster(group("cluster", "node1", "node2", "node3"))))
 """A cluster of three members whose ConfigMaps are written, before any member has reported."""
 OWNER = node_entry("node1", cluster=("Owner", "node1"))
-FEW_VOTES = stated("Quorum", "", "Missing", "", "1 of 2 votes", effect="BlocksTakeover", reason="NoQuorum")
+FEW_VOTES = stated("Quorum", "", "Missing", message="1 of 2 votes", effect="BlocksTakeover", reason="NoQuorum")
 STANDBYS = (node_entry("node2", cluster=("Standby", "node1")), node_entry("node3", cluster=("Standby", "node1")))
 
 
@@ -229,9 +229,8 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
                             "Service",
                             "kubelet.service",
                             "NotAllowed",
-                            "cluster",
-                            "",
-                            "a node needs it",
+                            group="cluster",
+                            cause="a node needs it",
                             effect="ImpairsService",
                             reason="ServiceNotAllowed",
                         ),
@@ -419,7 +418,8 @@ def test_members_have_a_limited_time_to_report_a_move(moved_ago_s: int, requeue_
 def test_deferred_edit_names_its_field(name: str, field: str) -> None:
     more = {"routes": [{"to": "0.0.0.0/0", "via": "10.0.0.1"}], "checks": [{"name": "up", "link": {"interface": "e"}}]}
     entry = node_entry(
-        "node2", problems=(stated("Configuration", name, "Deferred", "cluster", "why", effect="ImpairsService"),)
+        "node2",
+        problems=(stated("Configuration", name, "Deferred", group="cluster", message="why", effect="ImpairsService"),),
     )
     done = plan_for(reported(carried_out(world(cluster(group() | more))), OWNER, entry))
     assert conditions(done)["Programmed"] == ("False", "Deferred")
@@ -428,7 +428,7 @@ def test_deferred_edit_names_its_field(name: str, field: str) -> None:
 
 def test_agent_that_refuses_the_configuration(golden: Golden) -> None:
     rejection = stated(
-        "Configuration", "", "Refused", "", "generation 3: groups[0].members: node1 twice", effect="ImpairsService"
+        "Configuration", "", "Refused", message="generation 3: groups[0].members: node1 twice", effect="ImpairsService"
     )
     done = plan_for(reported(THREE, OWNER, node_entry("node2", 2, problems=(rejection,)), groups=(owned("node1"),)))
     assert conditions(done)["Programmed"] == ("False", "Refused")
