@@ -398,7 +398,7 @@ class Node:
             self._is_first_turn = False
             turn.effects.append(self._address_plan.first())
             turn.must_decide = True
-        # A new acknowledgement does not set `Peers.changed`, so a node that waits for one decides in every turn.
+        # A new acknowledgement does not set `needs_decision`, so a node that waits for one decides in every turn.
         awaits_ack = self._groups.awaits_ack or not self._stall_guard.awake
         if self._peers.needs_decision or awaits_ack or now >= self._decide_ms:
             turn.must_decide = True

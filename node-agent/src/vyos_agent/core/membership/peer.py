@@ -99,7 +99,7 @@ class Life:
 
 @dataclasses.dataclass(slots=True)
 class Peer:
-    """Everything that this node knows about one other member. A new life replaces `life`, and not the other fields."""
+    """Everything that this node knows about one other member. A new life resets `life`, `unproved` and its promises."""
 
     id: MemberId
     since_ms: int
@@ -137,7 +137,7 @@ class Peer:
     cut_off: bool = False
     """Whether the peer says that it hears neither a member nor a neighbor on the LAN."""
     cut_off_ms: int = FOREVER_AGO
-    """When the last frame arrived that set or cleared `cut_off`. If the peer is dead, it may have been unproved."""
+    """When the last frame arrived, whether or not it changed `cut_off`. That of a dead peer may be unproved."""
     client_replies: tuple[Replies, ...] = ()
     """How the neighbors that the peer, as an owner, names for a port test reply to it. This too may be unproved."""
     unverified_macs: tuple[bytes, ...] = ()
